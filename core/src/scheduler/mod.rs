@@ -23,6 +23,7 @@ mod logic;
 mod node;
 mod notice;
 mod reconcile;
+pub mod replicated;
 mod stream;
 mod suspicion;
 mod updates;

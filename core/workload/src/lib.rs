@@ -1,0 +1,2 @@
+//! What services and jobs share: containers, constraints, and placing tasks on offers.
+#![no_std]

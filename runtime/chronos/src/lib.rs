@@ -1,0 +1,1 @@
+//! Chronos' REST API for the scheduler of jobs.

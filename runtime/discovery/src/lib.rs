@@ -1,0 +1,1 @@
+//! Finding tasks: DNS names and HAProxy's configuration.

@@ -1,0 +1,1 @@
+//! One instance of a scheduler, as its HTTP API sees it.

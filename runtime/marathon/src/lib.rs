@@ -1,0 +1,1 @@
+//! Marathon's REST API for the scheduler of services.

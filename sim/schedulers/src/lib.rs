@@ -1,0 +1,1 @@
+//! Simulated users of services and jobs, and the checks of their promises.
