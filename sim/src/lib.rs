@@ -16,6 +16,7 @@ pub mod observe;
 pub mod queue;
 pub mod record;
 pub mod replica;
+pub mod replicated;
 pub mod run;
 pub mod scenario;
 pub mod slab;

@@ -3,6 +3,7 @@
 use crate::framework::{Framework, FrameworkSpec};
 use crate::host::ExecutorSim;
 use crate::replica::LogReplica;
+use crate::replicated::{Instance, InstanceSpec};
 use tepui_core::agent::AgentNode;
 use tepui_core::invariant::{self, Cost, Violation};
 use tepui_core::machine::Machine;
@@ -24,6 +25,8 @@ pub enum SimNode {
     Executor(Box<ExecutorSim>),
     /// A framework's scheduler.
     Framework(Box<dyn Framework>),
+    /// An instance of a replicated scheduler.
+    Instance(Box<dyn Instance>),
 }
 
 impl SimNode {
@@ -36,6 +39,7 @@ impl SimNode {
             SimNode::Agent(agent) => agent.deadline(),
             SimNode::Executor(executor) => executor.node.deadline(),
             SimNode::Framework(framework) => framework.deadline(),
+            SimNode::Instance(instance) => instance.deadline(),
         }
     }
 
@@ -50,6 +54,7 @@ impl SimNode {
             SimNode::Master(master) => master.check(Cost::Linear),
             SimNode::Agent(agent) => agent.check(Cost::Linear),
             SimNode::Framework(framework) => framework.violations(),
+            SimNode::Instance(instance) => instance.violations(),
         }
     }
 }
@@ -77,6 +82,8 @@ pub enum Spec {
     Agent(Box<AgentSpec>),
     /// A scheduler.
     Framework(Box<FrameworkSpec>),
+    /// An instance of a replicated scheduler.
+    Instance(Box<InstanceSpec>),
     /// An executor: never started a second time.
     Executor,
 }

@@ -9,8 +9,8 @@ use super::out::Out;
 use super::state::MasterState;
 use crate::ids::MasterId;
 use crate::log::{self, Action, Fatal, Position};
-use crate::machine::Machine;
 use crate::message::agent::ToAgent;
+use crate::message::replicated::ToInstance;
 use crate::message::scheduler::{Event, ToScheduler};
 use crate::model::MasterInfo;
 use crate::registry::{self, Batch, Operation, Outcome, snapshot};
@@ -21,6 +21,19 @@ use core::mem;
 
 /// The most rounds in which the state machines may exchange effects after one input.
 const SETTLE_ROUNDS_MAX: usize = 64;
+
+/// Whether the message accepts a scheduler's connection, as a subscription or as an instance.
+fn accepts(message: &ToScheduler) -> bool {
+    match message {
+        ToScheduler::Replicated(message) => {
+            matches!(
+                **message,
+                ToInstance::Standby { .. } | ToInstance::Lead { .. }
+            )
+        }
+        message => matches!(message, ToScheduler::Event(Event::Subscribed { .. })),
+    }
+}
 
 impl MasterNode {
     /// Passes effects between the state machines until none is left.
@@ -237,8 +250,7 @@ impl MasterNode {
             MasterState::Leading(serving) => {
                 let prunes = matches!(operation, Operation::Prune { .. });
                 let input = leading::Input::Stored { operation, result };
-                let leading = &mut serving.leading;
-                leading.handle(out.now, input, &mut self.leading_fx);
+                serving.handle_now(out.now, input, &self.registry, &mut self.leading_fx);
                 if prunes {
                     // One operation prunes a limited number of agents, so there may be more to
                     // prune.
@@ -267,7 +279,7 @@ impl MasterNode {
                 }
             }
             leading::Effect::ToScheduler { peer, message } => {
-                let takes = matches!(message, ToScheduler::Event(Event::Subscribed { .. }));
+                let takes = accepts(&message);
                 out.send_to_scheduler(peer, message);
                 if takes && self.connections.contains(&peer) {
                     serving.alive.add(peer, Listener::Scheduler, out.fx);
@@ -290,8 +302,7 @@ impl MasterNode {
                     .store(out.now, operation.clone(), registrar_fx);
                 if let Err(why) = taken {
                     let input = leading::Input::StoreRefused { operation, why };
-                    let leading = &mut serving.leading;
-                    leading.handle(out.now, input, &mut self.leading_fx);
+                    serving.handle_now(out.now, input, &self.registry, &mut self.leading_fx);
                 }
             }
             leading::Effect::StepDown { why } => {

@@ -58,6 +58,16 @@ pub const INVARIANTS: &[Invariant<MasterNode>] = &[
         cost: Cost::Linear,
         holds: operators_are_answered_once,
     },
+    Invariant {
+        id: "master.only-the-stored-instance-leads",
+        why: "At most one connection of a replicated scheduler may write and subscribe: that of \
+              the instance whose term the registry records.",
+        cost: Cost::Linear,
+        holds: |node| match &node.state {
+            MasterState::Leading(serving) => serving.elections.matches(&node.registry),
+            _ => Ok(()),
+        },
+    },
 ];
 
 fn operators_are_answered_once(node: &MasterNode) -> Result<(), String> {

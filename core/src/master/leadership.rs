@@ -1,13 +1,13 @@
 //! How a leadership begins and ends.
 
 use super::alive::Alive;
+use super::elections::Elections;
 use super::leading::Leading;
 use super::node::MasterNode;
 use super::notice::Notice;
 use super::out::Out;
 use super::state::{MasterState, Recording, Serving};
 use crate::log::{self, Ballot, Demotion};
-use crate::machine::Machine;
 use crate::message::operator;
 use crate::registry::{Operation, Registrar};
 use crate::time::Now;
@@ -83,6 +83,7 @@ impl MasterNode {
         self.state = MasterState::Leading(Box::new(Serving {
             registrar,
             leading,
+            elections: Elections::default(),
             alive: Alive::new(out.now.mono, self.config.alive_interval, masters),
             gc_at: out.now.mono + self.config.registry.gc_interval,
             held: held.into(),
@@ -96,10 +97,9 @@ impl MasterNode {
         let MasterState::Leading(serving) = &mut self.state else {
             return;
         };
-        let (leading, leading_fx) = (&mut serving.leading, &mut self.leading_fx);
         let part = serving.held.len().min(HELD_PER_INPUT);
-        for input in serving.held.drain(..part) {
-            leading.handle(now, input, leading_fx);
+        for input in serving.held.drain(..part).collect::<Vec<_>>() {
+            serving.handle_now(now, input, &self.registry, &mut self.leading_fx);
         }
     }
 

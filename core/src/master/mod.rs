@@ -8,6 +8,7 @@ mod arena;
 mod carry;
 mod config;
 mod effect;
+mod elections;
 mod input;
 mod invariants;
 mod leadership;

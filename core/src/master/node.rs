@@ -221,7 +221,7 @@ impl MasterNode {
                     self.connections.insert(peer);
                 }
                 let input = leading::Input::FromAgent { peer, message };
-                serving.handle(out.now, input, &mut self.leading_fx);
+                serving.handle(out.now, input, &self.registry, &mut self.leading_fx);
             }
             MasterState::Recording(recording) if recording.held.len() < self.config.held_max => {
                 self.connections.insert(peer);
@@ -238,11 +238,14 @@ impl MasterNode {
     fn on_scheduler(&mut self, peer: Peer, message: scheduler::ToMaster, out: &mut Out<'_>) {
         match &mut self.state {
             MasterState::Leading(serving) => {
-                if matches!(message.call, scheduler::Call::Subscribe { .. }) {
+                if matches!(
+                    message.call,
+                    scheduler::Call::Subscribe { .. } | scheduler::Call::Replicated(_)
+                ) {
                     self.connections.insert(peer);
                 }
                 let input = leading::Input::FromScheduler { peer, message };
-                serving.handle(out.now, input, &mut self.leading_fx);
+                serving.handle(out.now, input, &self.registry, &mut self.leading_fx);
             }
             MasterState::Recording(recording) if recording.held.len() < self.config.held_max => {
                 self.connections.insert(peer);
@@ -278,7 +281,7 @@ impl MasterNode {
             MasterState::Leading(serving) => {
                 self.asked.insert(id);
                 let input = leading::Input::Operator { id, request };
-                serving.handle(out.now, input, &mut self.leading_fx);
+                serving.handle(out.now, input, &self.registry, &mut self.leading_fx);
             }
             MasterState::Recording(recording) if recording.held.len() < self.config.held_max => {
                 self.asked.insert(id);
@@ -299,7 +302,7 @@ impl MasterNode {
         match &mut self.state {
             MasterState::Leading(serving) => {
                 serving.alive.remove(peer);
-                serving.handle(now, input, &mut self.leading_fx);
+                serving.handle(now, input, &self.registry, &mut self.leading_fx);
             }
             MasterState::Recording(recording) if hung => recording.held.push(input),
             MasterState::Recording(_)
@@ -315,8 +318,8 @@ impl MasterNode {
         }
         if let MasterState::Leading(serving) = &mut self.state {
             serving.alive.on_tick(now.mono, out.fx);
-            let leading = &mut serving.leading;
-            leading.handle(now, leading::Input::Tick, &mut self.leading_fx);
+            let input = leading::Input::Tick;
+            serving.handle_now(now, input, &self.registry, &mut self.leading_fx);
             if serving.gc_at <= now.mono {
                 serving.gc_at = now.mono + self.config.registry.gc_interval;
                 self.prune(now);

@@ -1,9 +1,10 @@
 use super::alive::Alive;
+use super::elections::{Context, Elections};
 use super::leading::{self, Leading};
 use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::outbox::Outbox;
-use crate::registry::Registrar;
+use crate::registry::{Registrar, Registry};
 use crate::time::{Now, Time};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -43,6 +44,7 @@ pub(super) struct Recording {
 pub(super) struct Serving {
     pub(super) registrar: Registrar,
     pub(super) leading: Leading,
+    pub(super) elections: Elections,
     pub(super) alive: Alive,
     /// Inputs that arrived before the registry recorded this leader, and are not handled yet. Later
     /// inputs wait behind them.
@@ -58,13 +60,31 @@ impl Serving {
         &mut self,
         now: Now,
         input: leading::Input,
+        registry: &Registry,
         fx: &mut Outbox<leading::Effect>,
     ) {
         if self.held.is_empty() {
-            self.leading.handle(now, input, fx);
+            self.handle_now(now, input, registry, fx);
         } else {
             self.held.push_back(input);
         }
+    }
+
+    /// Passes an input to the leader's state machine, ahead of held inputs.
+    pub(super) fn handle_now(
+        &mut self,
+        now: Now,
+        input: leading::Input,
+        registry: &Registry,
+        fx: &mut Outbox<leading::Effect>,
+    ) {
+        let mut cx = Context {
+            now,
+            registry,
+            leading: &mut self.leading,
+            fx,
+        };
+        self.elections.handle(input, &mut cx);
     }
 
     pub(super) fn deadline(&self) -> Time {
@@ -72,8 +92,8 @@ impl Serving {
             return Time::ZERO;
         }
         let own = self.gc_at.min(self.alive.deadline());
-        let leading = self.leading.deadline();
-        leading.map_or(own, |at| at.min(own))
+        let parts = [self.leading.deadline(), self.elections.deadline()];
+        parts.into_iter().flatten().fold(own, Time::min)
     }
 }
 

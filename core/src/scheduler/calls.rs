@@ -36,7 +36,10 @@ impl SchedulerDriver {
         assert!(
             !matches!(
                 kind,
-                CallKind::Subscribe | CallKind::Teardown | CallKind::Acknowledge
+                CallKind::Subscribe
+                    | CallKind::Teardown
+                    | CallKind::Acknowledge
+                    | CallKind::Replicated
             ),
             "{kind:?} is the driver's own call"
         );
@@ -91,7 +94,8 @@ impl SchedulerDriver {
             | Call::DeclineInverseOffers { .. }
             | Call::AcknowledgeOperationStatus { .. }
             | Call::ReconcileOperations { .. }
-            | Call::Request => {}
+            | Call::Request
+            | Call::Replicated(_) => {}
         }
     }
 

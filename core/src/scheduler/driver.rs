@@ -45,6 +45,8 @@ pub(super) enum Link {
     Waiting { until: Time },
     /// Opening a connection.
     Connecting { peer: Peer, until: Time },
+    /// Connected for an instance of a replicated scheduler, which subscribes only if it leads.
+    Open { peer: Peer },
     /// Waiting for the answer to this SUBSCRIBE.
     Subscribing {
         peer: Peer,
@@ -85,6 +87,10 @@ pub(super) struct Stopping {
 pub struct SchedulerDriver {
     pub(super) config: Config,
     pub(super) info: Arc<FrameworkInfo>,
+    /// Whether the driver serves an instance of a replicated scheduler.
+    pub(super) is_instance: bool,
+    /// Whether the master has accepted the instance on the current connection.
+    pub(super) has_joined: bool,
     pub(super) detector: Detector,
     pub(super) watch: LeaderWatch,
     rng: Rng,
@@ -138,6 +144,8 @@ impl SchedulerDriver {
             link: Link::Waiting { until: now.mono },
             config,
             info: Arc::new(info),
+            is_instance: false,
+            has_joined: false,
             master: None,
             ballot: Ballot::NONE,
             peers: 0,
@@ -206,6 +214,7 @@ impl SchedulerDriver {
     pub(super) fn peer(&self) -> Option<Peer> {
         match self.link {
             Link::Connecting { peer, .. }
+            | Link::Open { peer }
             | Link::Subscribing { peer, .. }
             | Link::Subscribed { peer, .. } => Some(peer),
             Link::Waiting { .. } | Link::Ended => None,
@@ -220,6 +229,7 @@ impl SchedulerDriver {
             | Link::Connecting { until, .. }
             | Link::Subscribing { until, .. }
             | Link::Subscribed { until, .. } => Some(until),
+            Link::Open { .. } => None,
             Link::Ended => return None,
         };
         let stopping = self.stopping.as_ref().map(|stopping| stopping.deadline);
@@ -251,6 +261,7 @@ impl SchedulerDriver {
             // Nothing is due.
             Link::Waiting { .. }
             | Link::Connecting { .. }
+            | Link::Open { .. }
             | Link::Subscribing { .. }
             | Link::Subscribed { .. }
             | Link::Ended => {}
@@ -286,9 +297,19 @@ impl SchedulerDriver {
         match self.link {
             Link::Connecting { peer: wanted, .. } if wanted == peer => {
                 self.on_any_message(cx);
-                self.subscribe(peer, cx);
+                self.begin(peer, cx);
             }
             _ => self.on_question_connected(peer, cx),
+        }
+    }
+
+    /// Begins to use an open connection.
+    pub(super) fn begin(&mut self, peer: Peer, cx: &mut Context<'_>) {
+        if self.is_instance {
+            self.watch.expect_answer(cx.now.mono);
+            self.link = Link::Open { peer };
+        } else {
+            self.subscribe(peer, cx);
         }
     }
 
@@ -353,7 +374,8 @@ impl SchedulerDriver {
     /// Closes the connection and schedules the next attempt.
     pub(super) fn lose(&mut self, why: LinkEnd, cx: &mut Context<'_>) {
         let backoff = self.detector.on_failure();
-        let wait = if self.is_subscribed() {
+        let was_accepted = self.is_subscribed() || (self.is_standing_by() && self.has_joined);
+        let wait = if was_accepted {
             // The leader answered a moment ago, so its successor is probably being elected now. Try
             // the other masters almost at once.
             self.rng
@@ -387,6 +409,7 @@ impl SchedulerDriver {
             cx.push(Effect::Close { peer: question });
         }
         self.master = None;
+        self.has_joined = false;
         self.reconciler.stop();
         if self.is_subscribed() {
             self.events.push(Event::Disconnected);

@@ -18,6 +18,7 @@ mod driver;
 mod effect;
 pub mod frameworks;
 mod input;
+mod instance;
 mod invariants;
 mod logic;
 mod node;

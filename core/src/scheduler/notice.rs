@@ -142,6 +142,8 @@ pub enum LinkEnd {
     Refused,
     /// The framework was already accepted by a later leader, with a higher ballot.
     StaleLeader,
+    /// The instance of a replicated scheduler no longer leads, or was dismissed as a candidate.
+    TermEnded,
 }
 
 /// Why a framework kills one of its tasks.
@@ -167,6 +169,7 @@ impl fmt::Display for LinkEnd {
             LinkEnd::NotLeading => "master does not lead",
             LinkEnd::Refused => "master refused for now",
             LinkEnd::StaleLeader => "master was replaced and has not noticed",
+            LinkEnd::TermEnded => "left the election",
         })
     }
 }

@@ -4,8 +4,8 @@ use super::driver::Link;
 use super::{Context, Event, LinkEnd, Notice, SchedulerDriver, Write};
 use crate::ids::{FrameworkId, Peer};
 use crate::log::Ballot;
-use crate::message::Reject;
 use crate::message::scheduler::{self, Call, CallId, ToScheduler};
+use crate::message::{FRAMEWORK_REMOVED, Reject};
 use crate::model::{FrameworkInfo, MasterInfo, TaskStatus};
 use alloc::format;
 use alloc::string::String;
@@ -38,11 +38,11 @@ impl SchedulerDriver {
         }
         match message {
             ToScheduler::Event(event) => self.on_event(event, cx),
-            ToScheduler::Alive { interval, masters } if self.is_subscribed() => {
+            ToScheduler::Alive { interval, masters } if self.is_subscribed() || self.has_joined => {
                 self.detector.learn(&masters);
                 self.watch.expect_alive(cx.now.mono, interval);
             }
-            ToScheduler::Alive { .. } => {}
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
             ToScheduler::Reply { id, result } => {
                 let ends = self.stopping.as_ref().is_some_and(|s| s.call == Some(id));
                 match result {
@@ -113,14 +113,16 @@ impl SchedulerDriver {
     /// Whether the leader's ballot is at least as high as that of all earlier leaders. If not,
     /// closes the connection: this leader was replaced, but may not have noticed it yet, and may
     /// report outdated task states.
-    fn is_taken_by(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> bool {
+    pub(super) fn is_taken_by(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> bool {
         if ballot < self.ballot {
             self.lose(LinkEnd::StaleLeader, cx);
             return false;
         }
         if ballot > self.ballot {
             self.ballot = ballot;
-            self.persist(Write::Leader(ballot), cx);
+            if !self.is_instance {
+                self.persist(Write::Leader(ballot), cx);
+            }
         }
         true
     }
@@ -224,6 +226,9 @@ impl SchedulerDriver {
             self.lose_for(wait, LinkEnd::NotLeading, cx);
             return;
         }
+        if self.is_standing_by() {
+            return self.on_instance_rejected(&reject, cx);
+        }
         if matches!(self.link, Link::Subscribing { call, .. } if call == id) {
             self.on_subscription_refused(&reject, cx);
             return;
@@ -248,6 +253,10 @@ impl SchedulerDriver {
             Reject::Busy(_) | Reject::NotSubscribed(_) => {
                 self.unanswered = self.unanswered.saturating_add(1);
                 self.lose(LinkEnd::Refused, cx);
+            }
+            // The next term has another framework.
+            Reject::Refused(why) if self.is_instance && why == FRAMEWORK_REMOVED => {
+                self.lose(LinkEnd::TermEnded, cx);
             }
             _ if self.stopping.is_some() => self.exit(cx),
             _ => {

@@ -78,7 +78,7 @@ impl SchedulerDriver {
                     retry_in: Duration::ZERO,
                 });
                 self.watch.asked_at().clone_into(&mut self.address);
-                self.subscribe(peer, cx);
+                self.begin(peer, cx);
             }
             Step::Follow(peer) => {
                 cx.push(Effect::Close { peer });

@@ -24,7 +24,7 @@ use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::Mirror;
 use crate::net::listener::{InboundNames, Incoming, accept, listen};
 use crate::net::masters::{ClusterIdentity, MasterLinks, Myself};
-use crate::net::{AGENT_QUEUE_MAX, FrameRoom, Links};
+use crate::net::{AGENT_QUEUE_MAX, FrameRoom, Links, SCHEDULER_QUEUE_MAX};
 use crate::node::counters::Counters;
 use crate::node::fresh_rng;
 use crate::node::master::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
@@ -449,7 +449,7 @@ fn ports(
         masters,
         wakers: Arc::clone(wakers),
         agents: Links::with_queue_max(AGENT_QUEUE_MAX),
-        schedulers: Links::default(),
+        schedulers: Links::with_queue_max(SCHEDULER_QUEUE_MAX),
         streams,
         leader: Leader::default(),
         requests: Requests::default(),

@@ -17,6 +17,10 @@ pub const QUEUE_MAX: usize = 16_384;
 /// records of the tasks.
 pub const AGENT_QUEUE_MAX: usize = 1 << 18;
 
+/// How many messages may wait for one scheduler. One RECONCILE is answered with a message for each
+/// of the framework's tasks.
+pub const SCHEDULER_QUEUE_MAX: usize = 1 << 19;
+
 #[derive(Debug)]
 struct Link<Out> {
     queue: mpsc::Sender<Out>,

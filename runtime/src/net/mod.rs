@@ -14,6 +14,6 @@ pub mod socket;
 
 pub use connection::{Conversation, converse};
 pub use framing::FrameError;
-pub use links::{AGENT_QUEUE_MAX, Links};
+pub use links::{AGENT_QUEUE_MAX, Links, SCHEDULER_QUEUE_MAX};
 pub use reader::{FrameReader, FrameRoom};
 pub use tepui_core::message::hello::{Hello, Kind};

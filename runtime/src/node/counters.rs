@@ -260,7 +260,7 @@ impl Counters {
                     self.statistics().accepting = None;
                 }
             }
-            ToScheduler::Alive { .. } => {}
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
         }
     }
 

@@ -1,1 +1,13 @@
 //! Simulated users of services and jobs, and the checks of their promises.
+
+mod ledger;
+
+use tepui_sim::framework::Schedulers;
+
+/// The replicated schedulers of this project, by the names under which scenarios start them.
+#[must_use]
+pub fn schedulers() -> Schedulers {
+    Schedulers::new()
+        .run_by("tepui sim run")
+        .with_replicated::<ledger::Customers>("ledger")
+}

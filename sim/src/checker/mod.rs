@@ -13,6 +13,7 @@ mod receipts;
 mod registry;
 mod table;
 mod tasks;
+mod terms;
 mod volumes;
 
 pub use ends::EndsChecker;
@@ -27,6 +28,7 @@ pub use receipts::ReceiptChecker;
 pub use registry::RegistryChecker;
 pub use table::{CLUSTER_INVARIANTS, known_invariants};
 pub use tasks::TaskChecker;
+pub use terms::TermChecker;
 pub use volumes::VolumeChecker;
 
 use crate::time::SimTime;

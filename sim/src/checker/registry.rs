@@ -51,6 +51,12 @@ impl RegistryChecker {
             registry.frameworks(),
             registry.operator(),
         ));
+        for (name, record) in registry.schedulers() {
+            hash.value(&(name, record.term(), record.stored(), record.bytes()));
+            if applied.0.is_multiple_of(64) {
+                hash.value(record);
+            }
+        }
         let digest = hash.finish() as u64;
         match self.digests.find(applied) {
             Some(known) => Broken::unless(*known == digest, "registry.replicas-agree", || {

@@ -181,6 +181,22 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
         "the invariants that a scheduler of another crate defines hold",
     ),
     (
+        "replicated.one-leader-per-term",
+        "no two instances of a replicated scheduler are elected in the same term",
+    ),
+    (
+        "replicated.old-terms-launch-nothing",
+        "a master launches no task for a term after it has stored a later one",
+    ),
+    (
+        "replicated.answered-once",
+        "an instance never answers a request twice",
+    ),
+    (
+        "replicated.instances-do-not-fail",
+        "no instance ends itself with an error",
+    ),
+    (
         "tasks.never-two-live-runs",
         "a task never has two running processes at the same time",
     ),
@@ -218,6 +234,7 @@ pub fn known_invariants() -> Vec<&'static str> {
     known.extend(master::leading::INVARIANTS.iter().map(|i| i.id));
     known.extend(agent::INVARIANTS.iter().map(|i| i.id));
     known.extend(scheduler::INVARIANTS.iter().map(|i| i.id));
+    known.extend(scheduler::replicated::INVARIANTS.iter().map(|i| i.id));
     known
 }
 

@@ -1,6 +1,7 @@
 //! Lets scenarios start schedulers of other crates by name.
 
 use super::{Framework, OwnPromises, Simulated, Start};
+use crate::replicated::{ReplicatedLogic, Users};
 use crate::scenario::{self, BadSetting, Settings, nearest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use tepui_core::scheduler::RecoverError;
 
 type Build = Arc<dyn Fn(Start<'_>) -> Result<Box<dyn Framework>, RecoverError> + Send + Sync>;
-type Configure = Arc<dyn Fn(&Settings) -> Result<OwnLogic, BadSetting> + Send + Sync>;
+type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync>;
 
 /// The logic of another crate's scheduler, with the settings of a scenario.
 #[derive(Clone)]
@@ -60,7 +61,9 @@ impl fmt::Debug for OwnLogic {
 /// A scenario then has `workload: [ { scheduler: { logic: mine, settings: { instances: 3 } } } ]`.
 #[derive(Clone, Default)]
 pub struct Schedulers {
-    known: BTreeMap<String, Configure>,
+    known: BTreeMap<String, Configure<OwnLogic>>,
+    replicated: BTreeMap<String, Configure<ReplicatedLogic>>,
+    command: Option<&'static str>,
 }
 
 impl Schedulers {
@@ -90,10 +93,34 @@ impl Schedulers {
         self
     }
 
-    /// Whether no scheduler was added.
+    /// Adds a [replicated scheduler](crate::replicated) with its users `U`.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.known.is_empty()
+    pub fn with_replicated<U: Users>(mut self, name: &str) -> Schedulers {
+        let configure = |settings: &Settings| {
+            let settings = scenario::apply(&U::Settings::default(), settings)?;
+            Ok(ReplicatedLogic::new::<U>(settings))
+        };
+        self.replicated.insert(name.to_owned(), Arc::new(configure));
+        self
+    }
+
+    /// Sets the shell command that runs scenarios with these schedulers, for reports of failures.
+    #[must_use]
+    pub const fn run_by(mut self, command: &'static str) -> Schedulers {
+        self.command = Some(command);
+        self
+    }
+
+    /// The shell command that runs scenarios with these schedulers.
+    pub(crate) fn command(&self) -> &'static str {
+        // The schedulers of another crate need the program that adds them.
+        let is_empty = self.known.is_empty() && self.replicated.is_empty();
+        let usual = if is_empty {
+            "tepui sim run"
+        } else {
+            "cargo run -- run"
+        };
+        self.command.unwrap_or(usual)
     }
 
     /// The logic of the scheduler with this name, with these settings.
@@ -102,34 +129,49 @@ impl Schedulers {
         name: &str,
         settings: &Settings,
     ) -> Result<OwnLogic, BadSetting> {
-        let Some(configure) = self.known.get(name) else {
-            let message = self.explain_unknown(name);
-            return Err(BadSetting { line: 0, message });
-        };
-        configure(settings)
+        configure(&self.known, name, settings)
     }
 
-    fn explain_unknown(&self, name: &str) -> String {
-        let known = self.known.keys().map(String::as_str);
-        if let Some(near) = nearest(name, known.clone()) {
-            return format!("no scheduler is called '{name}': did you mean '{near}'?");
-        }
-        if self.known.is_empty() {
-            return format!(
-                "no scheduler is called '{name}': this program has none of its own. Run the \
-                 scenario with the program that adds yours (sim/SCHEDULERS.md)"
-            );
-        }
-        let known: Vec<&str> = known.collect();
-        format!(
-            "no scheduler is called '{name}': there are {}",
-            known.join(", ")
-        )
+    /// The replicated scheduler with this name, with these settings.
+    pub(crate) fn configure_replicated(
+        &self,
+        name: &str,
+        settings: &Settings,
+    ) -> Result<ReplicatedLogic, BadSetting> {
+        configure(&self.replicated, name, settings)
     }
+}
+
+fn configure<T>(
+    known: &BTreeMap<String, Configure<T>>,
+    name: &str,
+    settings: &Settings,
+) -> Result<T, BadSetting> {
+    let Some(configure) = known.get(name) else {
+        let known: Vec<&str> = known.keys().map(String::as_str).collect();
+        let message = explain_unknown(name, &known);
+        return Err(BadSetting { line: 0, message });
+    };
+    configure(settings)
+}
+
+fn explain_unknown(name: &str, known: &[&str]) -> String {
+    if let Some(near) = nearest(name, known.iter().copied()) {
+        return format!("no scheduler is called '{name}': did you mean '{near}'?");
+    }
+    if known.is_empty() {
+        return format!(
+            "no scheduler is called '{name}': this program has none of its own. Run the scenario \
+             with the program that adds yours (sim/SCHEDULERS.md)"
+        );
+    }
+    let known = known.join(", ");
+    format!("no scheduler is called '{name}': there are {known}")
 }
 
 impl fmt::Debug for Schedulers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.known.keys()).finish()
+        let names = self.known.keys().chain(self.replicated.keys());
+        f.debug_set().entries(names).finish()
     }
 }

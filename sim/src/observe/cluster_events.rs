@@ -227,6 +227,7 @@ impl Observer {
                 ("master.asked-to-leave", Some("asked-to-leave"), true)
             }
             ClusterNotice::Operation { .. } => ("master.operation", Some("operation"), true),
+            ClusterNotice::Election { .. } => ("master.election", None, true),
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),
             ClusterNotice::Probe(probe) => (probe.name(), None, false),
         };
@@ -319,10 +320,14 @@ impl Observer {
                 let result = self.outcomes.on_leader((at, node), registry, outcome);
                 self.judge(at, node, result);
             }
-            ToAgent::Run { tasks, .. } if !self.operators.is_idle() => {
+            ToAgent::Run { tasks, .. } => {
                 for task in tasks {
-                    let result = self.operators.on_launch(&task.agent_id);
+                    let result = self.terms.on_run(registry, &task.task_id);
                     self.judge(at, node, result);
+                    if !self.operators.is_idle() {
+                        let result = self.operators.on_launch(&task.agent_id);
+                        self.judge(at, node, result);
+                    }
                 }
             }
             _ => {}

@@ -9,7 +9,7 @@ use tepui_core::log::{self, Action, Ballot, ChangeState, Demotion, Notice, Posit
 use tepui_core::master::Notice as MasterNotice;
 
 impl Observer {
-    pub(super) fn judge(&mut self, at: SimTime, node: NodeIndex, result: Result<(), Broken>) {
+    pub(crate) fn judge(&mut self, at: SimTime, node: NodeIndex, result: Result<(), Broken>) {
         if let Err(broken) = result {
             self.violate(at, node, broken.invariant, broken.found);
         }

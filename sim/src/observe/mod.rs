@@ -14,8 +14,8 @@ pub use witnesses::{Witness, Witnesses};
 
 use crate::checker::{
     EndsChecker, ExitChecker, LogChecker, MembershipChecker, OfferChecker, OperatorChecker,
-    OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker, Violation,
-    VolumeChecker,
+    OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker, TermChecker,
+    Violation, VolumeChecker,
 };
 use crate::framework::OwnPromises;
 use crate::node::{NodeIndex, Role};
@@ -145,6 +145,7 @@ pub const OCCURRENCES: &[&str] = &[
     "framework-failed-over",
     "framework-removed",
     "subscribed",
+    "instance-leads",
     "offered",
     "rescinded",
     "settled",
@@ -228,6 +229,8 @@ pub struct Observer {
     pub tasks: TaskChecker,
     /// Checks the promises about the requests of operators.
     pub operators: OperatorChecker,
+    /// Checks the terms of replicated schedulers.
+    pub terms: TermChecker,
     ends: EndsChecker,
     quota: QuotaChecker,
     outcomes: OutcomeChecker,
@@ -290,6 +293,7 @@ impl Observer {
             registry: RegistryChecker::default(),
             tasks: TaskChecker::default(),
             operators: OperatorChecker::default(),
+            terms: TermChecker::default(),
             ends: EndsChecker::default(),
             quota: QuotaChecker::default(),
             outcomes: OutcomeChecker::default(),

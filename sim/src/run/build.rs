@@ -67,6 +67,9 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
             world.observer.own_promises.insert(node, promises);
         }
     }
+    for scheduler in &plan.replicated {
+        scheduler.add_to(&mut world, seed, clock);
+    }
     let spares = world.masters()[plan.scenario.cluster.masters as usize..].to_vec();
     for spare in spares {
         // A spare master is started only when it is added to the masters.

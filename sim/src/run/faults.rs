@@ -252,7 +252,9 @@ impl Run<'_> {
         let now = self.world.now;
         let mut delivered = false;
         for node in self.hit(target, what) {
-            if self.world.node(node).process != Process::Down {
+            if *delivery == (Delivery::Stop { teardown: true }) && self.tear_down_group_of(node) {
+                delivered = true;
+            } else if self.world.node(node).process != Process::Down {
                 self.world.plan_local(now, node, delivery.clone());
                 delivered = true;
             }

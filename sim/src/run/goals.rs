@@ -1,16 +1,16 @@
 //! The goals that the cluster must reach after all faults are healed.
 
 use super::Run;
-use crate::framework::Framework;
 use crate::machine::SimNode;
 use crate::node::{NodeIndex, Role};
 use crate::scenario::{GOALS, Kind};
 use crate::time::SimTime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::log::Status;
 use tepui_core::model::TaskState;
+use tepui_core::scheduler::SchedulerDriver;
 
 /// The state of one goal.
 #[derive(Clone, Debug)]
@@ -45,7 +45,9 @@ impl Run<'_> {
             "leader" | "log.replicas-agree" => true,
             "masters.changed" => self.plan.scenario.cluster.spare_masters > 0,
             "agents.registered" => !self.plan.agents.is_empty(),
-            "frameworks.subscribed" | "tasks.all-running" => !self.plan.frameworks.is_empty(),
+            "frameworks.subscribed" | "tasks.all-running" => {
+                !self.plan.frameworks.is_empty() || !self.plan.replicated.is_empty()
+            }
             "operators.done" => self.plan.scenario.has_requests(),
             "log.stands-still" => false,
             _ => !log_only,
@@ -182,12 +184,12 @@ impl Run<'_> {
         let missing: Vec<NodeIndex> = self
             .machines(Role::Framework)
             .filter(|(_, machine)| {
-                !matches!(machine, SimNode::Framework(f) if f.driver().is_subscribed())
+                matches!(machine, SimNode::Framework(f) if !f.driver().is_subscribed())
             })
             .map(|(node, _)| node)
             .collect();
         if missing.is_empty() {
-            return Ok(());
+            return self.instances_agree();
         }
         Err(format!("not subscribed: {}", self.names(&missing)))
     }
@@ -198,19 +200,24 @@ impl Run<'_> {
                 if let Some(missing) = framework.missing() {
                     return Err(format!("{}: {missing}", self.names(&[node])));
                 }
-                self.knows_its_tasks(node, &**framework)?;
+                self.knows_its_tasks(node, framework.driver(), framework.tasks())?;
             }
         }
-        Ok(())
+        self.users_are_served()
     }
 
     /// Checks that a scheduler still has all of its running tasks in its list. A forgotten task
     /// would run for ever, and perhaps twice.
-    fn knows_its_tasks(&self, node: NodeIndex, framework: &dyn Framework) -> Result<(), String> {
-        let Some(id) = framework.driver().framework_id() else {
+    pub(super) fn knows_its_tasks(
+        &self,
+        node: NodeIndex,
+        driver: &SchedulerDriver,
+        tasks: Vec<(TaskId, Option<AgentId>)>,
+    ) -> Result<(), String> {
+        let Some(id) = driver.framework_id() else {
             return Ok(());
         };
-        let known: BTreeSet<TaskId> = framework.tasks().into_iter().map(|(id, _)| id).collect();
+        let known: BTreeSet<TaskId> = tasks.into_iter().map(|(id, _)| id).collect();
         let mut running = self.world.observer.tasks.running_of(id);
         match running.find(|task| !known.contains(*task)) {
             None => Ok(()),

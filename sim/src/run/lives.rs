@@ -134,7 +134,7 @@ impl Run<'_> {
     /// Ends a framework for good, by a call of its scheduler or by a request of an operator. Some
     /// time later, the scheduler starts again as a new framework.
     fn random_teardown(&mut self, node: NodeIndex, lasts: Duration) {
-        if self.world.node(node).process != Process::Up {
+        if self.tear_down_group_of(node) || self.world.node(node).process != Process::Up {
             return;
         }
         let names = self.names(&[node]);

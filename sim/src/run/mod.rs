@@ -14,6 +14,7 @@ mod outcome;
 mod plan;
 mod random;
 mod relay;
+mod replicated;
 mod requests;
 mod rolling;
 mod steady;
@@ -256,6 +257,7 @@ impl<'a> Run<'a> {
         }
         self.put_in_order();
         self.restore_lives();
+        self.world.heal_groups();
     }
 
     /// The nodes that must stay dead after the healing. With `core: majority`, these are the dead

@@ -1,25 +1,23 @@
 //! A plan: a scenario that is ready to run. All configurations are built and checked once, for all
 //! seeds.
 
+mod workload;
+
+use super::replicated;
 use super::targets::has_attribute;
 use crate::disk::DiskConfig;
-use crate::framework::{FrameworkSpec, Known, LogicSpec, Schedulers, reserver};
+use crate::framework::{FrameworkSpec, Schedulers};
 use crate::machine::AgentSpec;
 use crate::net::NetworkConfig;
 use crate::scenario::{
-    self, AgentGroup, Agents, Bad, BadSetting, FrameworkSettings, Kind, Scenario, Settings, Target,
-    Variant, Workload, numbered,
+    self, AgentGroup, Agents, Bad, BadSetting, Kind, Scenario, Settings, Target, Variant, Workload,
 };
 use std::path::Path;
-use tepui_core::frameworks::batch::{self, Arrivals};
-use tepui_core::frameworks::{TaskTemplate, execute, service};
 use tepui_core::ids::MasterId;
-use tepui_core::model::{
-    AgentInfo, Capabilities, CommandInfo, FrameworkInfo, Label, MasterInfo, Wants,
-};
+use tepui_core::model::{AgentInfo, MasterInfo};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
-use tepui_core::{agent, executor, log, master, scheduler};
+use tepui_core::{agent, executor, log, master};
 
 /// The masters of a cluster.
 #[derive(Clone, Debug)]
@@ -49,6 +47,7 @@ pub struct Plan {
     pub(super) masters: Masters,
     pub(super) agents: Vec<AgentSpec>,
     pub(super) frameworks: Vec<Framework>,
+    pub(super) replicated: Vec<replicated::Scheduler>,
     pub(super) network: NetworkConfig,
     pub(super) disks: DiskConfig,
     /// The names of the scenario's variants that this plan includes.
@@ -127,21 +126,20 @@ impl Plan {
         let masters = builder.masters()?;
         let agents = builder.agents()?;
         builder.check_attributes(&agents)?;
-        let mut frameworks = Vec::new();
+        let (mut frameworks, mut replicated) = (Vec::new(), Vec::new());
         for entry in &scenario.workload {
-            builder.frameworks(entry, &mut frameworks)?;
+            match entry {
+                Workload::Replicated(entry) => replicated.push(builder.replicated(entry)?),
+                entry => builder.frameworks(entry, &mut frameworks)?,
+            }
         }
         Ok(Plan {
             file: file.to_owned(),
-            // The schedulers of another crate need the program that adds them.
-            command: if schedulers.is_empty() {
-                "tepui sim run"
-            } else {
-                "cargo run -- run"
-            },
+            command: schedulers.command(),
             masters,
             agents,
             frameworks,
+            replicated,
             network: builder.network(),
             disks: builder.disks(),
             active: variants
@@ -318,152 +316,6 @@ impl Builder<'_> {
             }
         }
         Ok(())
-    }
-
-    fn frameworks(&self, entry: &Workload, into: &mut Vec<Framework>) -> Result<(), Bad> {
-        let (name, count, settings) = match entry {
-            Workload::Service(s) => (s.name.as_str(), s.frameworks, &s.framework),
-            Workload::Batch(b) => (b.name.as_str(), b.frameworks, &b.framework),
-            Workload::Execute(e) => (e.name.as_str(), e.frameworks, &e.framework),
-            Workload::Reserver(r) => (r.name.as_str(), r.frameworks, &r.framework),
-            Workload::Scheduler(s) => (s.name(), s.frameworks, &s.framework),
-            Workload::Append(_) => return Ok(()),
-        };
-        for name in numbered(name, count) {
-            let logic = match entry {
-                Workload::Service(service) => self.service(&name, service)?,
-                Workload::Batch(batch) => self.batch(&name, batch)?,
-                Workload::Execute(execute) => self.execute(&name, execute)?,
-                Workload::Reserver(reserver) => self.reserver(&name, reserver)?,
-                Workload::Scheduler(own) => self.own(&name, own)?,
-                Workload::Append(_) => unreachable!("returned above"),
-            };
-            let framework = self.framework(&name, settings, logic)?;
-            into.push(framework);
-        }
-        Ok(())
-    }
-
-    fn framework(
-        &self,
-        name: &str,
-        settings: &FrameworkSettings,
-        logic: LogicSpec,
-    ) -> Result<Framework, Bad> {
-        let cluster = &self.scenario.cluster;
-        let base = scheduler::Config::default();
-        let base = self.apply("cluster.scheduler", &base, &cluster.scheduler)?;
-        let config: scheduler::Config =
-            self.vary("scheduler", &base, &settings.scheduler, |v| &v.scheduler)?;
-        config.validate().map_err(|why| self.bad(name, why))?;
-        let role = Role::new(&settings.role).map_err(|why| self.bad("role", why))?;
-        let info = FrameworkInfo {
-            id: None,
-            user: String::from("root"),
-            name: name.to_owned(),
-            roles: vec![role],
-            failover_timeout: settings.failover_timeout.0,
-            checkpoint: settings.checkpoint,
-            capabilities: Capabilities {
-                partition_aware: settings.partition_aware,
-                task_killing_state: true,
-                ..Capabilities::default()
-            },
-            principal: None,
-            hostname: name.to_owned(),
-            webui_url: None,
-            wants: Wants::new(),
-            verbatim: std::sync::Arc::default(),
-        };
-        Ok(Framework {
-            name: name.to_owned(),
-            spec: FrameworkSpec {
-                config,
-                info,
-                logic,
-                masters: self.addresses(),
-            },
-        })
-    }
-
-    fn template(&self, name: &str, resources: &str, command: &str) -> Result<TaskTemplate, Bad> {
-        let resources = Resources::parse(resources, &Role::any())
-            .map_err(|why| self.bad(&format!("{name}: resources"), why))?;
-        Ok(TaskTemplate {
-            name: name.to_owned(),
-            resources,
-            command: CommandInfo::shell(command),
-            ..TaskTemplate::default()
-        })
-    }
-
-    fn service(&self, name: &str, entry: &scenario::Service) -> Result<LogicSpec, Bad> {
-        let mut task = self.template(name, &entry.resources, &entry.command)?;
-        if entry.ignores_sigterm {
-            task.labels.push(Label {
-                key: crate::host::STUBBORN_LABEL.to_owned(),
-                value: None,
-            });
-        }
-        let base = service::Config {
-            task,
-            instances: entry.instances,
-            ..service::Config::default()
-        };
-        let config: service::Config = self.vary(name, &base, &entry.settings, |v| &v.service)?;
-        config.validate().map_err(|why| self.bad(name, why))?;
-        Ok(LogicSpec::Known(Known::Service(config)))
-    }
-
-    fn batch(&self, name: &str, entry: &scenario::Batch) -> Result<LogicSpec, Bad> {
-        let random = batch::Random {
-            jobs: Some(entry.jobs),
-            interval: entry.every.0,
-            duration_min: entry.lasts.0.0,
-            duration_max: entry.lasts.1.0,
-            ..batch::Random::default()
-        };
-        let base = batch::Config {
-            task: self.template(name, &entry.resources, "true")?,
-            arrivals: Arrivals::Random(random),
-            ..batch::Config::default()
-        };
-        let config: batch::Config = self.vary(name, &base, &entry.settings, |v| &v.batch)?;
-        config.validate().map_err(|why| self.bad(name, why))?;
-        let jobs = Rng::from_seed(0, name);
-        Ok(LogicSpec::Known(Known::Batch(config, jobs)))
-    }
-
-    fn execute(&self, name: &str, entry: &scenario::Execute) -> Result<LogicSpec, Bad> {
-        let base = execute::Config {
-            task: self.template(name, &entry.resources, &entry.command)?,
-            instances: entry.instances,
-            ..execute::Config::default()
-        };
-        let config: execute::Config = self.apply(name, &base, &entry.settings)?;
-        config.validate().map_err(|why| self.bad(name, why))?;
-        Ok(LogicSpec::Known(Known::Execute(config)))
-    }
-
-    fn reserver(&self, name: &str, entry: &scenario::Reserver) -> Result<LogicSpec, Bad> {
-        let base = reserver::Config {
-            operations: entry.operations,
-            ..reserver::Config::default()
-        };
-        let config: reserver::Config = self.apply(name, &base, &entry.settings)?;
-        config.validate().map_err(|why| self.bad(name, why))?;
-        if entry.framework.role == "*" {
-            let why = "nothing can be reserved for '*': say framework: { role: NAME }";
-            return Err(self.bad(name, why));
-        }
-        let dice = Rng::from_seed(0, name);
-        Ok(LogicSpec::Known(Known::Reserver(config, dice)))
-    }
-
-    fn own(&self, name: &str, entry: &scenario::OwnScheduler) -> Result<LogicSpec, Bad> {
-        let logic = self.schedulers.configure(&entry.logic, &entry.settings);
-        let logic = logic.map_err(|bad| self.bad_setting(name, &bad))?;
-        Ok(LogicSpec::Own(logic))
     }
 
     fn network(&self) -> NetworkConfig {

@@ -128,6 +128,7 @@ impl Run<'_> {
             Workload::Execute(e) => &e.framework.role,
             Workload::Reserver(r) => &r.framework.role,
             Workload::Scheduler(s) => &s.framework.role,
+            Workload::Replicated(r) => &r.framework.role,
             Workload::Append(_) => unreachable!("a log has no frameworks"),
         });
         let roles: BTreeSet<&String> = roles.filter(|role| *role != "*").collect();

@@ -18,6 +18,7 @@ impl Run<'_> {
     pub(super) fn resolve(&mut self, target: &Target) -> Vec<NodeIndex> {
         match target {
             Target::Leader => self.leader().into_iter().collect(),
+            Target::LeaderOf(name) => self.leader_of(name).into_iter().collect(),
             Target::Followers => self.followers(),
             Target::RandomFollower => {
                 let all = self.followers();

@@ -124,6 +124,12 @@ fn check_names(scenario: &Scenario) -> Result<(), String> {
         let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
         return Err(format!("no node is called '{name}'{hint}"));
     }
+    for name in scenario.targets().into_iter().flat_map(Target::schedulers) {
+        let has = |entry: &Workload| matches!(entry, Workload::Replicated(r) if r.name() == name);
+        if !scenario.workload.iter().any(has) {
+            return Err(format!("no replicated scheduler is called '{name}'"));
+        }
+    }
     Ok(())
 }
 
@@ -226,6 +232,10 @@ mod tests {
                 "add: 2, remove: leader",
             ),
             ("expect: { at_most: { electoins: 1 } }", "elections"),
+            (
+                "faults: [ { at: 5s, crash: leader of jobs } ]",
+                "no replicated scheduler is called 'jobs'",
+            ),
             ("workload: [ { append: {} } ]", "kind log"),
         ] {
             let bad = fails(text);

@@ -35,7 +35,8 @@ pub use suggest::nearest;
 pub use target::Target;
 pub use variant::{VARIANTS_MAX, Variant};
 pub use workload::{
-    Append, Batch, Execute, FrameworkSettings, OwnScheduler, Reserver, Service, Workload, numbered,
+    Append, Batch, Execute, FrameworkSettings, OwnScheduler, ReplicatedScheduler, Reserver,
+    Service, Workload, numbered,
 };
 
 use crate::units::Span;

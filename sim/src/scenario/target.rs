@@ -14,6 +14,8 @@ pub enum Target {
     Leader,
     /// The masters that do not lead.
     Followers,
+    /// The instance that leads the replicated scheduler with this name.
+    LeaderOf(String),
     /// One node, by name.
     Named(String),
     /// This many nodes of a role, drawn at random.
@@ -35,7 +37,8 @@ pub enum Target {
 /// The valid forms, for error messages.
 const FORMS: &str = "leader, follower, followers, everyone, all agents, random agent, 3 agents, \
                      40% of agents, an attribute of agents such as rack=r1, or a node's name such \
-                     as master-1, agent-3 or a framework's";
+                     as master-1, agent-3 or a framework's, or leader of NAME for a replicated \
+                     scheduler";
 
 fn role(text: &str) -> Option<Role> {
     match text {
@@ -57,6 +60,7 @@ impl Target {
         let wrong = || format!("'{text}' names nobody: write {FORMS}");
         match words.as_slice() {
             ["leader"] => Ok(Target::Leader),
+            ["leader", "of", name] => Ok(Target::LeaderOf((*name).to_owned())),
             ["followers"] => Ok(Target::Followers),
             ["follower"] => Ok(Target::RandomFollower),
             ["everyone"] => Ok(Target::Everyone),
@@ -110,12 +114,22 @@ impl Target {
             cluster.agents.count(),
         );
         match self {
-            Target::Leader | Target::RandomFollower | Target::Named(_) => 1,
+            Target::Leader | Target::LeaderOf(_) | Target::RandomFollower | Target::Named(_) => 1,
             Target::Followers | Target::All(Role::Master) => masters,
             Target::Random(count, _) => *count,
             Target::Attribute(..) | Target::All(_) | Target::Share(..) => agents,
             Target::Everyone => masters + agents,
             Target::List(list) => list.iter().map(|one| one.count_max(cluster)).sum(),
+        }
+    }
+
+    /// The names of replicated schedulers that the target contains. The caller checks that the
+    /// scenario has them.
+    pub fn schedulers(&self) -> Vec<&str> {
+        match self {
+            Target::LeaderOf(name) => vec![name],
+            Target::List(list) => list.iter().flat_map(Target::schedulers).collect(),
+            _ => Vec::new(),
         }
     }
 
@@ -165,6 +179,7 @@ impl fmt::Display for Target {
         };
         match self {
             Target::Leader => f.write_str("leader"),
+            Target::LeaderOf(name) => write!(f, "leader of {name}"),
             Target::Followers => f.write_str("followers"),
             Target::RandomFollower => f.write_str("follower"),
             Target::Named(name) => f.write_str(name),

@@ -3,6 +3,7 @@
 use super::Settings;
 use crate::units::Span;
 use serde::Deserialize;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 /// One entry of the workload: one or more frameworks, or clients of the log.
@@ -19,6 +20,8 @@ pub enum Workload {
     Reserver(Reserver),
     /// A scheduler of another crate.
     Scheduler(OwnScheduler),
+    /// A scheduler that runs as several instances.
+    Replicated(ReplicatedScheduler),
     /// Appends values to the log of a cluster of kind `log`.
     Append(Append),
 }
@@ -188,6 +191,34 @@ impl OwnScheduler {
     }
 }
 
+/// A scheduler that runs as several instances; see [`crate::replicated`].
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReplicatedScheduler {
+    /// The name with which the scheduler was added to [`crate::framework::Schedulers`].
+    pub logic: String,
+    /// The scheduler's name. If absent, it is the name of the logic.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// How many instances there are. If there are several, a number is added to their names.
+    #[serde(default = "three")]
+    pub instances: NonZeroU32,
+    /// The settings that all frameworks have.
+    #[serde(default)]
+    pub framework: FrameworkSettings,
+    /// Changes to the settings that the scheduler's users define.
+    #[serde(default)]
+    pub settings: Settings,
+}
+
+impl ReplicatedScheduler {
+    /// The scheduler's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.name.as_ref().unwrap_or(&self.logic)
+    }
+}
+
 /// Clients of the log.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -206,6 +237,10 @@ pub struct Append {
 
 const fn one() -> u32 {
     1
+}
+
+const fn three() -> NonZeroU32 {
+    NonZeroU32::MIN.saturating_add(2)
 }
 
 const fn second() -> Span {
@@ -264,6 +299,7 @@ impl Workload {
             Workload::Execute(execute) => numbered(&execute.name, execute.frameworks),
             Workload::Reserver(reserver) => numbered(&reserver.name, reserver.frameworks),
             Workload::Scheduler(own) => numbered(own.name(), own.frameworks),
+            Workload::Replicated(own) => numbered(own.name(), own.instances.get()),
             Workload::Append(_) => Vec::new(),
         }
     }

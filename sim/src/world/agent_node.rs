@@ -302,6 +302,7 @@ impl World {
             let framework = &machine.launch.framework_id;
             self.observer
                 .on_process_end(self.now, executor, framework, task);
+            self.report_process_end(framework, task, None);
         }
         let container_id = machine.launch.container_id.clone();
         let host = &mut self.nodes[machine.agent.slot()].host;

@@ -69,6 +69,7 @@ impl World {
             Event::Resume { key, from } | Event::StallTimeout { key, from, .. } => {
                 self.end_of(key, from)
             }
+            Event::Users { group } => self.groups[group as usize].nodes()[0],
             Event::Dial { .. } | Event::Step { .. } => NodeIndex(0),
         }
     }

@@ -48,6 +48,7 @@ impl World {
             Some(SimNode::Agent(_)) => self.step_agent(index, delivery),
             Some(SimNode::Executor(_)) => self.step_executor(index, delivery),
             Some(SimNode::Framework(_)) => self.step_framework(index, delivery),
+            Some(SimNode::Instance(_)) => self.step_instance(index, delivery),
             None => return,
         }
         self.plan_tick(index);

@@ -79,6 +79,11 @@ pub enum Event {
         /// The key of the request in the slab of attempts to connect.
         attempt: u32,
     },
+    /// Something is due for the users of a replicated scheduler.
+    Users {
+        /// The index of the scheduler in [`World::groups`](super::World::groups).
+        group: u32,
+    },
     /// A step of the scenario.
     Step {
         /// The number of the step, given by the caller of `plan_step`.
@@ -217,6 +222,13 @@ pub enum Delivery {
         /// The encoded request.
         body: Arc<[u8]>,
     },
+    /// A user's request reaches an instance of a replicated scheduler.
+    Submit {
+        /// The request's id.
+        id: u64,
+    },
+    /// An instance of a replicated scheduler is asked to give up its leadership.
+    Abdicate,
     /// A scheduler is stopped.
     Stop {
         /// Whether the framework is ended for good as well.

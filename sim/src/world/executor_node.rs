@@ -58,6 +58,7 @@ impl World {
                 exits.on_exit(index, &framework, &task_id, status);
                 self.observer
                     .on_process_end(self.now, index, &framework, &task_id);
+                self.report_process_end(&framework, &task_id, Some(status));
                 Input::ProcessExited {
                     task_id,
                     status: Some(status),
@@ -133,6 +134,7 @@ impl World {
         let host = executor.agent;
         self.observer
             .on_process_start(self.now, (index, host), &framework, &task.task_id);
+        self.report_process_start((index, host), framework, task, serial);
         let started = self.now + self.hosts.spawn + self.lateness();
         let task_id = task.task_id.clone();
         let start = Delivery::ProcessStarted {

@@ -6,12 +6,14 @@ mod deliver;
 mod event;
 mod executor_node;
 mod framework_node;
+mod instance_node;
 mod log_node;
 mod master_node;
 mod process;
 mod releases;
 mod storage;
 mod stream;
+mod users;
 
 pub use bounds::{Bounds, NO_PROGRESS};
 pub use event::{Delivery, Event, Payload};
@@ -29,6 +31,7 @@ use crate::node::{Node, NodeIndex, Process, Role};
 use crate::observe::Observer;
 use crate::queue::Queue;
 use crate::record::Recorder;
+use crate::replicated::Group;
 use crate::slab::Slab;
 use crate::time::SimTime;
 use std::collections::BTreeMap;
@@ -50,7 +53,7 @@ pub struct Streams {
     pub sample: Rng,
     /// Targets and durations of faults.
     pub faults: Rng,
-    /// For random actions of clients. No code draws from this stream yet.
+    /// Which instance of a replicated scheduler receives a request.
     pub workload: Rng,
 }
 
@@ -76,7 +79,9 @@ pub struct World {
     pub now: SimTime,
     /// All nodes of the run, including dead ones.
     pub nodes: Vec<Node>,
-    /// The network between their hosts.
+    /// The replicated schedulers.
+    pub groups: Vec<Group>,
+    /// The network between the hosts of the nodes.
     pub net: Network,
     /// The normal behaviour of disks.
     pub disks: DiskConfig,
@@ -124,6 +129,7 @@ impl World {
         World {
             now: SimTime::ZERO,
             nodes: Vec::new(),
+            groups: Vec::new(),
             net: Network::new(network, root.fork("network")),
             disks,
             hosts: HostConfig::default(),
@@ -283,6 +289,7 @@ impl World {
                 }
             }
             Event::Dial { attempt } => self.on_dial(attempt),
+            Event::Users { group } => self.on_users_due(group as usize),
             Event::Step { .. } => unreachable!("steps are handed to the caller"),
         }
     }

@@ -159,6 +159,10 @@ impl World {
                     .expect("a scheduler reads what it wrote");
                 node.machine = Some(SimNode::Framework(framework));
             }
+            Spec::Instance(spec) => {
+                let instance = self.groups[spec.group].users().start(spec, &rng, now);
+                node.machine = Some(SimNode::Instance(instance));
+            }
             Spec::Executor => unreachable!("executors are started by their agents"),
         }
         self.plan_tick(index);
@@ -183,6 +187,7 @@ impl World {
             observer.on_log_durable(now, index, write);
         });
         self.observer.on_death(self.now, index);
+        self.fail_requests_of(index);
         self.drop_connections(index);
         if death == Death::Killed {
             self.break_links(index);

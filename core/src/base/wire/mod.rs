@@ -49,7 +49,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The version of the schema that this build writes.
-pub const VERSION: u16 = 4;
+pub const VERSION: u16 = 5;
 
 /// The oldest version that this build reads. Version 1 had another encoding.
 pub const OLDEST: u16 = 2;

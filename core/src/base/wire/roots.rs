@@ -4,7 +4,7 @@
 #[cfg(test)]
 use super::schema::Tracer;
 use crate::frameworks::{batch, execute, service};
-use crate::message::{agent as agents, executor, hello, scheduler as schedulers};
+use crate::message::{agent as agents, executor, hello, replicated, scheduler as schedulers};
 use crate::registry::{Batch, snapshot};
 use crate::{agent, log, scheduler};
 #[cfg(test)]
@@ -49,4 +49,5 @@ roots! {
     "service-request" service::Request;
     "service-record" service::record::Record;
     "service-snapshot" service::record::Snapshot;
+    "scheduler-transaction" replicated::Transaction;
 }

@@ -4,6 +4,7 @@ pub mod agent;
 pub mod executor;
 pub mod hello;
 pub mod operator;
+pub mod replicated;
 pub mod scheduler;
 
 use crate::model::MasterInfo;
@@ -44,6 +45,10 @@ pub enum Reject {
     #[error("{0}")]
     NoSuchFramework(String),
 }
+
+/// The text of [`Reject::Refused`] for a framework that was torn down or whose failover timeout
+/// expired, as in Mesos.
+pub const FRAMEWORK_REMOVED: &str = "Framework has been removed";
 
 fn whom_to_ask(leader: Option<&MasterInfo>) -> String {
     match leader {

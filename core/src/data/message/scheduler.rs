@@ -1,6 +1,6 @@
 //! Mesos' v1 scheduler API as data types: calls to the master and events from it.
 
-use super::Reject;
+use super::{Reject, replicated};
 use crate::ids::{AgentId, ExecutorId, FrameworkId, OfferId, OperationId, TaskId, UpdateId};
 use crate::log::Ballot;
 use crate::model::{
@@ -8,6 +8,7 @@ use crate::model::{
     OperationStatus, Reason, TaskState, TaskStatus,
 };
 use crate::resources::Role;
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -141,6 +142,9 @@ pub enum Call {
     },
     /// Requests resources. The content is ignored, as in Mesos' own allocator.
     Request,
+    /// A message of an instance of a replicated scheduler. It needs no subscription, and is
+    /// answered with a reply only if it is rejected.
+    Replicated(Box<replicated::ToMaster>),
 }
 
 impl Call {
@@ -286,4 +290,6 @@ pub enum ToScheduler {
         /// All masters.
         masters: Arc<[MasterInfo]>,
     },
+    /// A message to an instance of a replicated scheduler. Other schedulers never receive it.
+    Replicated(Box<replicated::ToInstance>),
 }

@@ -167,6 +167,13 @@ pub enum Notice {
     },
     /// A rare path was taken. Simulations that never take it do not test enough.
     Probe(Probe),
+    /// The leadership of a replicated scheduler has changed.
+    Election {
+        /// The scheduler's name.
+        name: String,
+        /// What happened, for operators.
+        what: String,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -345,6 +352,7 @@ impl fmt::Display for Notice {
                 agent_id,
                 state,
             } => write!(f, "operation {name} ({uuid}) on {agent_id} is {state}"),
+            Notice::Election { name, what } => write!(f, "scheduler {name}: {what}"),
             Notice::Ignored { what } => write!(f, "ignored: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.name()),
             of_agents => of_agents.fmt_of_agents(f),

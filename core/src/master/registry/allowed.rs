@@ -91,7 +91,8 @@ pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Re
         | Operation::MarkFrameworkAbsent { .. }
         | Operation::MarkFrameworkPresent { .. }
         | Operation::RemoveFramework { .. }
-        | Operation::RecordLedTime { .. } => Ok(()),
+        | Operation::RecordLedTime { .. }
+        | Operation::ChangeScheduler { .. } => Ok(()),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Applies batches of operations to the registry.
 
-use super::allowed;
 use super::batch::{Batch, Outcome, Void};
 use super::operation::{Operation, Reject};
 use super::registry::{Admission, Leader, REMOVED_AGENTS_MAX, Registry, Unreachable};
+use super::{allowed, schedulers};
 use crate::ids::AgentId;
 use crate::log::Ballot;
 use crate::model::{AgentInfo, MasterInfo};
@@ -104,6 +104,10 @@ impl Operation {
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. } => registry.frameworks.apply(self),
+            Operation::ChangeScheduler { name, change } => {
+                let (records, frameworks) = (&mut registry.schedulers, &registry.frameworks);
+                Ok(schedulers::apply(records, frameworks, name, change)?)
+            }
         }
     }
 }

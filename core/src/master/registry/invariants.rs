@@ -1,5 +1,5 @@
-use super::frameworks;
 use super::registry::Registry;
+use super::{frameworks, schedulers};
 use crate::invariant::{Cost, Invariant};
 use alloc::format;
 use alloc::string::String;
@@ -48,6 +48,13 @@ pub const INVARIANTS: &[Invariant<Registry>] = &[
               within their limits, and the machines are those of the maintenance schedule.",
         cost: Cost::Linear,
         holds: |registry| registry.operator_flaw().map_or(Ok(()), Err),
+    },
+    Invariant {
+        id: "registry.schedulers-are-bounded",
+        why: "The number of replicated schedulers and the size of their entries are bounded, and \
+              each size equals a recount.",
+        cost: Cost::Linear,
+        holds: |registry| schedulers::are_bounded(&registry.schedulers),
     },
 ];
 

@@ -2,9 +2,9 @@
 //! operations in the replicated log.
 //!
 //! It records the leader, which agents are admitted, unreachable, gone or removed, which frameworks
-//! have ended, and what operators have set (quotas, weights, maintenance, drained and deactivated
-//! agents). It does not contain tasks or offers, since agents report their tasks to a new leader
-//! themselves.
+//! have ended, what operators have set (quotas, weights, maintenance, drained and deactivated
+//! agents), and the leaders and entries of replicated schedulers. It does not contain tasks or
+//! offers, since agents report their tasks to a new leader themselves.
 //!
 //! - [`Registry`] is the state. Every replica has one and applies the same batches to it.
 //! - [`Operation`] is one change, [`Batch`] several under one compare-and-swap.
@@ -29,6 +29,7 @@ mod registrar;
     reason = "the state is named after what it is"
 )]
 mod registry;
+mod schedulers;
 pub mod snapshot;
 mod tombstones;
 
@@ -40,6 +41,9 @@ pub use operation::{Operation, Reject};
 pub use operator::OperatorState;
 pub use registrar::{Effect, Ending, REGISTRAR_INVARIANTS, Refused, Registrar};
 pub use registry::{Admission, AgentStanding, Leader, REMOVED_AGENTS_MAX, Registry, Unreachable};
+pub use schedulers::{
+    SCHEDULERS_MAX, SchedulerChange, SchedulerRecord, SchedulerRecords, SchedulerReject, Term,
+};
 pub use tombstones::Tombstones;
 
 #[cfg(test)]

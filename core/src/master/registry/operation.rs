@@ -1,8 +1,10 @@
+use super::schedulers::{SchedulerChange, SchedulerReject};
 use crate::ids::{AgentId, FrameworkId, MasterId};
 use crate::log::Ballot;
 use crate::model::{AgentInfo, DrainConfig, MachineId, MasterInfo, Quota, Window};
 use crate::resources::{Role, Scalar};
 use crate::time::Wall;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -138,6 +140,13 @@ pub enum Operation {
         /// The total time.
         led: Duration,
     },
+    /// Changes the record of a replicated scheduler.
+    ChangeScheduler {
+        /// The scheduler's name.
+        name: String,
+        /// The change.
+        change: SchedulerChange,
+    },
 }
 
 /// Why an operation was rejected. The result is the same on every replica, and the registry was not
@@ -200,6 +209,9 @@ pub enum Reject {
     /// The registry already records the maximum number of absent frameworks.
     #[error("too many frameworks are absent: the time-out of this one is not stored")]
     TooManyAbsent,
+    /// The change of a replicated scheduler is not allowed.
+    #[error(transparent)]
+    Scheduler(#[from] SchedulerReject),
 }
 
 impl Operation {
@@ -227,7 +239,8 @@ impl Operation {
             | Operation::MarkFrameworkAbsent { .. }
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
-            | Operation::RecordLedTime { .. } => None,
+            | Operation::RecordLedTime { .. }
+            | Operation::ChangeScheduler { .. } => None,
         }
     }
 

@@ -89,7 +89,8 @@ impl OperatorState {
             | Operation::MarkFrameworkAbsent { .. }
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
-            | Operation::RecordLedTime { .. } => {}
+            | Operation::RecordLedTime { .. }
+            | Operation::ChangeScheduler { .. } => {}
         }
     }
 

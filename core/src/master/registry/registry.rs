@@ -2,6 +2,7 @@ use super::config::Config;
 use super::frameworks::FrameworkRecords;
 use super::operation::{Operation, Reject};
 use super::operator::OperatorState;
+use super::schedulers::SchedulerRecords;
 use super::tombstones::Tombstones;
 use crate::ids::AgentId;
 use crate::log::Ballot;
@@ -30,6 +31,7 @@ pub struct Registry {
     pub(super) removed: Tombstones<AgentId>,
     pub(super) frameworks: FrameworkRecords,
     pub(super) operator: OperatorState,
+    pub(super) schedulers: SchedulerRecords,
     /// The ids of admitted and unreachable agents, by the nonce of their first registration.
     /// Snapshots omit this field, since it follows from the others.
     pub(super) registrations: BTreeMap<u64, AgentId>,
@@ -141,6 +143,12 @@ impl Registry {
     #[must_use]
     pub const fn operator(&self) -> &OperatorState {
         &self.operator
+    }
+
+    /// The records of replicated schedulers.
+    #[must_use]
+    pub const fn schedulers(&self) -> &SchedulerRecords {
+        &self.schedulers
     }
 
     /// The state of the agent `id`.

@@ -4,6 +4,7 @@
 use super::frameworks::{self, FrameworkRecords};
 use super::operator::OperatorState;
 use super::registry::{Admission, Leader, Registry, Unreachable};
+use super::schedulers::{self, SchedulerRecords};
 use super::tombstones::Tombstones;
 use crate::ids::AgentId;
 use crate::time::Wall;
@@ -40,6 +41,9 @@ pub enum SnapshotError {
     /// The settings of operators are inconsistent.
     #[error("the registry's snapshot holds what no operator can set: {0}")]
     Operator(String),
+    /// The record of a replicated scheduler is inconsistent.
+    #[error("the registry's snapshot has an invalid record of a scheduler: {0}")]
+    Scheduler(String),
 }
 
 /// The encoded form of a snapshot. The keys of maps are omitted where the values contain them.
@@ -54,6 +58,8 @@ pub(crate) struct Record<'a> {
     removed: Cow<'a, Tombstones<AgentId>>,
     frameworks: Cow<'a, FrameworkRecords>,
     cluster: u64,
+    #[serde(default)]
+    schedulers: Cow<'a, SchedulerRecords>,
 }
 
 /// Encodes a snapshot.
@@ -69,6 +75,7 @@ pub fn encode(registry: &Registry, format: &Format) -> Arc<[u8]> {
         removed: Cow::Borrowed(&registry.removed),
         frameworks: Cow::Borrowed(&registry.frameworks),
         cluster: registry.cluster,
+        schedulers: Cow::Borrowed(&registry.schedulers),
     }))
 }
 
@@ -88,6 +95,7 @@ pub fn decode(bytes: &[u8], format: &Format) -> Result<Registry, SnapshotError> 
         gone: record.gone.into_owned(),
         removed: record.removed.into_owned(),
         frameworks: record.frameworks.into_owned(),
+        schedulers: record.schedulers.into_owned(),
         ..Registry::default()
     };
     let mut gone = registry.gone.keys();
@@ -103,6 +111,7 @@ pub fn decode(bytes: &[u8], format: &Format) -> Result<Registry, SnapshotError> 
         registry.unreachable.insert(id, unreachable);
     }
     frameworks::ends_are_final(&registry.frameworks).map_err(SnapshotError::Framework)?;
+    schedulers::are_bounded(&registry.schedulers).map_err(SnapshotError::Scheduler)?;
     registry.operator = record.operator.into_owned();
     match registry.operator_flaw() {
         Some(flaw) => Err(SnapshotError::Operator(flaw)),

@@ -50,6 +50,13 @@ pub trait Replicated: Sized + 'static {
         step: &mut Step<Self::Output>,
     ) -> Self::Answer;
 
+    /// Whether the request may add to the stored state. Such requests are rejected while the state
+    /// is at its limit; all others, such as deletions, are still handled.
+    fn grows_state(request: &Self::Request) -> bool {
+        let _ = request;
+        false
+    }
+
     /// Called when [`Self::deadline`] is reached, and possibly earlier.
     fn on_tick(&mut self, now: Now, step: &mut Step<Self::Output>);
 

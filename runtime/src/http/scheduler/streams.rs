@@ -229,7 +229,7 @@ impl Streams {
                 }
             }
             // HTTP clients receive heartbeat events instead, at the interval that Mesos uses.
-            ToScheduler::Alive { .. } => {}
+            ToScheduler::Alive { .. } | ToScheduler::Replicated(_) => {}
             ToScheduler::Event(event) => {
                 if let Event::Subscribed { framework_id, .. } = &event {
                     stream.framework_id = Some(framework_id.clone());

@@ -26,8 +26,9 @@ const CALLS: [&str; 17] = [
     "request",
 ];
 
-const fn place_of_call(call: &Call) -> usize {
-    match call {
+/// `None` for a call that Mesos does not have.
+const fn place_of_call(call: &Call) -> Option<usize> {
+    Some(match call {
         Call::Subscribe { .. } => 0,
         Call::Teardown => 1,
         Call::Accept { .. } => 2,
@@ -45,7 +46,8 @@ const fn place_of_call(call: &Call) -> usize {
         Call::AcknowledgeOperationStatus { .. } => 14,
         Call::ReconcileOperations { .. } => 15,
         Call::Request => 16,
-    }
+        Call::Replicated(_) => return None,
+    })
 }
 
 /// The names of events, in the order of their counters.
@@ -183,8 +185,8 @@ impl Frameworks {
             self.nameless.insert(peer);
             return;
         }
-        if let Some(framework) = self.by_id.get_mut(id) {
-            framework.calls[place_of_call(call)] += 1;
+        if let (Some(framework), Some(place)) = (self.by_id.get_mut(id), place_of_call(call)) {
+            framework.calls[place] += 1;
             if let Call::Decline { offer_ids, .. } = call {
                 framework.offers_declined += offer_ids.len() as u64;
             }

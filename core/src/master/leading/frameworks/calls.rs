@@ -131,6 +131,10 @@ impl Leading {
             // Has no effect: the allocator makes offers to the framework with the smallest share,
             // not to one that requests resources.
             Call::Request => {}
+            Call::Replicated(_) => {
+                let why = "the master's node handles the messages of replicated schedulers";
+                return Err(Reject::Invalid(why.into()));
+            }
             call => return self.on_task_call(index, call, out),
         }
         Ok(())

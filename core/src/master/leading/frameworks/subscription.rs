@@ -4,11 +4,11 @@ use super::super::notice::{Notice, Probe};
 use super::super::out::Out;
 use super::super::{Leading, Owner, Timer};
 use super::validation;
-use crate::ids::Peer;
+use crate::ids::{FrameworkId, Peer};
 use crate::master::arena::FrameworkIndex;
-use crate::message::Reject;
 use crate::message::agent::ToAgent;
 use crate::message::scheduler::Event;
+use crate::message::{FRAMEWORK_REMOVED, Reject};
 use crate::model::FrameworkInfo;
 use crate::resources::Role;
 use crate::time::Now;
@@ -35,7 +35,7 @@ impl Leading {
         if let Some(id) = &info.id
             && self.frameworks.is_removed(id)
         {
-            return Err(Reject::Refused("Framework has been removed".into()));
+            return Err(Reject::Refused(FRAMEWORK_REMOVED.into()));
         }
         validation::suppressed(info, suppressed).map_err(Reject::Refused)?;
         let Some(id) = &info.id else {
@@ -77,6 +77,11 @@ impl Leading {
         let info = with_fixed_fields(&known.info, info);
         self.fail_over(index, peer, &info, suppressed, out);
         Ok(())
+    }
+
+    /// Draws an id that no framework has had. The framework begins when it subscribes with it.
+    pub(in crate::master) fn new_framework_id(&mut self) -> FrameworkId {
+        self.frameworks.next_id()
     }
 
     fn new_framework(&mut self, now: Now, info: &Arc<FrameworkInfo>) -> FrameworkIndex {

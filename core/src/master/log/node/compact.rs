@@ -21,6 +21,10 @@ const SERVED_MAX: usize = 2;
 /// until then.
 const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 
+/// The most bytes of entries that are kept although a snapshot contains them. Replicated schedulers
+/// fill whole batches, and each checkpoint of the journal repeats the entries that are kept.
+const RETAINED_BYTES_MAX: usize = 8 << 20;
+
 /// The snapshots of a node.
 #[derive(Clone, Debug, Default)]
 pub(in crate::master::log) struct Compaction {
@@ -125,9 +129,7 @@ impl Node {
             self.replica.install(&snapshot, out);
             out.notice(Notice::SnapshotInstalled { through });
         } else {
-            let begin = Position(through.next().0.saturating_sub(self.config.retain).max(1));
-            let begin = begin.max(self.replica.entries.begin());
-            self.replica.truncate(begin, out);
+            self.replica.truncate(self.first_retained(through), out);
         }
         let begin = self.replica.entries.begin();
         out.notice(Notice::Truncated { begin });
@@ -139,6 +141,21 @@ impl Node {
         self.after_apply(out);
         self.consider_voting(out);
         self.consider_return(out);
+    }
+
+    /// The first entry that is kept although the snapshot up to `through` contains it.
+    fn first_retained(&self, through: Position) -> Position {
+        let entries = &self.replica.entries;
+        let lowest = Position(through.next().0.saturating_sub(self.config.retain).max(1));
+        let lowest = lowest.max(entries.begin());
+        let mut bytes = 0;
+        let mut newest_first = (lowest.0..=through.0).rev().map(Position);
+        let too_many = newest_first.find(|position| {
+            let entry = entries.at(*position);
+            bytes += entry.map_or(0, |entry| entry.action.weight_bytes());
+            bytes > RETAINED_BYTES_MAX
+        });
+        too_many.map_or(lowest, Position::next)
     }
 
     pub(super) fn on_fetch_snapshot(

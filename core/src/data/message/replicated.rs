@@ -1,0 +1,141 @@
+//! The messages between the leading master and the instances of a
+//! [replicated scheduler](crate::scheduler::replicated). They use the instance's scheduler
+//! connection, and need tepui's own protocol.
+
+use crate::ids::FrameworkId;
+use crate::log::Ballot;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The longest name of a replicated scheduler.
+pub const NAME_BYTES_MAX: usize = 255;
+
+/// The longest address that an instance may advertise.
+pub const ADDRESS_BYTES_MAX: usize = 1 << 10;
+
+/// The longest key of an entry. All masters must use the same number.
+pub const KEY_BYTES_MAX: usize = 4 << 10;
+
+/// The largest value of an entry. All masters must use the same number.
+pub const VALUE_BYTES_MAX: usize = 32 << 20;
+
+/// The most bytes of keys and values that one scheduler may store, and the most bytes in one
+/// transaction. All masters must use the same number.
+pub const STATE_BYTES_MAX: u64 = 256 << 20;
+
+/// The largest [`Part`]. It fits into the smallest batch that the registry allows.
+pub const PART_BYTES_MAX: usize = 256 << 10;
+
+/// How many parts a leader may have sent that are not stored yet.
+pub const PARTS_IN_FLIGHT_MAX: usize = 8;
+
+/// How often an instance sends a [`ToMaster::Ping`]. Both sides measure silence in these intervals
+/// and not by the clock, so that a process that was stalled does not take its peer for silent.
+pub const PING_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After this many intervals without a message, the peer counts as silent.
+pub const SILENT_INTERVALS: u32 = 6;
+
+/// The value of an entry. Only the scheduler's logic reads it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Value(#[serde(with = "crate::wire::bytes")] pub Arc<[u8]>);
+
+/// Writes that are stored together or not at all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transaction {
+    /// New values, in ascending order of their keys. `None` deletes the entry.
+    pub writes: Vec<(String, Option<Value>)>,
+}
+
+/// A piece of an encoded [`Transaction`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The term of the leader that writes.
+    pub term: u64,
+    /// 1 for the first part of a term, then without gaps. A part that is repeated has no effect.
+    pub number: u64,
+    /// At most [`PART_BYTES_MAX`] bytes.
+    #[serde(with = "crate::wire::bytes")]
+    pub bytes: Arc<[u8]>,
+    /// Whether this part completes the transaction, which then takes effect.
+    pub is_last: bool,
+}
+
+/// From an instance to the leading master.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToMaster {
+    /// The first message of a connection. The instance is a candidate as long as it is connected.
+    Join {
+        /// The scheduler's name.
+        name: String,
+        /// A random number that identifies the process.
+        instance: u64,
+        /// Where other instances and clients reach it.
+        address: String,
+        /// The term that the instance requests to continue, if it led on its last connection.
+        term: Option<u64>,
+    },
+    /// Shows that the instance is alive, and requests a [`ToInstance::Pong`].
+    Ping {
+        /// Repeated in the answer.
+        number: u64,
+    },
+    /// The leader requests the next [`ToInstance::Entries`].
+    Fetch {
+        /// The last key that it has received.
+        after: Option<String>,
+    },
+    /// The leader stores a part.
+    Write(Part),
+}
+
+/// From the leading master to an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToInstance {
+    /// The instance does not lead. Sent again whenever the leader changes.
+    Standby {
+        /// The master's ballot.
+        ballot: Ballot,
+        /// The address of the instance that leads, if one is ready for requests.
+        leader: Option<String>,
+    },
+    /// The instance leads, in a new term or in the one that it requested to continue. The term and
+    /// the framework's id are stored.
+    Lead {
+        /// The master's ballot.
+        ballot: Ballot,
+        /// The term.
+        term: u64,
+        /// The id under which the instance must subscribe.
+        framework_id: FrameworkId,
+        /// The number of the last stored part of this term.
+        stored: u64,
+    },
+    /// The answer to a ping. If the instance leads, it still did when the ping arrived.
+    Pong {
+        /// The ping's number.
+        number: u64,
+    },
+    /// Stored entries, in ascending order of their keys.
+    Entries {
+        /// The entries.
+        entries: Vec<(String, Value)>,
+        /// Whether no entries follow.
+        is_last: bool,
+    },
+    /// Parts are durable.
+    Stored {
+        /// The number of the last durable part.
+        through: u64,
+        /// The size of all stored keys and values.
+        bytes: u64,
+    },
+    /// The instance's term or candidacy has ended, and the master closes the connection.
+    Dismissed {
+        /// The reason, for operators.
+        why: String,
+    },
+}

@@ -1,0 +1,310 @@
+//! Decides which instance of one replicated scheduler leads.
+
+use super::Context;
+use super::members::{Member, Members};
+use super::store::Access;
+use crate::ids::Peer;
+use crate::message::replicated::{Part, SILENT_INTERVALS, ToInstance};
+use crate::registry::{Registry, SchedulerChange, SchedulerRecord, Term};
+use crate::time::Time;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// How long a new master waits for the stored leader after the first other instance has joined.
+/// All instances notice a change of master at about the same time.
+const RESUME_WITHIN: Duration = Duration::from_millis(600);
+
+/// A leader may be silent for this many times longer if no other instance could replace it.
+const ALONE_FACTOR: u32 = 10;
+
+/// The state of the leadership.
+#[derive(Clone, Debug)]
+enum Seat {
+    /// This master is new, and the stored leader has not joined it yet.
+    Reserved { until: Time },
+    /// No connected instance leads. The stored leader may continue if it joins first.
+    Vacant,
+    /// The election of the instance on this connection is being stored.
+    Electing { peer: Peer },
+    /// The instance on this connection leads.
+    Taken { peer: Peer, access: Access },
+}
+
+/// The instances of one scheduler, and which of them leads.
+#[derive(Clone, Debug)]
+pub(super) struct Election {
+    name: String,
+    members: Members,
+    seat: Seat,
+    /// The leader's address as the standbys have it.
+    announced: Option<String>,
+}
+
+impl Election {
+    /// Call this when the first instance joins.
+    pub(super) fn new(name: &str, cx: &Context<'_>) -> Election {
+        let record = cx.registry().schedulers().get(name);
+        let until = cx.now().mono + RESUME_WITHIN;
+        Election {
+            name: String::from(name),
+            members: Members::default(),
+            seat: record.map_or(Seat::Vacant, |_| Seat::Reserved { until }),
+            announced: record.map(|record| record.term().address.clone()),
+        }
+    }
+
+    pub(super) const fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// The connection of the instance that leads.
+    pub(super) const fn leader(&self) -> Option<Peer> {
+        match self.seat {
+            Seat::Taken { peer, .. } => Some(peer),
+            Seat::Reserved { .. } | Seat::Vacant | Seat::Electing { .. } => None,
+        }
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Time> {
+        match self.seat {
+            Seat::Reserved { until } => Some(until),
+            Seat::Vacant | Seat::Electing { .. } | Seat::Taken { .. } => None,
+        }
+    }
+
+    pub(super) fn matches(&self, registry: &Registry) -> Result<(), String> {
+        let Seat::Taken { peer, access } = &self.seat else {
+            return Ok(());
+        };
+        let member = self.members.get(*peer);
+        let leads = member.map(|member| (access.term(), member.instance()));
+        let term = self.record(registry).map(SchedulerRecord::term);
+        let stored = term.map(|term| (term.number, term.instance));
+        if leads.is_some() && leads == stored {
+            return Ok(());
+        }
+        Err(format!("{}: {leads:?} leads, not {stored:?}", self.name))
+    }
+
+    fn record<'a>(&self, registry: &'a Registry) -> Option<&'a SchedulerRecord> {
+        registry.schedulers().get(&self.name)
+    }
+
+    /// The scheduler's record, unless its framework has ended.
+    fn living_record<'a>(&self, registry: &'a Registry) -> Option<&'a SchedulerRecord> {
+        let removed = registry.frameworks().removed();
+        let record = self.record(registry);
+        record.filter(|record| !removed.contains(&record.term().framework_id))
+    }
+
+    pub(super) fn on_any_message(&mut self, peer: Peer) {
+        self.members.on_message(peer);
+    }
+
+    /// `term` is the one that the instance requests to continue.
+    pub(super) fn on_join(
+        &mut self,
+        peer: Peer,
+        member: Member,
+        term: Option<u64>,
+        cx: &mut Context<'_>,
+    ) {
+        match self.members.find(member.instance()) {
+            // This message was delayed on a connection that the instance has given up.
+            Some(newer) if newer > peer => return cx.close(peer),
+            Some(older) => self.dismiss(older, "it has opened another connection", cx),
+            None => {}
+        }
+        let stored = self.living_record(cx.registry()).map(SchedulerRecord::term);
+        let is_free = matches!(self.seat, Seat::Reserved { .. } | Seat::Vacant);
+        let resumes = is_free
+            && stored.is_some_and(|stored| {
+                Some(stored.number) == term && stored.instance == member.instance()
+            });
+        // If the stored leader has stepped down or was restarted, there is no reason to wait.
+        let is_replaced = stored.is_none_or(|stored| stored.address == member.address());
+        self.members.insert(peer, member);
+        if resumes {
+            return self.install(peer, "continues", cx);
+        }
+        if is_free && is_replaced {
+            self.vacate(cx);
+        }
+        let (ballot, leader) = (cx.ballot(), self.announced.clone());
+        cx.send(peer, ToInstance::Standby { ballot, leader });
+        self.review(cx);
+    }
+
+    pub(super) fn on_disconnected(&mut self, peer: Peer, cx: &mut Context<'_>) {
+        self.remove(peer, "its connection was closed", cx);
+        self.review(cx);
+    }
+
+    /// The leader subscribes, so it has restored its state and handles requests.
+    pub(super) fn on_ready(&mut self, cx: &mut Context<'_>) {
+        if let Seat::Taken { peer, access } = &mut self.seat {
+            access.on_restored();
+            let member = self.members.get(*peer);
+            self.announce(member.map(|member| String::from(member.address())), cx);
+        }
+    }
+
+    pub(super) fn on_fetch(&mut self, peer: Peer, after: Option<&str>, cx: &mut Context<'_>) {
+        let record = self.record(cx.registry());
+        if let (Seat::Taken { access, .. }, Some(record)) = (&mut self.seat, record) {
+            cx.send(peer, access.fetch(record, after));
+        }
+    }
+
+    pub(super) fn on_write(&mut self, peer: Peer, part: Part, cx: &mut Context<'_>) {
+        let record = self.record(cx.registry());
+        let (Seat::Taken { access, .. }, Some(record)) = (&mut self.seat, record) else {
+            return;
+        };
+        match access.admit(record, &part) {
+            Ok(()) => cx.store(&self.name, SchedulerChange::Write(part)),
+            Err(why) => {
+                self.dismiss(peer, &why, cx);
+                self.review(cx);
+            }
+        }
+    }
+
+    pub(super) fn on_written(
+        &mut self,
+        part: &Part,
+        result: Result<(), String>,
+        cx: &mut Context<'_>,
+    ) {
+        let (peer, record) = match (&self.seat, self.record(cx.registry())) {
+            (Seat::Taken { peer, access }, Some(record)) if access.term() == part.term => {
+                (*peer, record)
+            }
+            // The writer is no longer connected, or its term has ended.
+            _ => return,
+        };
+        if let Err(why) = result {
+            self.dismiss(peer, &format!("a write failed: {why}"), cx);
+            return self.review(cx);
+        }
+        let (through, bytes) = (part.number, record.bytes());
+        cx.send(peer, ToInstance::Stored { through, bytes });
+    }
+
+    pub(super) fn on_elected(&mut self, result: Result<(), String>, cx: &mut Context<'_>) {
+        let Seat::Electing { peer } = self.seat else {
+            return;
+        };
+        self.seat = Seat::Vacant;
+        match result {
+            Ok(()) if self.members.contains(peer) => self.install(peer, "is elected for", cx),
+            Ok(()) => self.review(cx),
+            // The registry would reject another candidate too. The next tick tries again.
+            Err(why) => self.dismiss(peer, &format!("its election failed: {why}"), cx),
+        }
+    }
+
+    /// An interval has ended. Closes the connections of silent instances.
+    pub(super) fn count_silence(&mut self, cx: &mut Context<'_>) {
+        self.members.count_silence();
+        let limit = |peer| match &self.seat {
+            Seat::Taken {
+                peer: leader,
+                access,
+            } if *leader == peer => {
+                let factor = if self.members.len() == 1 {
+                    ALONE_FACTOR
+                } else {
+                    1
+                };
+                SILENT_INTERVALS * factor + access.intervals_to_restore()
+            }
+            _ => SILENT_INTERVALS,
+        };
+        let members = self.members.iter();
+        let silent = members.filter(|(peer, member)| member.silent() > limit(*peer));
+        for peer in silent.map(|(peer, _)| peer).collect::<Vec<Peer>>() {
+            self.dismiss(peer, "it was silent for too long", cx);
+        }
+    }
+
+    /// Begins an election if one is due.
+    pub(super) fn review(&mut self, cx: &mut Context<'_>) {
+        if self.deadline().is_some_and(|at| at <= cx.now().mono) {
+            self.vacate(cx);
+        }
+        let (Seat::Vacant, Some((peer, member))) = (&self.seat, self.members.candidate()) else {
+            return;
+        };
+        let registry = cx.registry();
+        let before = self.record(registry).map(SchedulerRecord::term);
+        let term = Term {
+            number: before.map_or(0, |term| term.number) + 1,
+            instance: member.instance(),
+            address: String::from(member.address()),
+            framework_id: match self.living_record(registry) {
+                Some(record) => record.term().framework_id.clone(),
+                None => cx.new_framework_id(),
+            },
+        };
+        self.seat = Seat::Electing { peer };
+        cx.store(&self.name, SchedulerChange::Elect(term));
+    }
+
+    /// Makes the instance on `peer` the leader. The registry must record it.
+    fn install(&mut self, peer: Peer, verb: &str, cx: &mut Context<'_>) {
+        let record = self.record(cx.registry());
+        let record = record.expect("the leader's term is stored");
+        let Term {
+            number, address, ..
+        } = record.term();
+        let access = Access::new(record);
+        self.seat = Seat::Taken { peer, access };
+        cx.notice(&self.name, format!("{address} {verb} term {number}"));
+        let lead = ToInstance::Lead {
+            ballot: cx.ballot(),
+            term: *number,
+            framework_id: record.term().framework_id.clone(),
+            stored: record.stored(),
+        };
+        cx.send(peer, lead);
+    }
+
+    fn dismiss(&mut self, peer: Peer, why: &str, cx: &mut Context<'_>) {
+        if self.members.contains(peer) {
+            let text = String::from(why);
+            cx.send(peer, ToInstance::Dismissed { why: text });
+            cx.close(peer);
+            self.remove(peer, why, cx);
+        }
+    }
+
+    fn remove(&mut self, peer: Peer, why: &str, cx: &mut Context<'_>) {
+        let member = self.members.remove(peer);
+        if let Some(member) = member.filter(|_| self.leader() == Some(peer)) {
+            let address = member.address();
+            cx.notice(&self.name, format!("{address} no longer leads: {why}"));
+            self.vacate(cx);
+        }
+    }
+
+    fn vacate(&mut self, cx: &mut Context<'_>) {
+        self.seat = Seat::Vacant;
+        self.announce(None, cx);
+    }
+
+    fn announce(&mut self, leader: Option<String>, cx: &mut Context<'_>) {
+        if self.announced == leader {
+            return;
+        }
+        for (peer, _) in self.members.iter() {
+            if Some(peer) != self.leader() {
+                let (ballot, leader) = (cx.ballot(), leader.clone());
+                cx.send(peer, ToInstance::Standby { ballot, leader });
+            }
+        }
+        self.announced = leader;
+    }
+}

@@ -1,0 +1,96 @@
+//! The connected instances of one replicated scheduler, and for how long each has been silent.
+
+use crate::ids::Peer;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+/// How many instances of one scheduler may be connected.
+pub(super) const MEMBERS_MAX: usize = 64;
+
+/// A connected instance.
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    instance: u64,
+    address: String,
+    /// The number of intervals that have ended since its last message.
+    silent: u32,
+}
+
+impl Member {
+    pub(super) const fn new(instance: u64, address: String) -> Member {
+        Member {
+            instance,
+            address,
+            silent: 0,
+        }
+    }
+
+    pub(super) const fn instance(&self) -> u64 {
+        self.instance
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub(super) const fn silent(&self) -> u32 {
+        self.silent
+    }
+}
+
+/// Instances by their connections.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Members(BTreeMap<Peer, Member>);
+
+impl Members {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn contains(&self, peer: Peer) -> bool {
+        self.0.contains_key(&peer)
+    }
+
+    pub(super) fn get(&self, peer: Peer) -> Option<&Member> {
+        self.0.get(&peer)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Peer, &Member)> {
+        self.0.iter().map(|(peer, member)| (*peer, member))
+    }
+
+    /// The connection of a process.
+    pub(super) fn find(&self, instance: u64) -> Option<Peer> {
+        let found = self.iter().find(|(_, member)| member.instance == instance);
+        found.map(|(peer, _)| peer)
+    }
+
+    /// The instance to elect: the oldest connection among the least silent ones. An instance that
+    /// has abdicated has the newest connection, so it is elected only if there is no other.
+    pub(super) fn candidate(&self) -> Option<(Peer, &Member)> {
+        // One interval may end between two pings of a healthy instance.
+        self.iter()
+            .min_by_key(|(_, member)| member.silent.saturating_sub(1))
+    }
+
+    pub(super) fn insert(&mut self, peer: Peer, member: Member) {
+        self.0.insert(peer, member);
+    }
+
+    pub(super) fn remove(&mut self, peer: Peer) -> Option<Member> {
+        self.0.remove(&peer)
+    }
+
+    pub(super) fn on_message(&mut self, peer: Peer) {
+        if let Some(member) = self.0.get_mut(&peer) {
+            member.silent = 0;
+        }
+    }
+
+    /// An interval has ended.
+    pub(super) fn count_silence(&mut self) {
+        for member in self.0.values_mut() {
+            member.silent += 1;
+        }
+    }
+}

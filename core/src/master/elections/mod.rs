@@ -1,0 +1,227 @@
+//! Elects the leaders of [replicated schedulers](crate::scheduler::replicated), and serves their
+//! reads and writes. This state exists only while the master leads.
+//!
+//! # Why two instances never act at once
+//! - An election is an operation of the registry, and the registry rejects the writes of every
+//!   other term.
+//! - Before an election begins, the previous leader's connection is closed. That ends its
+//!   subscription, and so its calls.
+//! - Only the connection of the current term may subscribe under the scheduler's framework id.
+//!
+//! Timeouts decide only when an election begins. Safety does not depend on them.
+
+mod context;
+mod election;
+mod members;
+mod store;
+
+pub(super) use context::Context;
+
+use super::leading;
+use crate::ids::Peer;
+use crate::message::Reject;
+use crate::message::replicated::{
+    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, PING_INTERVAL, ToInstance, ToMaster,
+};
+use crate::message::scheduler::{self, Call};
+use crate::registry::{self, Operation, SCHEDULERS_MAX};
+use crate::time::Time;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use election::Election;
+use members::{MEMBERS_MAX, Member};
+
+/// The instances of all replicated schedulers that are connected to this master.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Elections {
+    by_name: BTreeMap<String, Election>,
+    /// When the next interval of silence is counted; `None` while no instance is connected.
+    count_at: Option<Time>,
+}
+
+impl Elections {
+    /// Handles an input that concerns a replicated scheduler, and passes all others on to the
+    /// leader's state machine.
+    pub(super) fn handle(&mut self, input: leading::Input, cx: &mut Context<'_>) {
+        match input {
+            leading::Input::FromScheduler { peer, message } => self.on_call(peer, message, cx),
+            leading::Input::Stored {
+                operation: Operation::ChangeScheduler { name, change },
+                result,
+            } => {
+                let result = result.map_err(|why| why.to_string());
+                self.on_stored(&name, &change, result, cx);
+            }
+            leading::Input::StoreRefused {
+                operation: Operation::ChangeScheduler { name, change },
+                why,
+            } => self.on_stored(&name, &change, Err(why.to_string()), cx),
+            leading::Input::Disconnected { peer } => {
+                cx.pass(input);
+                if let Some(election) = self.of(peer) {
+                    election.on_disconnected(peer, cx);
+                }
+            }
+            leading::Input::Tick => {
+                cx.pass(input);
+                self.on_tick(cx);
+            }
+            input => cx.pass(input),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let elections = self.by_name.values().filter_map(Election::deadline);
+        elections.chain(self.count_at).min()
+    }
+
+    /// Checks that every connection that leads belongs to the instance that the registry records.
+    pub(super) fn matches(&self, registry: &registry::Registry) -> Result<(), String> {
+        let mut elections = self.by_name.values();
+        elections.try_for_each(|election| election.matches(registry))
+    }
+
+    fn of(&mut self, peer: Peer) -> Option<&mut Election> {
+        let mut elections = self.by_name.values_mut();
+        elections.find(|election| election.members().contains(peer))
+    }
+
+    fn on_call(&mut self, peer: Peer, message: scheduler::ToMaster, cx: &mut Context<'_>) {
+        if let Some(election) = self.of(peer) {
+            election.on_any_message(peer);
+        }
+        let result = match message.call {
+            Call::Replicated(call) => self.on_instance(peer, *call, cx),
+            _ => match self.admit(peer, &message.call, cx) {
+                Ok(()) => return cx.pass(leading::Input::FromScheduler { peer, message }),
+                Err(reject) => Err(reject),
+            },
+        };
+        if let Err(reject) = result {
+            cx.reject(peer, message.id, reject);
+        }
+    }
+
+    /// Rejects a subscription as the framework of a replicated scheduler, unless its leader sends it.
+    fn admit(&mut self, peer: Peer, call: &Call, cx: &mut Context<'_>) -> Result<(), Reject> {
+        let Call::Subscribe { framework, .. } = call else {
+            return Ok(());
+        };
+        let mut records = cx.registry().schedulers().iter();
+        let id = framework.id.as_ref();
+        let Some((name, _)) = records.find(|(_, record)| Some(&record.term().framework_id) == id)
+        else {
+            return Ok(());
+        };
+        match self.by_name.get_mut(name) {
+            Some(election) if election.leader() == Some(peer) => {
+                election.on_ready(cx);
+                Ok(())
+            }
+            _ => Err(Reject::NotSubscribed(format!(
+                "only the elected instance of the replicated scheduler '{name}' may subscribe as \
+                 this framework"
+            ))),
+        }
+    }
+
+    fn on_instance(
+        &mut self,
+        peer: Peer,
+        call: ToMaster,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reject> {
+        let election = self.of(peer);
+        match (call, election) {
+            (
+                ToMaster::Join {
+                    name,
+                    instance,
+                    address,
+                    term,
+                },
+                None,
+            ) => return self.join(peer, &name, Member::new(instance, address), term, cx),
+            (ToMaster::Join { .. }, Some(_)) => {
+                return Err(Reject::Invalid("this connection has joined already".into()));
+            }
+            (ToMaster::Ping { number }, Some(_)) => cx.send(peer, ToInstance::Pong { number }),
+            (ToMaster::Fetch { after }, Some(election)) if election.leader() == Some(peer) => {
+                election.on_fetch(peer, after.as_deref(), cx);
+            }
+            (ToMaster::Write(part), Some(election)) if election.leader() == Some(peer) => {
+                election.on_write(peer, part, cx);
+            }
+            _ => return Err(Reject::NotSubscribed("this instance does not lead".into())),
+        }
+        Ok(())
+    }
+
+    fn join(
+        &mut self,
+        peer: Peer,
+        name: &str,
+        member: Member,
+        term: Option<u64>,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Reject> {
+        if name.is_empty() || name.len() > NAME_BYTES_MAX {
+            let why = format!("a scheduler's name must have 1 to {NAME_BYTES_MAX} bytes");
+            return Err(Reject::Invalid(why));
+        }
+        if member.address().len() > ADDRESS_BYTES_MAX {
+            let why = format!("an instance's address must have at most {ADDRESS_BYTES_MAX} bytes");
+            return Err(Reject::Invalid(why));
+        }
+        let records = cx.registry().schedulers();
+        if !self.by_name.contains_key(name) && !records.contains_key(name) {
+            let unstored = self.by_name.keys().filter(|n| !records.contains_key(*n));
+            if records.len() + unstored.count() >= SCHEDULERS_MAX {
+                let why = registry::SchedulerReject::TooMany.to_string();
+                return Err(Reject::Refused(why));
+            }
+        }
+        let election = self.by_name.entry(String::from(name));
+        let election = election.or_insert_with(|| Election::new(name, cx));
+        if election.members().len() >= MEMBERS_MAX {
+            let why = format!("'{name}' has {MEMBERS_MAX} instances: stop one of them first");
+            return Err(Reject::Busy(why));
+        }
+        election.on_join(peer, member, term, cx);
+        self.count_at.get_or_insert(cx.now().mono + PING_INTERVAL);
+        Ok(())
+    }
+
+    fn on_stored(
+        &mut self,
+        name: &str,
+        change: &registry::SchedulerChange,
+        result: Result<(), String>,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(election) = self.by_name.get_mut(name) else {
+            return;
+        };
+        match change {
+            registry::SchedulerChange::Elect(_) => election.on_elected(result, cx),
+            registry::SchedulerChange::Write(part) => election.on_written(part, result, cx),
+        }
+    }
+
+    fn on_tick(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now().mono;
+        let counts = self.count_at.is_some_and(|at| at <= now);
+        for election in self.by_name.values_mut() {
+            if counts {
+                election.count_silence(cx);
+            }
+            election.review(cx);
+        }
+        if counts {
+            let mut elections = self.by_name.values();
+            let has_members = elections.any(|election| election.members().len() > 0);
+            self.count_at = has_members.then_some(now + PING_INTERVAL);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! The registry's records of [replicated schedulers](crate::scheduler::replicated): which instance
+//! leads, and the entries that it has stored.
+//!
+//! A transaction may be larger than a batch, so it arrives in parts. These are staged until the
+//! last one has arrived. An election discards the staged parts of the previous term.
+
+use super::frameworks::FrameworkRecords;
+use crate::ids::FrameworkId;
+use crate::message::replicated::{
+    KEY_BYTES_MAX, Part, STATE_BYTES_MAX, Transaction, VALUE_BYTES_MAX, Value,
+};
+use crate::wire;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// How many replicated schedulers a cluster may have. All replicas must use the same number.
+pub const SCHEDULERS_MAX: usize = 16;
+
+/// The leadership of one instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Term {
+    /// 1 for the first leader, then without gaps.
+    pub number: u64,
+    /// The random number that identifies the leader's process.
+    pub instance: u64,
+    /// The address that the leader advertises.
+    pub address: String,
+    /// The framework as which the leader subscribes. It changes only after the framework has ended.
+    pub framework_id: FrameworkId,
+}
+
+/// A change of one scheduler's record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SchedulerChange {
+    /// Begins the next term.
+    Elect(Term),
+    /// Stores a part of a transaction.
+    Write(Part),
+}
+
+/// Why a [`SchedulerChange`] was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
+pub enum SchedulerReject {
+    /// The change belongs to another term.
+    #[error("term {term} does not fit the current term {current}")]
+    Term {
+        /// The term of the change.
+        term: u64,
+        /// The stored term.
+        current: u64,
+    },
+    /// An earlier part is missing.
+    #[error("part {number} does not follow part {stored}")]
+    Gap {
+        /// The part's number.
+        number: u64,
+        /// The number of the last stored part.
+        stored: u64,
+    },
+    /// The state or the transaction would exceed [`STATE_BYTES_MAX`].
+    #[error("{0} bytes exceed the limit of {STATE_BYTES_MAX} for one scheduler: delete something")]
+    Full(u64),
+    /// The transaction is invalid.
+    #[error("the transaction is invalid: {0}")]
+    Invalid(String),
+    /// There are [`SCHEDULERS_MAX`] other schedulers.
+    #[error("the cluster has {SCHEDULERS_MAX} replicated schedulers: use one of their names")]
+    TooMany,
+    /// The election would replace a framework that has not ended, and orphan its tasks.
+    #[error("the scheduler still has framework {0}")]
+    HasFramework(FrameworkId),
+}
+
+/// The registry's record of one replicated scheduler.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SchedulerRecord {
+    term: Term,
+    /// The number of the last stored part of this term.
+    stored: u64,
+    /// The parts of the transaction that is not complete yet.
+    staged: Vec<Value>,
+    entries: BTreeMap<String, Value>,
+    /// The size of the keys and values in `entries`.
+    bytes: u64,
+}
+
+fn size(key: &str, value: Option<&Value>) -> u64 {
+    value.map_or(0, |value| (key.len() + value.0.len()) as u64)
+}
+
+impl SchedulerRecord {
+    /// The latest term.
+    #[must_use]
+    pub const fn term(&self) -> &Term {
+        &self.term
+    }
+
+    /// The number of the last stored part of the latest term.
+    #[must_use]
+    pub const fn stored(&self) -> u64 {
+        self.stored
+    }
+
+    /// The entries of all complete transactions.
+    #[must_use]
+    pub const fn entries(&self) -> &BTreeMap<String, Value> {
+        &self.entries
+    }
+
+    /// The size of all keys and values.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn write(&mut self, part: &Part) -> Result<(), SchedulerReject> {
+        let (number, stored) = (part.number, self.stored);
+        if number <= stored {
+            // A leader repeats its unconfirmed parts on each new connection.
+            return Ok(());
+        }
+        if number != stored + 1 {
+            return Err(SchedulerReject::Gap { number, stored });
+        }
+        let pieces = self.staged.iter().map(|staged| &*staged.0);
+        let pieces: Vec<&[u8]> = pieces.chain([&*part.bytes]).collect();
+        let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        if bytes > STATE_BYTES_MAX {
+            return Err(SchedulerReject::Full(bytes));
+        }
+        if part.is_last {
+            let transaction = wire::decode(&pieces.concat());
+            self.commit(transaction.map_err(|why| SchedulerReject::Invalid(why.to_string()))?)?;
+            self.staged.clear();
+        } else {
+            self.staged.push(Value(part.bytes.clone()));
+        }
+        self.stored = number;
+        Ok(())
+    }
+
+    fn commit(&mut self, transaction: Transaction) -> Result<(), SchedulerReject> {
+        let writes = transaction.writes;
+        if !writes.is_sorted_by(|a, b| a.0 < b.0) {
+            let why = String::from("its keys are not in ascending order");
+            return Err(SchedulerReject::Invalid(why));
+        }
+        let mut bytes = self.bytes;
+        for (key, value) in &writes {
+            let lengths = (key.len(), value.as_ref().map_or(0, |value| value.0.len()));
+            if lengths.0 > KEY_BYTES_MAX || lengths.1 > VALUE_BYTES_MAX {
+                return Err(SchedulerReject::Invalid(format!(
+                    "a key and its value have {lengths:?} bytes, and the limits are \
+                     ({KEY_BYTES_MAX}, {VALUE_BYTES_MAX})"
+                )));
+            }
+            bytes = bytes.saturating_sub(size(key, self.entries.get(key)));
+            bytes += size(key, value.as_ref());
+        }
+        if bytes > STATE_BYTES_MAX {
+            return Err(SchedulerReject::Full(bytes));
+        }
+        self.bytes = bytes;
+        for (key, value) in writes {
+            match value {
+                Some(value) => self.entries.insert(key, value),
+                None => self.entries.remove(&key),
+            };
+        }
+        Ok(())
+    }
+}
+
+/// The records of all replicated schedulers, by their names.
+pub type SchedulerRecords = BTreeMap<String, SchedulerRecord>;
+
+/// Applies a change to the record of the scheduler `name`.
+pub(super) fn apply(
+    records: &mut SchedulerRecords,
+    frameworks: &FrameworkRecords,
+    name: &str,
+    change: &SchedulerChange,
+) -> Result<(), SchedulerReject> {
+    let current = records.get(name).map_or(0, |record| record.term.number);
+    let is_full = records.len() >= SCHEDULERS_MAX;
+    let stale = |term| Err(SchedulerReject::Term { term, current });
+    match (change, records.get_mut(name)) {
+        (SchedulerChange::Write(part), Some(record)) if part.term == current => record.write(part),
+        (SchedulerChange::Write(part), _) => stale(part.term),
+        (SchedulerChange::Elect(term), _) if term.number != current + 1 => stale(term.number),
+        (SchedulerChange::Elect(term), Some(record)) => {
+            let before = &record.term.framework_id;
+            if *before != term.framework_id && !frameworks.removed().contains(before) {
+                return Err(SchedulerReject::HasFramework(before.clone()));
+            }
+            record.term = term.clone();
+            record.stored = 0;
+            record.staged.clear();
+            Ok(())
+        }
+        (SchedulerChange::Elect(_), None) if is_full => Err(SchedulerReject::TooMany),
+        (SchedulerChange::Elect(term), None) => {
+            let record = SchedulerRecord {
+                term: term.clone(),
+                stored: 0,
+                staged: Vec::new(),
+                entries: BTreeMap::new(),
+                bytes: 0,
+            };
+            records.insert(String::from(name), record);
+            Ok(())
+        }
+    }
+}
+
+/// Checks that the records are within their limits, and that their sizes equal a recount.
+pub(super) fn are_bounded(records: &SchedulerRecords) -> Result<(), String> {
+    if records.len() > SCHEDULERS_MAX {
+        return Err(format!("{} replicated schedulers", records.len()));
+    }
+    for (name, record) in records {
+        let entries = record.entries.iter();
+        let bytes: u64 = entries.map(|(key, value)| size(key, Some(value))).sum();
+        if bytes != record.bytes || bytes > STATE_BYTES_MAX {
+            let counted = record.bytes;
+            return Err(format!("{name} has {bytes} bytes, and counts {counted}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! The settings of one instance.
+
+use crate::message::replicated::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, STATE_BYTES_MAX};
+use crate::scheduler::{self, ConfigError};
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The settings of one instance of a replicated scheduler.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Config {
+    /// Instances with the same name share one state, one framework and one leader.
+    pub name: String,
+    /// Where other instances and clients reach this instance, such as `host:8080`.
+    pub address: String,
+    /// The settings of the scheduler driver.
+    pub driver: scheduler::Config,
+    /// While this many answers and outputs wait for the masters, requests are rejected as busy.
+    pub waiting_max: usize,
+    /// While this many bytes of writes wait for the masters, requests are rejected as busy.
+    pub unconfirmed_bytes_max: usize,
+    /// From this size of the stored state on, requests that add to it are rejected. It is below the
+    /// masters' limit, so that there is room for the states of tasks and for deletions.
+    pub state_bytes_max: u64,
+}
+
+impl Config {
+    /// The defaults.
+    #[must_use]
+    pub fn new(name: &str, address: &str) -> Config {
+        Config {
+            name: String::from(name),
+            address: String::from(address),
+            driver: scheduler::Config {
+                // One step may launch or kill all tasks of a large cluster.
+                calls_parked_max: 1 << 20,
+                completed_tasks_max: 1 << 14,
+                // Pings show whether the master is alive, and a new connection may cost the term.
+                registration_backoff_factor: Duration::from_secs(30),
+                ..scheduler::Config::default()
+            },
+            waiting_max: 1 << 19,
+            unconfirmed_bytes_max: 48 << 20,
+            state_bytes_max: STATE_BYTES_MAX / 4 * 3,
+        }
+    }
+
+    /// Checks every setting.
+    ///
+    /// # Errors
+    /// Names the first invalid field.
+    pub fn validate(&self) -> Result<(), ConfigError> {
+        let texts = [
+            ("name", &self.name, NAME_BYTES_MAX),
+            ("address", &self.address, ADDRESS_BYTES_MAX),
+        ];
+        for (field, text, most) in texts {
+            if text.is_empty() || text.len() > most {
+                let why = format!("must have 1 to {most} bytes, but has {}", text.len());
+                return Err(ConfigError { field, why });
+            }
+        }
+        self.driver.validate()
+    }
+}

@@ -1,0 +1,45 @@
+use crate::ids::Peer;
+use crate::message::scheduler::ToScheduler;
+use serde::{Deserialize, Serialize};
+
+/// What happens to an instance. `R` is the logic's type of requests.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Input<R> {
+    /// The node's deadline was reached.
+    Tick,
+    /// A connection that the node requested is open.
+    Connected {
+        /// The connection.
+        peer: Peer,
+    },
+    /// A connection broke, or could not be opened.
+    Disconnected {
+        /// The connection.
+        peer: Peer,
+    },
+    /// A message from the master.
+    FromMaster {
+        /// The connection.
+        peer: Peer,
+        /// The message.
+        message: ToScheduler,
+    },
+    /// A request for the logic. Exactly one [`Effect::Answer`](super::Effect::Answer) follows.
+    Request {
+        /// Chosen by the caller, and repeated in the answer.
+        id: u64,
+        /// The request.
+        request: R,
+    },
+    /// Confirms what the caller has read from the logic before this input. Exactly one
+    /// [`Effect::Barrier`](super::Effect::Barrier) follows.
+    Barrier {
+        /// Chosen by the caller, and repeated in the answer.
+        id: u64,
+    },
+    /// Gives up the leadership, once the pending writes are stored. Another instance is elected if
+    /// one is connected, otherwise this one again. Does nothing on a standby.
+    Abdicate,
+    /// Abdicates, and then ends the process. The tasks continue.
+    Stop,
+}

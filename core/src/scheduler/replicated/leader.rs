@@ -1,0 +1,154 @@
+//! The state of the leading instance: its logic, and the results that wait for the masters.
+
+use super::{Config, Context, Effect, EffectOf, Failure, Replicated, Step, Writer};
+use crate::durable::{Parked, WriteSequence};
+use crate::scheduler::{self, SchedulerDriver};
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+/// A logic, and what its steps have produced that is not released yet.
+#[derive(Clone, Debug)]
+pub(super) struct Leader<L: Replicated> {
+    logic: L,
+    writer: Writer,
+    /// Answers and outputs that wait for writes. The driver numbers the same writes for its calls.
+    after_writes: Parked<EffectOf<L>>,
+    /// Answers without writes, which first wait for the answer to the ping with this number.
+    after_ping: VecDeque<(u64, EffectOf<L>)>,
+    stored_bytes: u64,
+}
+
+impl<L: Replicated> Leader<L> {
+    pub(super) fn new(logic: L, term: u64, stored_bytes: u64) -> Leader<L> {
+        Leader {
+            logic,
+            writer: Writer::new(term),
+            after_writes: Parked::default(),
+            after_ping: VecDeque::new(),
+            stored_bytes,
+        }
+    }
+
+    pub(super) const fn logic(&self) -> &L {
+        &self.logic
+    }
+
+    pub(super) const fn writer(&self) -> &Writer {
+        &self.writer
+    }
+
+    pub(super) const fn writer_mut(&mut self) -> &mut Writer {
+        &mut self.writer
+    }
+
+    pub(super) const fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// The number of answers and outputs that are not released yet.
+    pub(super) fn waiting(&self) -> usize {
+        self.after_writes.len() + self.after_ping.len()
+    }
+
+    /// Checks the limits before a request or, without `request`, a barrier is handled.
+    pub(super) fn admit(
+        &self,
+        config: &Config,
+        request: Option<&L::Request>,
+    ) -> Result<(), Failure> {
+        let unconfirmed = self.writer.bytes();
+        let is_congested = request.is_some() && unconfirmed >= config.unconfirmed_bytes_max;
+        if is_congested || self.waiting() >= config.waiting_max {
+            return Err(Failure::Busy);
+        }
+        let limit = config.state_bytes_max;
+        let bytes = self.stored_bytes + unconfirmed as u64;
+        if bytes >= limit && request.is_some_and(L::grows_state) {
+            return Err(Failure::Full { bytes, limit });
+        }
+        Ok(())
+    }
+
+    /// Runs one step of the logic. Returns its result, and whether it wrote anything.
+    pub(super) fn step<T>(
+        &mut self,
+        driver: &mut SchedulerDriver,
+        driver_cx: &mut scheduler::Context<'_>,
+        cx: &mut Context<'_, L>,
+        run: impl FnOnce(&mut L, &mut Step<L::Output>) -> T,
+    ) -> (T, bool) {
+        let mut step = Step::default();
+        let result = run(&mut self.logic, &mut step);
+        let writes = !step.writes.is_empty();
+        if writes {
+            let sequence = self.after_writes.issue();
+            assert_eq!(sequence, driver.issue_write(), "both count the same steps");
+            self.writer.add(sequence, step.writes);
+        }
+        for call in step.calls {
+            driver.on_logic_call(call, driver_cx);
+        }
+        for output in step.outputs {
+            self.release_after_writes(Effect::Output(output), cx);
+        }
+        (result, writes)
+    }
+
+    pub(super) fn release_after_writes(&mut self, effect: EffectOf<L>, cx: &mut Context<'_, L>) {
+        if let Some(effect) = self.after_writes.park(effect) {
+            cx.push(effect);
+        }
+    }
+
+    /// Holds an answer until the ping `number` is answered and all writes before that are stored.
+    pub(super) fn release_after_ping(&mut self, number: u64, effect: EffectOf<L>) {
+        self.after_ping.push_back((number, effect));
+    }
+
+    pub(super) fn on_pong(&mut self, number: u64, cx: &mut Context<'_, L>) {
+        let answered = self.after_ping.partition_point(|(ping, _)| *ping <= number);
+        for (_, effect) in self.after_ping.drain(..answered).collect::<Vec<_>>() {
+            self.release_after_writes(effect, cx);
+        }
+    }
+
+    /// The parts up to `through` are stored, and the state has `bytes` if that is known. Returns the
+    /// last step that this completes.
+    pub(super) fn on_stored(
+        &mut self,
+        through: u64,
+        bytes: Option<u64>,
+        cx: &mut Context<'_, L>,
+    ) -> Option<WriteSequence> {
+        self.stored_bytes = bytes.unwrap_or(self.stored_bytes);
+        let completed = self.writer.on_stored(through)?;
+        self.after_writes.persisted(completed);
+        while let Some(effect) = self.after_writes.pop() {
+            cx.push(effect);
+        }
+        Some(completed)
+    }
+
+    /// Drops the logic and the outputs that wait, and fails the answers that wait.
+    pub(super) fn end(mut self, cx: &mut Context<'_, L>) {
+        let not_leading = || Failure::NotLeading { leader: None };
+        self.after_writes.persisted(self.after_writes.issued());
+        let written = core::iter::from_fn(|| self.after_writes.pop());
+        let written = written.map(|effect| (effect, Failure::UnknownOutcome));
+        let unwritten = self.after_ping.into_iter();
+        let unwritten = unwritten.map(|(_, effect)| (effect, not_leading()));
+        for (effect, failure) in written.chain(unwritten) {
+            match effect {
+                Effect::Answer { id, .. } => {
+                    let result = Err(failure);
+                    cx.push(Effect::Answer { id, result });
+                }
+                Effect::Barrier { id, .. } => {
+                    let result = Err(not_leading());
+                    cx.push(Effect::Barrier { id, result });
+                }
+                _ => {}
+            }
+        }
+    }
+}

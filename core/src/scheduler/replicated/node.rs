@@ -1,0 +1,308 @@
+//! One instance of a replicated scheduler: passes events and requests to the logic while it leads.
+
+mod election;
+
+use super::leader::Leader;
+use super::session::Session;
+use super::{
+    Config, Context, Effect, EffectOf, Entries, Failure, INVARIANTS, Input, Replicated, Step,
+};
+use crate::ids::FrameworkId;
+use crate::invariant::{Cost, Violation, check};
+use crate::machine::Machine;
+use crate::model::FrameworkInfo;
+use crate::outbox::Outbox;
+use crate::rng::Rng;
+use crate::scheduler::{self, Event, SchedulerDriver};
+use crate::time::{Now, Time};
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// How often an event may cause further events within one input. The rest waits for the next one.
+const SETTLE_ROUNDS_MAX: usize = 8;
+
+/// How long a leader that abdicates waits for its last writes.
+const LEAVE_WITHIN: core::time::Duration = core::time::Duration::from_secs(3);
+
+/// What an instance does now.
+#[derive(Clone, Debug)]
+enum Role<L: Replicated> {
+    Standby,
+    /// It was elected, and fetches the entries.
+    Loading {
+        term: u64,
+        entries: Entries,
+    },
+    Leading(Box<Leader<L>>),
+}
+
+/// One instance of the replicated scheduler with the logic `L`.
+#[derive(Clone, Debug)]
+pub struct ReplicatedNode<L: Replicated> {
+    config: Config,
+    logic_config: L::Config,
+    rng: Rng,
+    session: Session,
+    role: Role<L>,
+    /// The leader's address and whether it is this instance, as last reported.
+    reported: (Option<String>, bool),
+    /// Set while the instance abdicates: when it stops waiting for its last writes.
+    leave_at: Option<Time>,
+    is_stopping: bool,
+}
+
+impl<L: Replicated> ReplicatedNode<L> {
+    /// The capacity that a caller's outbox needs for the effects of one input.
+    pub const EFFECTS_MAX: usize = 1 << 23;
+
+    /// Creates an instance that looks for the leading master at once. `config` must have passed
+    /// [`Config::validate`], and `masters` must not be empty. The id in `info` is ignored, because
+    /// the masters store it. `rng` must produce other numbers at each start.
+    #[must_use]
+    pub fn new(
+        config: Config,
+        logic: L::Config,
+        info: FrameworkInfo,
+        rng: &Rng,
+        masters: Vec<String>,
+        now: Now,
+    ) -> ReplicatedNode<L> {
+        ReplicatedNode {
+            session: Session::new(&config, info, rng, masters, now),
+            config,
+            logic_config: logic,
+            rng: rng.fork("logic"),
+            role: Role::Standby,
+            reported: (None, false),
+            leave_at: None,
+            is_stopping: false,
+        }
+    }
+
+    /// The instance's settings.
+    #[must_use]
+    pub const fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The logic, while this instance leads. It may show writes that are not stored yet: confirm a
+    /// read with [`Input::Barrier`].
+    #[must_use]
+    pub fn logic(&self) -> Option<&L> {
+        self.leading().map(Leader::logic)
+    }
+
+    /// The address of the leading instance, which may be this one; `None` if it is not known.
+    #[must_use]
+    pub fn leader(&self) -> Option<&str> {
+        self.reported.0.as_deref()
+    }
+
+    /// The term, while this instance leads.
+    #[must_use]
+    pub fn term(&self) -> Option<u64> {
+        self.leading().map(|leader| leader.writer().term())
+    }
+
+    /// The framework's id, while this instance leads.
+    #[must_use]
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.leading().and(self.driver().framework_id())
+    }
+
+    /// The size of all stored keys and values while this instance leads, otherwise zero.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.leading().map_or(0, Leader::stored_bytes)
+    }
+
+    /// Whether this instance leads, and all writes of its logic are stored.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        let leader = self.leading();
+        leader.is_some_and(|leader| leader.writer().is_empty())
+    }
+
+    /// The driver, for inspection.
+    #[must_use]
+    pub const fn driver(&self) -> &SchedulerDriver {
+        self.session.driver()
+    }
+
+    /// The violated invariants of the instance and of its logic.
+    #[must_use]
+    pub fn violations(&self, cost: Cost) -> Vec<Violation> {
+        let mut found = check(scheduler::INVARIANTS, self.driver(), cost);
+        if let Some(leader) = self.leading() {
+            found.extend(check(INVARIANTS, leader.writer(), cost));
+            found.extend(check(L::INVARIANTS, leader.logic(), cost));
+        }
+        found
+    }
+
+    fn leading(&self) -> Option<&Leader<L>> {
+        match &self.role {
+            Role::Leading(leader) => Some(leader),
+            Role::Standby | Role::Loading { .. } => None,
+        }
+    }
+
+    /// The leader's state, if its logic may take steps.
+    fn acting(&self) -> Option<&Leader<L>> {
+        self.leading().filter(|_| self.leave_at.is_none())
+    }
+
+    /// Runs one step if the logic may take steps. Returns its result, and whether it wrote.
+    fn step<T>(
+        &mut self,
+        cx: &mut Context<'_, L>,
+        run: impl FnOnce(&mut L, &mut Step<L::Output>) -> T,
+    ) -> Option<(T, bool)> {
+        let (Role::Leading(leader), None) = (&mut self.role, self.leave_at) else {
+            return None;
+        };
+        let (driver, mut driver_cx) = self.session.drive(cx.now);
+        Some(leader.step(driver, &mut driver_cx, cx, run))
+    }
+
+    fn admit(&self, request: Option<&L::Request>) -> Result<(), Failure> {
+        match self.acting() {
+            Some(leader) => leader.admit(&self.config, request),
+            None => Err(Failure::NotLeading {
+                leader: self.reported.0.clone().filter(|_| !self.reported.1),
+            }),
+        }
+    }
+
+    fn on_request(&mut self, id: u64, request: L::Request, cx: &mut Context<'_, L>) {
+        if let Err(failure) = self.admit(Some(&request)) {
+            let result = Err(failure);
+            return cx.push(Effect::Answer { id, result });
+        }
+        let now = cx.now;
+        let stepped = self.step(cx, |logic, step| logic.on_request(now, request, step));
+        let (answer, wrote) = stepped.expect("only a leader admits requests");
+        let result = Ok(answer);
+        self.release(Effect::Answer { id, result }, wrote, cx);
+    }
+
+    fn on_barrier(&mut self, id: u64, cx: &mut Context<'_, L>) {
+        match self.admit(None) {
+            Ok(()) => self.release(Effect::Barrier { id, result: Ok(()) }, false, cx),
+            result => cx.push(Effect::Barrier { id, result }),
+        }
+    }
+
+    /// Releases an answer once the master has confirmed that this instance leads. A stored write
+    /// shows that; without one, a ping is needed.
+    fn release(&mut self, answer: EffectOf<L>, wrote: bool, cx: &mut Context<'_, L>) {
+        if let Role::Leading(leader) = &mut self.role {
+            if wrote {
+                leader.release_after_writes(answer, cx);
+            } else {
+                leader.release_after_ping(self.session.request_ping(), answer);
+            }
+        }
+    }
+
+    fn on_tick(&mut self, cx: &mut Context<'_, L>) {
+        let now = cx.now;
+        if self.session.on_tick(now) {
+            self.on_masters_silent(cx);
+        }
+        if self.acting().is_some() {
+            self.session.subscribe(now);
+        }
+        self.step(cx, |logic, step| logic.on_tick(now, step));
+    }
+
+    /// Passes the driver's events to the logic.
+    fn settle(&mut self, cx: &mut Context<'_, L>) {
+        for _ in 0..SETTLE_ROUNDS_MAX {
+            let events = self.session.take_events();
+            if events.is_empty() {
+                return;
+            }
+            for event in events {
+                self.deliver(&event, cx);
+            }
+        }
+    }
+
+    fn deliver(&mut self, event: &Event, cx: &mut Context<'_, L>) {
+        let now = cx.now;
+        let stepped = self.step(cx, |logic, step| logic.on_event(now, event, step));
+        // An update that no logic has handled is not acknowledged, so the next leader receives it.
+        let (Some(_), Role::Leading(leader)) = (stepped, &self.role) else {
+            return;
+        };
+        let (driver, mut driver_cx) = self.session.drive(now);
+        if let Event::Update { status } = event {
+            driver.on_handled(status, &mut driver_cx);
+        } else if matches!(event, Event::Subscribed { .. }) && driver.is_subscribed() {
+            driver.reconcile(leader.logic().tasks(), &mut driver_cx);
+        }
+    }
+
+    /// Sends the parts that the window has room for.
+    fn send_parts(&mut self, now: Now) {
+        if let Role::Leading(leader) = &mut self.role {
+            while self.session.holds_term()
+                && let Some(part) = leader.writer_mut().next_part()
+            {
+                self.session.write(part, now);
+            }
+        }
+    }
+}
+
+impl<L: Replicated> Machine for ReplicatedNode<L> {
+    type Input = Input<L::Request>;
+    type Effect = EffectOf<L>;
+
+    fn handle(&mut self, now: Now, input: Self::Input, fx: &mut Outbox<Self::Effect>) {
+        let cx = &mut Context::<L> { now, fx };
+        if self.driver().is_ended() {
+            return;
+        }
+        match input {
+            Input::Tick => self.on_tick(cx),
+            Input::Connected { peer } => self.session.on_connected(peer, now),
+            Input::Disconnected { peer } => self.session.on_disconnected(peer, now),
+            Input::FromMaster { peer, message } => {
+                if let Some(message) = self.session.on_message(peer, message, now) {
+                    self.on_message(message, cx);
+                }
+            }
+            Input::Request { id, request } => self.on_request(id, request, cx),
+            Input::Barrier { id } => self.on_barrier(id, cx),
+            Input::Abdicate | Input::Stop => {
+                self.is_stopping |= matches!(input, Input::Stop);
+                if !matches!(self.role, Role::Standby) {
+                    self.leave_at.get_or_insert(now.mono + LEAVE_WITHIN);
+                }
+            }
+        }
+        self.settle(cx);
+        self.send_parts(now);
+        self.review(cx);
+        self.session.flush(&self.config, self.term(), cx);
+        let violations = self.violations(Cost::Constant);
+        assert!(violations.is_empty(), "invariants broken: {violations:?}");
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let session = self.session.deadline()?;
+        let logic = self.acting().and_then(|leader| {
+            // The subscription waits for a tick of its own. Restoring the logic may have taken
+            // longer than the master has for its answer.
+            let subscribes = self.session.may_subscribe().then_some(Time::ZERO);
+            subscribes.or_else(|| leader.logic().deadline())
+        });
+        [logic, self.leave_at, Some(session)]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+}

@@ -1,0 +1,78 @@
+//! Decides when an instance pings the master, and counts for how long the master has been silent.
+
+use crate::message::replicated::{PING_INTERVAL, SILENT_INTERVALS};
+use crate::time::Time;
+
+/// The pings of one instance. Their numbers continue across connections.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pings {
+    interval_ends: Time,
+    /// The number of intervals that have ended since a leading master last sent a message.
+    silent: u32,
+    /// The same, but since the current connection was opened at the earliest.
+    silent_here: u32,
+    sent: u64,
+    /// The last ping that was answered, or was sent on an earlier connection.
+    settled: u64,
+    /// The number of the last ping that must be sent without waiting for an interval.
+    requested: u64,
+}
+
+impl Pings {
+    pub(super) const fn deadline(&self) -> Time {
+        self.interval_ends
+    }
+
+    /// Returns whether an interval has ended. After a stall, only one interval is counted.
+    pub(super) fn on_tick(&mut self, now: Time) -> bool {
+        if now < self.interval_ends {
+            return false;
+        }
+        self.interval_ends = now + PING_INTERVAL;
+        self.silent = self.silent.saturating_add(1);
+        self.silent_here = self.silent_here.saturating_add(1);
+        true
+    }
+
+    pub(super) const fn are_masters_silent(&self) -> bool {
+        self.silent >= SILENT_INTERVALS
+    }
+
+    pub(super) const fn is_connection_silent(&self) -> bool {
+        self.silent_here >= SILENT_INTERVALS
+    }
+
+    pub(super) const fn on_connected(&mut self) {
+        self.silent_here = 0;
+        self.settled = self.sent;
+        // Answers may wait for a ping that was lost with the last connection.
+        self.request();
+    }
+
+    pub(super) const fn on_message(&mut self) {
+        self.silent = 0;
+        self.silent_here = 0;
+    }
+
+    pub(super) fn on_pong(&mut self, number: u64) {
+        self.settled = self.settled.max(number.min(self.sent));
+    }
+
+    /// Requests a ping that is sent after this call, and returns its number.
+    pub(super) const fn request(&mut self) -> u64 {
+        self.requested = self.sent + 1;
+        self.requested
+    }
+
+    /// Whether a requested ping must be sent now. Requests share the next ping while one is in
+    /// flight.
+    pub(super) const fn is_requested(&self) -> bool {
+        self.requested > self.sent && self.settled == self.sent
+    }
+
+    /// The number of a ping that is sent now.
+    pub(super) const fn send(&mut self) -> u64 {
+        self.sent += 1;
+        self.sent
+    }
+}

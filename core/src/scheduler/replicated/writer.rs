@@ -1,0 +1,138 @@
+//! Groups the writes of steps into transactions, and tracks their parts until they are stored.
+
+use crate::durable::WriteSequence;
+use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, Transaction, Value};
+use crate::wire;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+
+/// A transaction is sealed while fewer parts than this are unconfirmed. The masters store one batch
+/// at a time, so a second transaction keeps them busy, and more would only be smaller.
+const SEAL_BELOW_PARTS: usize = 2;
+
+/// The writes of one term that are not stored yet.
+#[derive(Clone, Debug)]
+pub struct Writer {
+    term: u64,
+    /// The writes of the transaction that later steps may still join.
+    open: BTreeMap<String, Option<Arc<[u8]>>>,
+    /// The sequence number of the last step in `open`.
+    open_through: WriteSequence,
+    open_bytes: usize,
+    /// Unconfirmed parts. The last part of a transaction has the number of its last step.
+    parts: VecDeque<(Part, Option<WriteSequence>)>,
+    parts_bytes: usize,
+    /// The number of the last stored part.
+    stored: u64,
+    /// How many of `parts` were sent on the current connection.
+    sent: usize,
+}
+
+impl Writer {
+    pub(super) fn new(term: u64) -> Writer {
+        Writer {
+            term,
+            open: BTreeMap::new(),
+            open_through: WriteSequence::default(),
+            open_bytes: 0,
+            parts: VecDeque::new(),
+            parts_bytes: 0,
+            stored: 0,
+            sent: 0,
+        }
+    }
+
+    pub(super) const fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// The size of all writes that are not stored yet.
+    pub(super) const fn bytes(&self) -> usize {
+        self.open_bytes + self.parts_bytes
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.parts.is_empty()
+    }
+
+    pub(super) const fn in_flight(&self) -> usize {
+        self.sent
+    }
+
+    /// The number of the last stored part, and the numbers of the unconfirmed ones.
+    pub(super) fn numbers(&self) -> (u64, impl Iterator<Item = u64>) {
+        (self.stored, self.parts.iter().map(|(part, _)| part.number))
+    }
+
+    /// Adds the writes of the step with the number `sequence`.
+    pub(super) fn add(
+        &mut self,
+        sequence: WriteSequence,
+        writes: BTreeMap<String, Option<Arc<[u8]>>>,
+    ) {
+        let size = |value: &Option<Arc<[u8]>>| value.as_ref().map_or(0, |value| value.len());
+        for (key, value) in writes {
+            let key_bytes = key.len();
+            self.open_bytes += key_bytes + size(&value);
+            if let Some(replaced) = self.open.insert(key, value) {
+                self.open_bytes -= key_bytes + size(&replaced);
+            }
+        }
+        self.open_through = sequence;
+    }
+
+    /// The next part to send, if the window has room for it.
+    pub(super) fn next_part(&mut self) -> Option<Part> {
+        if self.parts.len() < SEAL_BELOW_PARTS && !self.open.is_empty() {
+            self.seal();
+        }
+        let (part, _) = self.parts.get(self.sent)?;
+        if self.sent >= PARTS_IN_FLIGHT_MAX {
+            return None;
+        }
+        self.sent += 1;
+        Some(part.clone())
+    }
+
+    fn seal(&mut self) {
+        let writes = core::mem::take(&mut self.open).into_iter();
+        let writes = writes.map(|(key, value)| (key, value.map(Value))).collect();
+        let encoded = wire::encode(&Transaction { writes });
+        self.open_bytes = 0;
+        self.parts_bytes += encoded.len();
+        let mut pieces = encoded.chunks(PART_BYTES_MAX).peekable();
+        while let Some(piece) = pieces.next() {
+            let is_last = pieces.peek().is_none();
+            let part = Part {
+                term: self.term,
+                number: self.stored + self.parts.len() as u64 + 1,
+                bytes: Arc::from(piece),
+                is_last,
+            };
+            let completes = is_last.then_some(self.open_through);
+            self.parts.push_back((part, completes));
+        }
+    }
+
+    /// The parts up to `through` are stored. Returns the last step that this completes.
+    pub(super) fn on_stored(&mut self, through: u64) -> Option<WriteSequence> {
+        let mut completed = None;
+        while self.stored < through
+            && let Some((part, completes)) = self.parts.pop_front()
+        {
+            self.stored = part.number;
+            self.parts_bytes -= part.bytes.len();
+            self.sent = self.sent.saturating_sub(1);
+            completed = completes.or(completed);
+        }
+        completed
+    }
+
+    /// Prepares to send the unconfirmed parts again, to a master that has the parts up to `stored`.
+    /// Returns false if this writer cannot have led to that state, as after a rescue of the masters.
+    pub(super) fn resume(&mut self, stored: u64) -> bool {
+        self.sent = 0;
+        (self.stored..=self.stored + self.parts.len() as u64).contains(&stored)
+    }
+}

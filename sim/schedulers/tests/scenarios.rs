@@ -1,0 +1,32 @@
+//! Runs the scenarios of replicated schedulers with a few seeds each.
+
+use tepui_sim::check;
+use tepui_sim_schedulers::schedulers;
+
+/// Runs `scenarios/NAME.yaml` with this many seeds.
+fn run(name: &str, seeds: u64) {
+    check(format!("scenarios/{name}.yaml"), &schedulers(), 1..=seeds);
+}
+
+#[test]
+fn the_leadership_moves_in_time() {
+    for name in ["kill", "silence", "both_leaders"] {
+        run(&format!("ledger/{name}"), 4);
+    }
+}
+
+#[test]
+fn a_change_of_master_keeps_the_term() {
+    run("ledger/master_changes", 4);
+}
+
+#[test]
+fn a_scheduler_outlives_its_framework() {
+    run("ledger/teardown", 4);
+    run("ledger/failover_timeout", 4);
+}
+
+#[test]
+fn the_store_keeps_its_promises_under_random_faults() {
+    run("ledger/chaos", 30);
+}

@@ -1,0 +1,207 @@
+//! What simulated users can see and do.
+
+use super::{Erased, Group};
+use crate::clock::Clock;
+use crate::node::NodeIndex;
+use crate::time::SimTime;
+use crate::world::World;
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::message::replicated::Value;
+use tepui_core::model::TaskInfo;
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::Wall;
+
+/// A process of one of the scheduler's tasks.
+#[derive(Clone, Debug)]
+pub struct Process {
+    /// The task, as it was launched.
+    pub task: Arc<TaskInfo>,
+    /// The task's framework.
+    pub framework_id: FrameworkId,
+    /// The host name of its agent, such as `agent-3`.
+    pub hostname: String,
+    /// The value of [`Context::now`] when it started.
+    pub started: Duration,
+    pub(crate) host: NodeIndex,
+    pub(crate) executor: NodeIndex,
+    pub(crate) serial: u64,
+}
+
+/// What users have requested. The world executes it after they return.
+#[derive(Debug)]
+pub(crate) enum Action {
+    Request {
+        id: u64,
+        term: Option<u64>,
+        request: Erased,
+    },
+    Abdicate,
+    Wake(Duration, u64),
+    EndProcess(TaskId, i32),
+    Violate(&'static str, String),
+    Note(String),
+    Probe(&'static str),
+}
+
+/// The users' view of the simulated world, for a scheduler with the logic `L`.
+#[derive(Debug)]
+pub struct Context<'a, L> {
+    world: &'a World,
+    group: &'a Group,
+    next_request: u64,
+    actions: Vec<Action>,
+    logic: PhantomData<L>,
+}
+
+impl<'a, L: Replicated> Context<'a, L> {
+    pub(super) fn new(world: &'a World, group: usize) -> Context<'a, L> {
+        let group = &world.groups[group];
+        Context {
+            world,
+            group,
+            next_request: group.next_request(),
+            actions: Vec::new(),
+            logic: PhantomData,
+        }
+    }
+
+    pub(super) fn into_actions(self) -> Vec<Action> {
+        self.actions
+    }
+
+    /// The true time since the start of the run.
+    #[must_use]
+    pub fn now(&self) -> Duration {
+        self.world.now.since(SimTime::ZERO)
+    }
+
+    /// What a correct wall clock shows. Runs start at 2026-01-01T00:00:00Z.
+    #[must_use]
+    pub fn wall(&self) -> Wall {
+        Clock::new(SimTime::ZERO, 0, 0).read(self.world.now).wall
+    }
+
+    /// Whether all faults are healed, and no more will follow.
+    #[must_use]
+    pub fn is_healed(&self) -> bool {
+        self.group.is_healed()
+    }
+
+    /// The logic of the instance with the latest term, if that instance still leads. It may show
+    /// writes that will never be stored.
+    #[must_use]
+    pub fn leader(&self) -> Option<&'a L> {
+        let (_, instance) = self.group.leader(self.world)?;
+        instance.any_logic()?.downcast_ref()
+    }
+
+    /// The term of [`Self::leader`].
+    #[must_use]
+    pub fn term(&self) -> Option<u64> {
+        self.group.leader(self.world)?.1.term()
+    }
+
+    /// The framework of [`Self::leader`]. It changes after a teardown.
+    #[must_use]
+    pub fn framework_id(&self) -> Option<&'a FrameworkId> {
+        self.group.leader(self.world)?.1.driver().framework_id()
+    }
+
+    /// Whether everything that [`Self::leader`] shows is stored.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        let leader = self.group.leader(self.world);
+        leader.is_some_and(|(_, instance)| instance.is_stored())
+    }
+
+    /// Whether [`Self::leader`] is subscribed, as far as it has noticed, and is not paused.
+    #[must_use]
+    pub fn is_subscribed(&self) -> bool {
+        let leader = self.group.leader(self.world);
+        leader.is_some_and(|(node, instance)| {
+            self.world.node(node).is_up() && instance.driver().is_subscribed()
+        })
+    }
+
+    /// The entries in the registry of the leading master; `None` while no master leads.
+    #[must_use]
+    pub fn stored(&self) -> Option<&'a BTreeMap<String, Value>> {
+        let (master, _) = self.world.observer.leading?;
+        let records = self.world.registry(master)?.schedulers();
+        Some(records.get(self.group.name())?.entries())
+    }
+
+    /// The processes of the scheduler's tasks that really run now.
+    #[must_use]
+    pub fn processes(&self) -> &'a BTreeMap<TaskId, Process> {
+        self.group.processes()
+    }
+
+    /// Whether the task's process runs, and no partition separates it from [`Self::leader`]. Use
+    /// this to answer a health check.
+    #[must_use]
+    pub fn reaches(&self, task_id: &TaskId) -> bool {
+        let process = self.processes().get(task_id);
+        let pair = self.group.leader(self.world).zip(process);
+        pair.is_some_and(|((node, _), process)| {
+            let partitions = &self.world.net.partitions;
+            !partitions.blocks(node, process.host) && !partitions.blocks(process.host, node)
+        })
+    }
+
+    /// Sends a request to a random one of the instances that assume that they lead, which includes
+    /// replaced leaders that have not noticed it. Returns the id of its answer.
+    pub fn request(&mut self, request: L::Request) -> u64 {
+        self.submit(None, request)
+    }
+
+    /// As [`Self::request`], but only to the leader of `term`. Use this for the result of work that
+    /// an output of that term has started.
+    pub fn request_in(&mut self, term: u64, request: L::Request) -> u64 {
+        self.submit(Some(term), request)
+    }
+
+    fn submit(&mut self, term: Option<u64>, request: L::Request) -> u64 {
+        let (id, request) = (self.next_request, Box::new(request));
+        self.next_request += 1;
+        self.actions.push(Action::Request { id, term, request });
+        id
+    }
+
+    /// Makes [`Self::leader`] give up its leadership.
+    pub fn abdicate(&mut self) {
+        self.actions.push(Action::Abdicate);
+    }
+
+    /// Requests a call of [`Users::on_wake`](super::Users::on_wake) with `token`.
+    pub fn wake_after(&mut self, wait: Duration, token: u64) {
+        self.actions.push(Action::Wake(wait, token));
+    }
+
+    /// Makes a task's process exit with `status`, if it runs.
+    pub fn end_process(&mut self, task_id: &TaskId, status: i32) {
+        let action = Action::EndProcess(task_id.clone(), status);
+        self.actions.push(action);
+    }
+
+    /// Fails the run. `invariant` names the promise, such as `jobs.no-run-is-doubled`.
+    pub fn violate(&mut self, invariant: &'static str, found: String) {
+        self.actions.push(Action::Violate(invariant, found));
+    }
+
+    /// Adds a line to the timeline. `text` is only called if the run has a timeline.
+    pub fn note(&mut self, text: impl FnOnce() -> String) {
+        if self.world.observer.timeline.enabled() {
+            self.actions.push(Action::Note(text()));
+        }
+    }
+
+    /// Counts a rare case. Scenarios can require it in `expect.probes`.
+    pub fn probe(&mut self, name: &'static str) {
+        self.actions.push(Action::Probe(name));
+    }
+}

@@ -1,0 +1,162 @@
+//! The simulated users of a replicated scheduler.
+
+use super::context::{Action, Context, Process};
+use super::{Erased, Instance, InstanceSpec};
+use crate::world::World;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt;
+use std::sync::Arc;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Failure, Replicated, ReplicatedNode};
+use tepui_core::time::Now;
+
+/// The requests of the logic that `U` uses.
+pub type RequestOf<U> = <<U as Users>::Logic as Replicated>::Request;
+/// The answers of the logic that `U` uses.
+pub type AnswerOf<U> = <<U as Users>::Logic as Replicated>::Answer;
+/// The outputs of the logic that `U` uses.
+pub type OutputOf<U> = <<U as Users>::Logic as Replicated>::Output;
+
+/// Sends requests to a replicated scheduler, and checks its promises against what really happens.
+/// One value lives for a whole run, and no fault affects it.
+#[expect(unused_variables, reason = "the names document the parameters")]
+pub trait Users: fmt::Debug + Sized + 'static {
+    /// The scheduler's logic.
+    type Logic: Replicated + fmt::Debug;
+    /// What scenarios may set in `settings`, with the defaults.
+    type Settings: Default + Serialize + DeserializeOwned + Send + Sync + 'static;
+
+    /// Creates the users of one run. `rng` depends on the run's seed.
+    fn new(settings: &Self::Settings, rng: Rng) -> Self;
+
+    /// The configuration of the logic. Called at each start of an instance.
+    fn config(&self) -> <Self::Logic as Replicated>::Config;
+
+    /// Changes the description with which the instances subscribe.
+    fn describe(&self, info: &mut FrameworkInfo) {}
+
+    /// Called at the start of the run with the token 0, and then as [`Context::wake_after`]
+    /// requested.
+    fn on_wake(&mut self, cx: &mut Context<'_, Self::Logic>, token: u64);
+
+    /// Called exactly once for each request. If an instance dies with the request, the failure is
+    /// [`Failure::UnknownOutcome`].
+    fn on_answer(
+        &mut self,
+        cx: &mut Context<'_, Self::Logic>,
+        id: u64,
+        result: Result<AnswerOf<Self>, Failure>,
+    );
+
+    /// The leader of `term` has released an output.
+    fn on_output(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64, output: OutputOf<Self>) {}
+
+    /// The leader of `term` has sent a call to the master.
+    fn on_call(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64, call: &Call) {}
+
+    /// A new leader has restored its logic, and has taken no step yet.
+    fn on_leader(&mut self, cx: &mut Context<'_, Self::Logic>, term: u64) {}
+
+    /// The newest leader has handled an input. This is called very often.
+    fn on_handled(&mut self, cx: &mut Context<'_, Self::Logic>) {}
+
+    /// A task's process has started. It is in [`Context::processes`].
+    fn on_process_start(&mut self, cx: &mut Context<'_, Self::Logic>, process: &Process) {}
+
+    /// A task's process has ended. `status` is its exit code or 128 plus a signal; `None` if it
+    /// ended with its container or its host.
+    fn on_process_end(
+        &mut self,
+        cx: &mut Context<'_, Self::Logic>,
+        process: &Process,
+        status: Option<i32>,
+    ) {
+    }
+
+    /// All faults are healed, and no more will follow.
+    fn on_healed(&mut self, cx: &mut Context<'_, Self::Logic>) {}
+
+    /// What is still to happen, such as `2 of 5 instances run`. Called every 100 ms after the
+    /// healing while an instance leads. The run passes once this is `None`, together with the
+    /// cluster's other goals.
+    fn missing(&self, cx: &Context<'_, Self::Logic>) -> Option<String>;
+}
+
+/// What the users are informed of. Each variant stands for a method of [`Users`].
+pub(crate) enum Happening<'a> {
+    Wake(u64),
+    Answer(u64, Result<Erased, Failure>),
+    Output(u64, Erased),
+    Call(u64, &'a Call),
+    Leader(u64),
+    Handled,
+    ProcessStart(&'a Process),
+    ProcessEnd(&'a Process, Option<i32>),
+    Healed,
+}
+
+/// [`Users`] of any logic.
+pub(crate) trait AnyUsers: fmt::Debug {
+    fn start(&self, spec: &InstanceSpec, rng: &Rng, now: Now) -> Box<dyn Instance>;
+    fn inform(&mut self, world: &World, group: usize, what: Happening<'_>) -> Vec<Action>;
+    fn missing(&self, world: &World, group: usize) -> Option<String>;
+}
+
+impl<U: Users> AnyUsers for U {
+    fn start(&self, spec: &InstanceSpec, rng: &Rng, now: Now) -> Box<dyn Instance> {
+        let (config, masters) = (spec.config.clone(), spec.masters.clone());
+        let mut info = spec.info.clone();
+        self.describe(&mut info);
+        let node = ReplicatedNode::<U::Logic>::new(config, self.config(), info, rng, masters, now);
+        Box::new(node)
+    }
+
+    fn inform(&mut self, world: &World, group: usize, what: Happening<'_>) -> Vec<Action> {
+        const FITS: &str = "users fit their logic";
+        let mut context = Context::new(world, group);
+        let cx = &mut context;
+        match what {
+            Happening::Wake(token) => self.on_wake(cx, token),
+            Happening::Answer(id, result) => {
+                self.on_answer(cx, id, result.map(|any| *any.downcast().expect(FITS)));
+            }
+            Happening::Output(term, any) => self.on_output(cx, term, *any.downcast().expect(FITS)),
+            Happening::Call(term, call) => self.on_call(cx, term, call),
+            Happening::Leader(term) => self.on_leader(cx, term),
+            Happening::Handled => self.on_handled(cx),
+            Happening::ProcessStart(process) => self.on_process_start(cx, process),
+            Happening::ProcessEnd(process, status) => self.on_process_end(cx, process, status),
+            Happening::Healed => self.on_healed(cx),
+        }
+        context.into_actions()
+    }
+
+    fn missing(&self, world: &World, group: usize) -> Option<String> {
+        Users::missing(self, &Context::new(world, group))
+    }
+}
+
+/// A replicated logic and its users, with the settings of a scenario.
+#[derive(Clone)]
+pub struct ReplicatedLogic(Arc<dyn Fn(Rng) -> Box<dyn AnyUsers> + Send + Sync>);
+
+impl ReplicatedLogic {
+    /// The logic of the users `U`.
+    #[must_use]
+    pub fn new<U: Users>(settings: U::Settings) -> ReplicatedLogic {
+        ReplicatedLogic(Arc::new(move |rng| Box::new(U::new(&settings, rng))))
+    }
+
+    pub(super) fn users(&self, rng: Rng) -> Box<dyn AnyUsers> {
+        (self.0)(rng)
+    }
+}
+
+impl fmt::Debug for ReplicatedLogic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ReplicatedLogic")
+    }
+}

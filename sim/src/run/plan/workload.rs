@@ -1,0 +1,183 @@
+//! Builds the frameworks of a plan from the scenario's workload.
+
+use super::{Builder, Framework};
+use crate::framework::{FrameworkSpec, Known, LogicSpec, reserver};
+use crate::run::replicated;
+use crate::scenario::{self, Bad, FrameworkSettings, Workload, numbered};
+use tepui_core::frameworks::batch::{self, Arrivals};
+use tepui_core::frameworks::{TaskTemplate, execute, service};
+use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Label, Wants};
+use tepui_core::resources::{Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler;
+
+impl Builder<'_> {
+    pub(super) fn frameworks(
+        &self,
+        entry: &Workload,
+        into: &mut Vec<Framework>,
+    ) -> Result<(), Bad> {
+        let (name, count, settings) = match entry {
+            Workload::Service(s) => (s.name.as_str(), s.frameworks, &s.framework),
+            Workload::Batch(b) => (b.name.as_str(), b.frameworks, &b.framework),
+            Workload::Execute(e) => (e.name.as_str(), e.frameworks, &e.framework),
+            Workload::Reserver(r) => (r.name.as_str(), r.frameworks, &r.framework),
+            Workload::Scheduler(s) => (s.name(), s.frameworks, &s.framework),
+            Workload::Append(_) | Workload::Replicated(_) => return Ok(()),
+        };
+        for name in numbered(name, count) {
+            let logic = match entry {
+                Workload::Service(service) => self.service(&name, service)?,
+                Workload::Batch(batch) => self.batch(&name, batch)?,
+                Workload::Execute(execute) => self.execute(&name, execute)?,
+                Workload::Reserver(reserver) => self.reserver(&name, reserver)?,
+                Workload::Scheduler(own) => self.own(&name, own)?,
+                Workload::Append(_) | Workload::Replicated(_) => unreachable!("returned above"),
+            };
+            let spec = FrameworkSpec {
+                config: self.driver(&name, &scheduler::Config::default(), settings)?,
+                info: self.description(&name, settings)?,
+                logic,
+                masters: self.addresses(),
+            };
+            into.push(Framework { name, spec });
+        }
+        Ok(())
+    }
+
+    pub(super) fn replicated(
+        &self,
+        entry: &scenario::ReplicatedScheduler,
+    ) -> Result<replicated::Scheduler, Bad> {
+        let name = entry.name();
+        let base = scheduler::replicated::Config::new(name, name);
+        base.validate().map_err(|why| self.bad(name, why))?;
+        let logic = self
+            .schedulers
+            .configure_replicated(&entry.logic, &entry.settings);
+        Ok(replicated::Scheduler {
+            name: name.to_owned(),
+            instances: entry.instances.get(),
+            logic: logic.map_err(|bad| self.bad_setting(name, &bad))?,
+            driver: self.driver(name, &base.driver, &entry.framework)?,
+            info: self.description(name, &entry.framework)?,
+            masters: self.addresses(),
+        })
+    }
+
+    fn driver(
+        &self,
+        name: &str,
+        base: &scheduler::Config,
+        settings: &FrameworkSettings,
+    ) -> Result<scheduler::Config, Bad> {
+        let cluster = &self.scenario.cluster;
+        let base = self.apply("cluster.scheduler", base, &cluster.scheduler)?;
+        let config: scheduler::Config =
+            self.vary("scheduler", &base, &settings.scheduler, |v| &v.scheduler)?;
+        config.validate().map_err(|why| self.bad(name, why))?;
+        Ok(config)
+    }
+
+    fn description(&self, name: &str, settings: &FrameworkSettings) -> Result<FrameworkInfo, Bad> {
+        let role = Role::new(&settings.role).map_err(|why| self.bad("role", why))?;
+        Ok(FrameworkInfo {
+            id: None,
+            user: String::from("root"),
+            name: name.to_owned(),
+            roles: vec![role],
+            failover_timeout: settings.failover_timeout.0,
+            checkpoint: settings.checkpoint,
+            capabilities: Capabilities {
+                partition_aware: settings.partition_aware,
+                task_killing_state: true,
+                ..Capabilities::default()
+            },
+            principal: None,
+            hostname: name.to_owned(),
+            webui_url: None,
+            wants: Wants::new(),
+            verbatim: std::sync::Arc::default(),
+        })
+    }
+
+    fn template(&self, name: &str, resources: &str, command: &str) -> Result<TaskTemplate, Bad> {
+        let resources = Resources::parse(resources, &Role::any())
+            .map_err(|why| self.bad(&format!("{name}: resources"), why))?;
+        Ok(TaskTemplate {
+            name: name.to_owned(),
+            resources,
+            command: CommandInfo::shell(command),
+            ..TaskTemplate::default()
+        })
+    }
+
+    fn service(&self, name: &str, entry: &scenario::Service) -> Result<LogicSpec, Bad> {
+        let mut task = self.template(name, &entry.resources, &entry.command)?;
+        if entry.ignores_sigterm {
+            task.labels.push(Label {
+                key: crate::host::STUBBORN_LABEL.to_owned(),
+                value: None,
+            });
+        }
+        let base = service::Config {
+            task,
+            instances: entry.instances,
+            ..service::Config::default()
+        };
+        let config: service::Config = self.vary(name, &base, &entry.settings, |v| &v.service)?;
+        config.validate().map_err(|why| self.bad(name, why))?;
+        Ok(LogicSpec::Known(Known::Service(config)))
+    }
+
+    fn batch(&self, name: &str, entry: &scenario::Batch) -> Result<LogicSpec, Bad> {
+        let random = batch::Random {
+            jobs: Some(entry.jobs),
+            interval: entry.every.0,
+            duration_min: entry.lasts.0.0,
+            duration_max: entry.lasts.1.0,
+            ..batch::Random::default()
+        };
+        let base = batch::Config {
+            task: self.template(name, &entry.resources, "true")?,
+            arrivals: Arrivals::Random(random),
+            ..batch::Config::default()
+        };
+        let config: batch::Config = self.vary(name, &base, &entry.settings, |v| &v.batch)?;
+        config.validate().map_err(|why| self.bad(name, why))?;
+        let jobs = Rng::from_seed(0, name);
+        Ok(LogicSpec::Known(Known::Batch(config, jobs)))
+    }
+
+    fn execute(&self, name: &str, entry: &scenario::Execute) -> Result<LogicSpec, Bad> {
+        let base = execute::Config {
+            task: self.template(name, &entry.resources, &entry.command)?,
+            instances: entry.instances,
+            ..execute::Config::default()
+        };
+        let config: execute::Config = self.apply(name, &base, &entry.settings)?;
+        config.validate().map_err(|why| self.bad(name, why))?;
+        Ok(LogicSpec::Known(Known::Execute(config)))
+    }
+
+    fn reserver(&self, name: &str, entry: &scenario::Reserver) -> Result<LogicSpec, Bad> {
+        let base = reserver::Config {
+            operations: entry.operations,
+            ..reserver::Config::default()
+        };
+        let config: reserver::Config = self.apply(name, &base, &entry.settings)?;
+        config.validate().map_err(|why| self.bad(name, why))?;
+        if entry.framework.role == "*" {
+            let why = "nothing can be reserved for '*': say framework: { role: NAME }";
+            return Err(self.bad(name, why));
+        }
+        let dice = Rng::from_seed(0, name);
+        Ok(LogicSpec::Known(Known::Reserver(config, dice)))
+    }
+
+    fn own(&self, name: &str, entry: &scenario::OwnScheduler) -> Result<LogicSpec, Bad> {
+        let logic = self.schedulers.configure(&entry.logic, &entry.settings);
+        let logic = logic.map_err(|bad| self.bad_setting(name, &bad))?;
+        Ok(LogicSpec::Own(logic))
+    }
+}
