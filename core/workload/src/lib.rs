@@ -1,2 +1,51 @@
 //! What services and jobs share: containers, constraints, and placing tasks on offers.
+//!
+//! # Map
+//!
+//! - `definition`: what a task consists of ([`TaskSpec`]), and its translation to Mesos' `TaskInfo`.
+//! - `protobuf`: the parts of Mesos' messages that the core's model does not contain.
+//! - `constraint`: where instances may run ([`Constraint`]), and where they do ([`Census`]).
+//! - `pool`: the offers of one step, and the choice among them ([`Pool`]).
+//! - `why`: why work did not fit ([`Explanation`]).
+//! - `kills`: tasks that are killed until they have ended ([`Kills`]).
+//!
+//! # One step of a scheduler
+//!
+//! ```text
+//! pool.on_event(now, event);                 // every event
+//! pool.wake();                               // if there is new work, or work has changed
+//! if pool.has_offers() {
+//!     for work in waiting {
+//!         for placement in pool.place(now, &demand, &mut work.census, &mut work.waiting) {
+//!             work.census.add(&placement.agent);
+//!             pool.launch(&placement, spec.into_task(task_id, &placement));
+//!         }
+//!     }
+//! }
+//! pool.settle(now, is_work_left, &mut step.calls);    // at the end of every step
+//! ```
 #![no_std]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+mod agent;
+mod constraint;
+mod definition;
+mod kills;
+mod pool;
+mod protobuf;
+mod why;
+
+pub use agent::Agent;
+pub use constraint::{Census, Constraint, ConstraintError, Operator};
+pub use definition::{
+    CheckPort, Container, ContainerKind, Discovery, DiskKind, Fetch, HealthCheck, NamedNetwork,
+    Network, PersistentVolume, Port, Probe, Protocol, SERVICE_PORT_LABEL, TaskSpec, Volume,
+    VolumeSource, command, port_variables, variable_name,
+};
+pub use kills::Kills;
+pub use pool::{Demand, GROUP_PATIENCE, Needs, Placement, Pool};
+pub use protobuf::ip_addresses;
+pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

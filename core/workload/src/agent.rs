@@ -1,0 +1,54 @@
+//! The properties of an agent that constraints refer to.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+use tepui_core::model::{Domain, Offer};
+
+/// An agent, as its offers describe it. It is small enough to be stored with each instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Agent {
+    /// Changes when the agent registers as a new one.
+    pub id: AgentId,
+    /// The name by which clients reach the agent's tasks.
+    pub hostname: String,
+    /// The port of the agent's own HTTP API.
+    pub port: u16,
+    /// Names and values. Numbers and ranges are written as text, such as `1.5` and `[1-5]`.
+    pub attributes: Vec<(String, String)>,
+    /// The region and zone, if the operator configured them.
+    pub domain: Option<Domain>,
+}
+
+impl Agent {
+    /// The agent of an offer.
+    #[must_use]
+    pub fn of(offer: &Offer) -> Agent {
+        let attributes = offer.attributes.iter();
+        Agent {
+            id: offer.agent_id.clone(),
+            hostname: offer.hostname.clone(),
+            port: offer.port,
+            attributes: attributes
+                .map(|attribute| (attribute.name.to_string(), attribute.value.to_string()))
+                .collect(),
+            domain: offer.domain.clone(),
+        }
+    }
+
+    /// The value of a constraint's field: `hostname`, `@hostname`, `@region`, `@zone`, or the first
+    /// attribute of that name.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<&str> {
+        match name {
+            "hostname" | "@hostname" => Some(&self.hostname),
+            "@region" => Some(&self.domain.as_ref()?.region),
+            "@zone" => Some(&self.domain.as_ref()?.zone),
+            _ => {
+                let found = self.attributes.iter().find(|(own, _)| own == name);
+                found.map(|(_, value)| value.as_str())
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The constraints of one application or job, and where its instances are.
+
+use super::Constraint;
+use super::rule::{Rule, Test};
+use crate::Agent;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+
+/// Compiled constraints, and the counts of the instances that they are compared with. The owner
+/// calls [`Self::add`] and [`Self::remove`] as instances start and end.
+#[derive(Clone, Debug, Default)]
+pub struct Census {
+    rules: Vec<Rule>,
+    by_agent: BTreeMap<AgentId, u32>,
+    total: u32,
+    one_per_agent: bool,
+}
+
+impl Census {
+    /// A census without instances. No agent satisfies a constraint that is invalid.
+    #[must_use]
+    pub fn new(constraints: &[Constraint]) -> Census {
+        Census {
+            rules: constraints.iter().map(Rule::new).collect(),
+            ..Census::default()
+        }
+    }
+
+    /// Also allows at most one instance on each agent, even if agents share a host name.
+    #[must_use]
+    pub fn one_per_agent(mut self) -> Census {
+        self.one_per_agent = true;
+        self
+    }
+
+    /// Counts an instance on this agent.
+    pub fn add(&mut self, agent: &Agent) {
+        *self.by_agent.entry(agent.id.clone()).or_default() += 1;
+        self.total += 1;
+        self.rules.iter_mut().for_each(|rule| rule.add(agent));
+    }
+
+    /// The reverse of [`Self::add`], with the same description. Does nothing if the agent has no
+    /// instance.
+    pub fn remove(&mut self, agent: &Agent) {
+        let Some(count) = self.by_agent.get_mut(&agent.id) else {
+            return;
+        };
+        *count -= 1;
+        if *count == 0 {
+            self.by_agent.remove(&agent.id);
+        }
+        self.total -= 1;
+        self.rules.iter_mut().for_each(|rule| rule.remove(agent));
+    }
+
+    /// The number of instances.
+    #[must_use]
+    pub fn total(&self) -> u32 {
+        self.total
+    }
+
+    /// The number of instances on one agent.
+    #[must_use]
+    pub fn on_agent(&self, agent_id: &AgentId) -> u32 {
+        self.by_agent.get(agent_id).copied().unwrap_or(0)
+    }
+
+    /// Whether the agent satisfies the constraints if the other instances are ignored.
+    #[must_use]
+    pub fn matches(&self, agent: &Agent) -> bool {
+        self.rules.iter().all(|rule| rule.matches(agent))
+    }
+
+    /// Whether another instance may run on the agent. `GROUP_BY` only requires the field here.
+    #[must_use]
+    pub fn admits(&self, agent: &Agent) -> bool {
+        let is_taken = self.one_per_agent && self.by_agent.contains_key(&agent.id);
+        !is_taken && self.violated(agent).is_none()
+    }
+
+    /// The first constraint that forbids another instance on the agent.
+    #[must_use]
+    pub fn violated(&self, agent: &Agent) -> Option<&Constraint> {
+        let rule = self.rules.iter().find(|rule| !rule.admits(agent));
+        rule.map(|rule| &rule.constraint)
+    }
+
+    /// The number of instances in the agent's groups, summed over all `GROUP_BY` constraints. To
+    /// keep groups even, start where it is lowest and kill where it is highest.
+    #[must_use]
+    pub fn crowding(&self, agent: &Agent) -> u32 {
+        self.spreading().map(|rule| rule.count(agent)).sum()
+    }
+
+    fn spreading(&self) -> impl Iterator<Item = &Rule> {
+        let rules = self.rules.iter();
+        rules.filter(|rule| matches!(rule.test, Test::Spread(_)))
+    }
+
+    /// The `GROUP_BY` constraints.
+    pub(crate) fn groupings(&self) -> impl Iterator<Item = &Constraint> {
+        self.spreading().map(|rule| &rule.constraint)
+    }
+
+    /// The number of instances on the agent's value of the `GROUP_BY` constraint with this index.
+    pub(crate) fn in_group(&self, grouping: usize, agent: &Agent) -> u32 {
+        let rule = self.spreading().nth(grouping);
+        rule.map_or(0, |rule| rule.count(agent))
+    }
+
+    /// The field of a `CLUSTER` constraint whose value the next instance decides.
+    pub(crate) fn undecided(&self) -> Option<&str> {
+        let is_open = |rule: &&Rule| matches!(rule.test, Test::Together) && rule.counts.is_empty();
+        let rule = self.rules.iter().find(is_open);
+        rule.map(|rule| rule.constraint.field.as_str())
+    }
+
+    /// Divides the instances, with `more` new ones, among the values that `agents` have.
+    pub(crate) fn shares<'a>(
+        &self,
+        more: usize,
+        agents: impl Iterator<Item = &'a Agent>,
+    ) -> Shares {
+        let matching: Vec<&Agent> = agents.filter(|agent| self.matches(agent)).collect();
+        let total = (self.total as usize).saturating_add(more);
+        let share = |rule: &Rule| {
+            let offered = matching.iter().filter_map(|agent| rule.value(agent));
+            let used = rule.counts.keys().map(|value| &**value);
+            let values: BTreeSet<&str> = offered.chain(used).collect();
+            let expected = match rule.test {
+                Test::Spread(expected) => expected as usize,
+                _ => 1,
+            };
+            let groups = values.len().max(expected);
+            let each = total / groups;
+            let larger = rule.counts.values().filter(|count| **count as usize > each);
+            Share {
+                each,
+                extra: (total % groups).saturating_sub(larger.count()),
+                values: values.len(),
+            }
+        };
+        Shares(self.spreading().map(share).collect())
+    }
+}
+
+/// How many instances each group may have, for each `GROUP_BY` constraint of a census. A group
+/// may fill its share at once, so a group without room does not stop the others.
+pub(crate) struct Shares(Vec<Share>);
+
+struct Share {
+    each: usize,
+    /// How many more groups may have one instance above `each`.
+    extra: usize,
+    values: usize,
+}
+
+impl Shares {
+    pub(crate) fn admit(&self, census: &Census, agent: &Agent) -> bool {
+        self.0.iter().zip(census.spreading()).all(|(share, rule)| {
+            let count = rule.count(agent) as usize;
+            count < share.each || (count == share.each && share.extra > 0)
+        })
+    }
+
+    /// Call this before the instance is added to the census.
+    pub(crate) fn take(&mut self, census: &Census, agent: &Agent) {
+        for (share, rule) in self.0.iter_mut().zip(census.spreading()) {
+            if rule.count(agent) as usize == share.each {
+                share.extra = share.extra.saturating_sub(1);
+            }
+        }
+    }
+
+    /// The index of the constraint with the fewest values.
+    pub(crate) fn coarsest(&self) -> Option<usize> {
+        (0..self.0.len()).min_by_key(|index| self.0[*index].values)
+    }
+}

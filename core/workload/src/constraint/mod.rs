@@ -1,0 +1,162 @@
+//! Marathon's and Chronos' constraints on the agents of an application or a job.
+//!
+//! All constraints must hold for the same agent. An agent that lacks the field satisfies only
+//! `UNLIKE`.
+
+mod census;
+mod rule;
+
+pub use census::Census;
+pub(crate) use census::Shares;
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// A constraint as users write it: `["rack", "LIKE", "r[1-3]"]`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Constraint {
+    /// See [`crate::Agent::field`].
+    pub field: String,
+    /// The test of the field's value.
+    pub operator: Operator,
+    /// The operator's parameter.
+    pub value: Option<String>,
+}
+
+/// The operators of constraints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Operator {
+    /// At most one instance for each value.
+    Unique,
+    /// All instances on the given value, or on one value of the scheduler's choice.
+    Cluster,
+    /// The same number of instances on each value, as far as the agents have room. The parameter
+    /// is the number of values to expect. See [`crate::GROUP_PATIENCE`].
+    GroupBy,
+    /// The whole value matches a regular expression.
+    Like,
+    /// The opposite of [`Operator::Like`].
+    Unlike,
+    /// At most the given number of instances for each value.
+    MaxPer,
+    /// The value equals the given one. Numbers are compared to three decimals.
+    Is,
+    /// Chronos' name for [`Operator::Is`].
+    Equals,
+}
+
+/// Why a constraint is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ConstraintError {
+    /// The list has another length than 2 or 3.
+    #[error("Each constraint must have either 2 or 3 fields")]
+    Parts,
+    /// The field is the empty text.
+    #[error("The field of a constraint must not be empty: use hostname or an agent's attribute")]
+    Field,
+    /// The operator does not exist.
+    #[error(
+        "Constraint operator must be one of the following UNIQUE, CLUSTER, GROUP_BY, LIKE, \
+         UNLIKE, MAX_PER, IS, EQUALS, but is '{0}'"
+    )]
+    Operator(String),
+    /// The operator has no parameter.
+    #[error("{0} takes no value: remove the third field")]
+    Unused(Operator),
+    /// The operator needs a parameter.
+    #[error("{0} needs a value: add a third field")]
+    Missing(Operator),
+    /// The parameter is not a count.
+    #[error("The value of {0} must be a whole number above 0, but is '{1}'")]
+    Number(Operator, String),
+    /// The parameter is a list or a range.
+    #[error("IS compares with one text or number, but '{0}' is a set or a range: use LIKE")]
+    Several(String),
+    /// The parameter is not a regular expression. The second field is the reason.
+    #[error("'{0}' is not a valid regular expression: {1}")]
+    Pattern(String, String),
+}
+
+impl Operator {
+    const ALL: [Operator; 8] = [
+        Operator::Unique,
+        Operator::Cluster,
+        Operator::GroupBy,
+        Operator::Like,
+        Operator::Unlike,
+        Operator::MaxPer,
+        Operator::Is,
+        Operator::Equals,
+    ];
+
+    /// The name in the APIs, such as `GROUP_BY`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Operator::Unique => "UNIQUE",
+            Operator::Cluster => "CLUSTER",
+            Operator::GroupBy => "GROUP_BY",
+            Operator::Like => "LIKE",
+            Operator::Unlike => "UNLIKE",
+            Operator::MaxPer => "MAX_PER",
+            Operator::Is => "IS",
+            Operator::Equals => "EQUALS",
+        }
+    }
+}
+
+impl fmt::Display for Operator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Constraint {
+    /// Reads and validates the list that the APIs use.
+    ///
+    /// # Errors
+    /// The first problem found.
+    pub fn parse<S: AsRef<str>>(parts: &[S]) -> Result<Constraint, ConstraintError> {
+        let (field, name, value) = match parts {
+            [field, name] => (field, name.as_ref(), None),
+            [field, name, value] => (field, name.as_ref(), Some(value.as_ref())),
+            _ => return Err(ConstraintError::Parts),
+        };
+        let operator = Operator::ALL.into_iter().find(|one| one.name() == name);
+        let constraint = Constraint {
+            field: field.as_ref().to_string(),
+            operator: operator.ok_or_else(|| ConstraintError::Operator(name.to_string()))?,
+            value: value.map(String::from),
+        };
+        constraint.validate()?;
+        Ok(constraint)
+    }
+
+    /// Checks that the value suits the operator.
+    ///
+    /// # Errors
+    /// The first problem found.
+    pub fn validate(&self) -> Result<(), ConstraintError> {
+        rule::Test::of(self).map(drop)
+    }
+
+    /// The reverse of [`Self::parse`].
+    #[must_use]
+    pub fn parts(&self) -> Vec<String> {
+        let fixed = [self.field.clone(), self.operator.to_string()];
+        fixed.into_iter().chain(self.value.clone()).collect()
+    }
+}
+
+/// Prints `rack:LIKE:r[1-3]`.
+impl fmt::Display for Constraint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.parts().join(":"))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! One constraint, compiled, with the number of instances on each value of its field.
+
+use super::{Constraint, ConstraintError, Operator};
+use crate::Agent;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use regex::bytes::{Regex, RegexBuilder};
+use tepui_core::resources::Scalar;
+
+/// The largest size of a compiled pattern, in bytes. A list of a thousand host names fits.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+/// What a constraint requires of a field's value.
+#[derive(Clone, Debug)]
+pub(super) enum Test {
+    /// The text as it was written, and as agents write it if it is a number.
+    Equals(String, Option<String>),
+    Like(Regex),
+    Unlike(Regex),
+    AtMost(u32),
+    /// `CLUSTER` without a value.
+    Together,
+    /// `GROUP_BY`, with the number of values to expect.
+    Spread(u32),
+    /// An invalid constraint, which no agent satisfies.
+    Never,
+}
+
+impl Test {
+    pub(super) fn of(constraint: &Constraint) -> Result<Test, ConstraintError> {
+        if constraint.field.is_empty() {
+            return Err(ConstraintError::Field);
+        }
+        let operator = constraint.operator;
+        let count = |text: &str| match text.parse() {
+            Ok(count) if count > 0 => Ok(count),
+            _ => Err(ConstraintError::Number(operator, text.to_string())),
+        };
+        // Forms send an empty third field in place of none.
+        let value = constraint.value.as_deref().filter(|text| !text.is_empty());
+        match (operator, value) {
+            (Operator::Unique, None) => Ok(Test::AtMost(1)),
+            (Operator::Unique, Some(_)) => Err(ConstraintError::Unused(operator)),
+            (Operator::Cluster, None) => Ok(Test::Together),
+            (Operator::GroupBy, None) => Ok(Test::Spread(1)),
+            (_, None) => Err(ConstraintError::Missing(operator)),
+            (Operator::GroupBy, Some(text)) => count(text).map(Test::Spread),
+            (Operator::MaxPer, Some(text)) => count(text).map(Test::AtMost),
+            (Operator::Like, Some(text)) => pattern(text).map(Test::Like),
+            (Operator::Unlike, Some(text)) => pattern(text).map(Test::Unlike),
+            (Operator::Is, Some(text)) if text.starts_with(['[', '{']) => {
+                Err(ConstraintError::Several(text.to_string()))
+            }
+            (Operator::Is | Operator::Equals | Operator::Cluster, Some(text)) => {
+                let number = Scalar::parse(text).ok().map(|number| number.to_string());
+                Ok(Test::Equals(text.to_string(), number))
+            }
+        }
+    }
+}
+
+/// Compiles an expression that must match the whole text. As in Java, classes are ASCII.
+fn pattern(text: &str) -> Result<Regex, ConstraintError> {
+    let compile = |expression: &str| {
+        let mut builder = RegexBuilder::new(expression);
+        let built = builder.unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+        built.map_err(|error| {
+            // The lines before the last one repeat the expression.
+            let report = error.to_string();
+            let reason = report.lines().last().unwrap_or_default();
+            ConstraintError::Pattern(text.to_string(), reason.replace("error: ", ""))
+        })
+    };
+    // Unbalanced parentheses in `text` could close the group that is added below.
+    compile(text)?;
+    compile(&format!("\\A(?:{text})\\z"))
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Rule {
+    pub(super) constraint: Constraint,
+    pub(super) test: Test,
+    /// Empty for tests that do not depend on other instances. No count is zero.
+    pub(super) counts: BTreeMap<String, u32>,
+}
+
+impl Rule {
+    pub(super) fn new(constraint: &Constraint) -> Rule {
+        Rule {
+            constraint: constraint.clone(),
+            test: Test::of(constraint).unwrap_or(Test::Never),
+            counts: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn value<'a>(&self, agent: &'a Agent) -> Option<&'a str> {
+        agent.field(&self.constraint.field)
+    }
+
+    /// The number of instances that have the same value as `agent`.
+    pub(super) fn count(&self, agent: &Agent) -> u32 {
+        let count = self.value(agent).and_then(|value| self.counts.get(value));
+        count.copied().unwrap_or(0)
+    }
+
+    /// Whether the agent satisfies the rule while there are no instances.
+    pub(super) fn matches(&self, agent: &Agent) -> bool {
+        let Some(value) = self.value(agent) else {
+            return matches!(self.test, Test::Unlike(_));
+        };
+        match &self.test {
+            Test::Equals(text, number) => value == text || Some(value) == number.as_deref(),
+            Test::Like(pattern) => pattern.is_match(value.as_bytes()),
+            Test::Unlike(pattern) => !pattern.is_match(value.as_bytes()),
+            Test::AtMost(_) | Test::Together | Test::Spread(_) => true,
+            Test::Never => false,
+        }
+    }
+
+    /// Whether another instance may run on the agent. `GROUP_BY` is decided by `Shares`.
+    pub(super) fn admits(&self, agent: &Agent) -> bool {
+        self.matches(agent)
+            && match self.test {
+                Test::AtMost(most) => self.count(agent) < most,
+                Test::Together => self.counts.is_empty() || self.count(agent) > 0,
+                _ => true,
+            }
+    }
+
+    pub(super) fn add(&mut self, agent: &Agent) {
+        let is_counted = matches!(
+            self.test,
+            Test::AtMost(_) | Test::Together | Test::Spread(_)
+        );
+        if is_counted && let Some(value) = self.value(agent) {
+            *self.counts.entry(value.to_string()).or_default() += 1;
+        }
+    }
+
+    pub(super) fn remove(&mut self, agent: &Agent) {
+        if let Some(value) = self.value(agent)
+            && let Some(count) = self.counts.get_mut(value)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(value);
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Health checks that the agent runs.
+
+use alloc::string::String;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// A health check that the agent runs beside the task. The results arrive in the task's statuses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCheck {
+    /// What is tested.
+    pub probe: Probe,
+    /// The time before the first check.
+    pub delay: Duration,
+    /// For this time after the start, failures are ignored unless a check has passed.
+    pub grace_period: Duration,
+    /// The time between two checks.
+    pub interval: Duration,
+    /// A check that takes longer has failed.
+    pub timeout: Duration,
+    /// The agent kills the task after this many failures in a row. Zero means never.
+    pub consecutive_failures: u32,
+}
+
+/// What a health check tests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Probe {
+    /// A line for the shell, which must exit with 0. It has the task's environment.
+    Command(String),
+    /// A GET request, whose status must be from 200 to 399.
+    Http {
+        /// Whether TLS is used.
+        https: bool,
+        /// The port to connect to.
+        port: CheckPort,
+        /// The path of the request.
+        path: String,
+    },
+    /// A connection, which must be accepted.
+    Tcp(CheckPort),
+}
+
+/// The port of a health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckPort {
+    /// One of [`crate::TaskSpec::ports`], counted from 0.
+    Index(u32),
+    /// A number within the task's network.
+    Number(u16),
+}

@@ -1,0 +1,112 @@
+//! Containers, their volumes and their networks.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// The container of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Container {
+    /// The program that runs the container.
+    pub kind: ContainerKind,
+    /// The name of a Docker image. [`ContainerKind::Docker`] requires one.
+    pub image: Option<String>,
+    /// Whether the registry is asked even if the agent has the image.
+    pub force_pull: bool,
+    /// Only for [`ContainerKind::Docker`].
+    pub privileged: bool,
+    /// Options of `docker run`, without their dashes. Keys may repeat. Only for
+    /// [`ContainerKind::Docker`].
+    pub parameters: Vec<(String, String)>,
+    /// What is mounted into the container.
+    pub volumes: Vec<Volume>,
+}
+
+/// The program that runs a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ContainerKind {
+    /// Docker Engine.
+    #[default]
+    Docker,
+    /// The agent itself.
+    Mesos,
+}
+
+/// A folder or file that is mounted into a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    /// Where the task finds it. For a persistent volume, this is one name in the sandbox.
+    pub container_path: String,
+    /// Persistent volumes are always writable.
+    pub read_only: bool,
+    /// What is mounted.
+    pub source: VolumeSource,
+}
+
+/// What a volume mounts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeSource {
+    /// A path of the host. A relative path starts in the sandbox.
+    Host(String),
+    /// Disk space that is reserved for one instance and outlives its tasks.
+    Persistent(PersistentVolume),
+}
+
+/// The disk space of a persistent volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersistentVolume {
+    /// In MiB, above 0. A [`DiskKind::Mount`] disk is used as a whole and may be larger.
+    pub size_mib: u64,
+    /// The kind of disk that it lies on.
+    pub disk: DiskKind,
+    /// The largest [`DiskKind::Mount`] disk that may be used, in MiB.
+    pub size_max_mib: Option<u64>,
+}
+
+/// The kinds of disks that agents offer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskKind {
+    /// The disk of the agent's work directory.
+    #[default]
+    Root,
+    /// Another disk, which is shared with other volumes.
+    Path,
+    /// Another disk, which one volume uses alone.
+    Mount,
+}
+
+/// The networks that a task joins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Network {
+    /// The host's own network.
+    #[default]
+    Host,
+    /// A network behind the host, whose ports are mapped to ports of the host.
+    Bridge,
+    /// Networks in which the task has an address of its own. Docker Engine supports only one.
+    Named(Vec<NamedNetwork>),
+    /// No network. Only for [`ContainerKind::Docker`].
+    None,
+}
+
+/// A network of CNI or of Docker Engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedNetwork {
+    /// The name under which the agent's host has configured it.
+    pub name: String,
+    /// Passed to the network's plug-in.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl Container {
+    /// The persistent volumes with their paths, as [`crate::Needs::volumes`] lists them.
+    #[must_use]
+    pub fn persistent_volumes(&self) -> Vec<(String, PersistentVolume)> {
+        let persistent = |volume: &Volume| match &volume.source {
+            VolumeSource::Persistent(space) => Some((volume.container_path.clone(), *space)),
+            VolumeSource::Host(_) => None,
+        };
+        self.volumes.iter().filter_map(persistent).collect()
+    }
+}

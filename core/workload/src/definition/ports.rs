@@ -1,0 +1,129 @@
+//! The ports of a task, and the variables in which it finds them.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// The label of a port in a task's discovery information that contains its service port.
+pub const SERVICE_PORT_LABEL: &str = "service-port";
+
+/// A port of a task, on any kind of network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Port {
+    /// The port inside a container that has its own network. 0 stands for the number of the host
+    /// port. It is unused on the host's network.
+    pub container_port: u16,
+    /// The port of the host. `Some(0)` stands for any offered port, and `None` for a port that is
+    /// only reachable in the container's network.
+    pub host_port: Option<u16>,
+    /// The port at which load balancers serve all instances; 0 if there is none.
+    pub service_port: u16,
+    /// The transport protocols.
+    pub protocol: Protocol,
+    /// A name for health checks, variables and DNS.
+    pub name: Option<String>,
+    /// For load balancers and other tools.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The transport protocols of a port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protocol {
+    /// Written as `tcp`.
+    #[default]
+    Tcp,
+    /// Written as `udp`.
+    Udp,
+    /// One number for both, written as `udp,tcp`.
+    Both,
+}
+
+impl Protocol {
+    /// Parses `tcp`, `udp`, `udp,tcp` or `tcp,udp`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Protocol> {
+        match text {
+            "tcp" => Some(Protocol::Tcp),
+            "udp" => Some(Protocol::Udp),
+            "udp,tcp" | "tcp,udp" => Some(Protocol::Both),
+            _ => None,
+        }
+    }
+
+    /// The text that Marathon's API uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Protocol::Tcp => "tcp",
+            Protocol::Udp => "udp",
+            Protocol::Both => "udp,tcp",
+        }
+    }
+}
+
+impl Port {
+    /// The host ports that a task with these ports needs, as [`crate::Needs::ports`] lists them.
+    #[must_use]
+    pub fn needed(ports: &[Port]) -> Vec<u16> {
+        ports.iter().filter_map(|port| port.host_port).collect()
+    }
+
+    /// The host port of each of `ports`, given those of a placement.
+    #[must_use]
+    pub fn assigned(ports: &[Port], host_ports: &[u16]) -> Vec<Option<u16>> {
+        let mut taken = host_ports.iter().copied();
+        let next = |port: &Port| port.host_port.and_then(|_| taken.next());
+        ports.iter().map(next).collect()
+    }
+
+    /// The number on which the task listens in a network of its own.
+    pub(crate) fn inside(&self, host_port: Option<u16>) -> u16 {
+        match self.container_port {
+            0 => host_port.unwrap_or(0),
+            port => port,
+        }
+    }
+}
+
+/// `PORT`, `PORTS`, `PORT0`, `PORT_8080` and `PORT_NAME` as Marathon sets them. `host_ports` are
+/// those of the placement. The number in `PORT_8080` is the container port if there is one, and
+/// else the service port.
+#[must_use]
+pub fn port_variables(ports: &[Port], host_ports: &[u16]) -> Vec<(String, String)> {
+    let mut variables = Vec::new();
+    let mut numbers = Vec::new();
+    for (index, (port, host)) in ports
+        .iter()
+        .zip(Port::assigned(ports, host_ports))
+        .enumerate()
+    {
+        let number = host.unwrap_or(port.container_port);
+        let declared = [port.container_port, port.service_port];
+        let declared = declared.into_iter().find(|declared| *declared != 0);
+        let text = number.to_string();
+        variables.push((format!("PORT{index}"), text.clone()));
+        variables.push((format!("PORT_{}", declared.unwrap_or(number)), text.clone()));
+        if let Some(name) = &port.name {
+            variables.push((format!("PORT_{}", variable_name(name)), text.clone()));
+        }
+        numbers.push(text);
+    }
+    if let Some(first) = numbers.first() {
+        variables.push((String::from("PORT"), first.clone()));
+        variables.push((String::from("PORTS"), numbers.join(",")));
+    }
+    variables
+}
+
+/// Converts a name to a part of a variable's name: upper case, with `_` for other characters than
+/// letters and digits.
+#[must_use]
+pub fn variable_name(name: &str) -> String {
+    let convert = |letter: char| match letter.is_ascii_alphanumeric() {
+        true => letter.to_ascii_uppercase(),
+        false => '_',
+    };
+    name.chars().map(convert).collect()
+}

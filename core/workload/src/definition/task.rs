@@ -1,0 +1,95 @@
+//! The description of one task, and its translation to `TaskInfo`.
+
+use super::{Container, Fetch, HealthCheck, Network, Port};
+use crate::{Placement, protobuf};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::{ExecutorId, TaskId};
+use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
+use tepui_core::resources::Resources;
+
+/// Everything about one task except its id and its placement.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TaskSpec {
+    /// For display. DNS names are built from it if there is no [`Self::discovery`].
+    pub name: String,
+    /// What runs, with its user and its complete environment. See [`command`].
+    pub command: CommandInfo,
+    /// Files for the sandbox.
+    pub fetch: Vec<Fetch>,
+    /// `None` runs the command on the host's files.
+    pub container: Option<Container>,
+    /// The networks that the task joins.
+    pub network: Network,
+    /// The placement must have been made for [`Port::needed`] of these.
+    pub ports: Vec<Port>,
+    /// A check that the agent runs.
+    pub health_check: Option<HealthCheck>,
+    /// Publishes the task's name and ports for DNS and load balancers.
+    pub discovery: Option<Discovery>,
+    /// For operators and tools.
+    pub labels: Vec<Label>,
+    /// The time between SIGTERM and SIGKILL; the agent's default if absent.
+    pub kill_grace: Option<Duration>,
+    /// If this is set, the command, the files and the container are those of a custom executor
+    /// with this id, which receives the task.
+    pub executor: Option<ExecutorId>,
+    /// Opaque data for a custom executor.
+    pub data: Vec<u8>,
+}
+
+/// How a task is found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Discovery {
+    /// For an application, its path in reverse with dots: `/shop/web` is `web.shop`.
+    pub name: String,
+}
+
+/// The command for a line for the shell or a list of arguments. With an image, the arguments are
+/// those of its entry point, and without both, the image's own command runs.
+#[must_use]
+pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> CommandInfo {
+    if let Some(line) = line {
+        return CommandInfo::shell(line);
+    }
+    let program = arguments.first().filter(|_| !has_image);
+    CommandInfo {
+        value: program.cloned().unwrap_or_default(),
+        arguments: arguments.to_vec(),
+        ..CommandInfo::default()
+    }
+}
+
+impl TaskSpec {
+    /// The task as it is sent to the master.
+    #[must_use]
+    pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
+        let verbatim = protobuf::task(&self, &task_id, placement);
+        let executor = self.executor.as_ref().map(|executor_id| {
+            Arc::new(ExecutorInfo {
+                executor_id: executor_id.clone(),
+                framework_id: placement.framework_id.clone(),
+                command: self.command.clone(),
+                resources: Resources::EMPTY,
+                name: String::new(),
+                data: Arc::default(),
+                shutdown_grace: None,
+                verbatim: protobuf::executor(&self, executor_id, placement),
+            })
+        });
+        Arc::new(TaskInfo {
+            task_id,
+            name: self.name,
+            agent_id: placement.agent.id.clone(),
+            resources: placement.resources.clone(),
+            command: executor.is_none().then_some(self.command),
+            executor,
+            data: Arc::from(self.data),
+            labels: self.labels,
+            kill_grace: self.kill_grace,
+            verbatim,
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! The agents that have sent offers, each with what was left of its last one.
+
+use super::supply::Supply;
+use crate::Agent;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::AgentId;
+use tepui_core::model::Offer;
+use tepui_core::time::{Now, Time};
+
+/// Agents that are removed while the scheduler is disconnected are never reported. At this number,
+/// the half whose offers are oldest is dropped.
+const AGENTS_MAX: usize = 200_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Seen {
+    pub(super) agent: Arc<Agent>,
+    /// The unused part of the last offer, and the time at which it was returned.
+    pub(super) last: Option<(Supply, Now)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Agents {
+    seen: BTreeMap<AgentId, Seen>,
+    /// The agents that the last event has added or changed.
+    new: Vec<Arc<Agent>>,
+}
+
+impl Agents {
+    pub(super) fn begin_event(&mut self) {
+        self.new.clear();
+    }
+
+    /// Records the agent of an offer, and returns its shared description.
+    pub(super) fn see(&mut self, offer: &Offer) -> Arc<Agent> {
+        let agent = Agent::of(offer);
+        if let Some(seen) = self.seen.get(&agent.id).filter(|seen| *seen.agent == agent) {
+            return Arc::clone(&seen.agent);
+        }
+        let agent = Arc::new(agent);
+        self.seen.remove(&agent.id);
+        self.remember(&agent);
+        self.new.push(Arc::clone(&agent));
+        agent
+    }
+
+    pub(super) fn remember(&mut self, agent: &Arc<Agent>) {
+        if self.seen.len() >= AGENTS_MAX {
+            let time = |seen: &Seen| seen.last.as_ref().map_or(Time::ZERO, |(_, at)| at.mono);
+            let mut times: Vec<Time> = self.seen.values().map(time).collect();
+            let (_, median, _) = times.select_nth_unstable(AGENTS_MAX / 2);
+            self.seen.retain(|_, seen| time(seen) > *median);
+        }
+        self.seen.entry(agent.id.clone()).or_insert_with(|| Seen {
+            agent: Arc::clone(agent),
+            last: None,
+        });
+    }
+
+    pub(super) fn forget(&mut self, agent_id: &AgentId) {
+        self.seen.remove(agent_id);
+    }
+
+    pub(super) fn set_last(&mut self, supply: Supply, now: Now) {
+        if let Some(seen) = self.seen.get_mut(&supply.agent.id) {
+            seen.last = Some((supply, now));
+        }
+    }
+
+    pub(super) fn get(&self, agent_id: &AgentId) -> Option<&Arc<Agent>> {
+        self.seen.get(agent_id).map(|seen| &seen.agent)
+    }
+
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Seen> {
+        self.seen.values()
+    }
+
+    pub(super) fn newly_seen(&self) -> &[Arc<Agent>] {
+        &self.new
+    }
+}

@@ -1,0 +1,129 @@
+//! Records and explains why work did not fit.
+//!
+//! Waiting work stores only counters. The details are computed on request from each agent's last
+//! offer, so the memory needed does not grow with the product of applications and agents.
+
+use super::supply::Supply;
+use super::{Demand, Placement, Pool};
+use crate::why::{Findings, Reasons, Tally};
+use crate::{Census, Explanation, Reason, UnusedOffer, Waiting};
+use alloc::collections::BTreeSet;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::model::Offer;
+use tepui_core::placement::Shape;
+use tepui_core::time::{Now, Wall};
+
+/// How many offers one step examines for the counters of waiting work. Further ones are counted
+/// without a reason.
+const EXAMINED_PER_STEP_MAX: usize = 200_000;
+/// How many offers an explanation lists.
+const LISTED_MAX: usize = 100;
+
+/// Everything that decides whether an offer suits some work.
+struct Judge<'a> {
+    demand: &'a Demand<'a>,
+    shape: Shape,
+    census: &'a Census,
+    is_uneven: bool,
+    now: Wall,
+}
+
+impl<'a> Judge<'a> {
+    fn new(now: Now, demand: &'a Demand<'a>, census: &'a Census, waiting: &Waiting) -> Judge<'a> {
+        Judge {
+            shape: demand.needs.shape(),
+            is_uneven: waiting.uneven_since.is_some(),
+            now: now.wall,
+            demand,
+            census,
+        }
+    }
+
+    fn reasons(&self, supply: &Supply) -> Reasons {
+        let mut reasons = supply.lacks(self.demand.needs, &self.shape, self.now);
+        if let Some(reason) = (self.demand.exclude)(&supply.agent) {
+            reasons.add(reason);
+        }
+        // An offer that has room was left unused because its group has its share.
+        if !self.census.admits(&supply.agent) || (self.is_uneven && reasons.is_empty()) {
+            reasons.add(Reason::UnfulfilledConstraint);
+        }
+        reasons
+    }
+}
+
+impl Pool {
+    /// Updates the counters of `waiting` after a search.
+    pub(super) fn record(
+        &mut self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &Census,
+        placed: &[Placement],
+        waiting: &mut Waiting,
+    ) {
+        let used: BTreeSet<usize> = placed.iter().map(|placement| placement.lot).collect();
+        waiting.count_used(used.len(), now.wall);
+        if placed.len() == demand.count {
+            waiting.uneven_since = None;
+            return;
+        }
+        let lots = self.lots.all();
+        waiting.count_unused(lots.len() - used.len(), now.wall);
+        let judge = Judge::new(now, demand, census, waiting);
+        let budget = EXAMINED_PER_STEP_MAX - self.examined;
+        for (index, lot) in lots.iter().enumerate().take(budget) {
+            self.examined += 1;
+            if !used.contains(&index) {
+                // Without a reason of its own, the offer conflicts with the new instances.
+                let reason = judge.reasons(&lot.supply).iter().next();
+                waiting.count_reason(reason.unwrap_or(Reason::UnfulfilledConstraint));
+            }
+        }
+    }
+
+    /// Why the demand is still waiting. It examines the last offers of at most `agents_max` agents,
+    /// in about 0.1 µs each.
+    #[must_use]
+    pub fn explain(
+        &self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &Census,
+        waiting: &Waiting,
+        agents_max: usize,
+    ) -> Explanation {
+        let judge = Judge::new(now, demand, census, waiting);
+        let mut findings = Findings::new(demand.needs, self.interest.is_subscribed());
+        let mut tally = Tally::default();
+        let mut offers = Vec::new();
+        for seen in self.agents.iter().take(agents_max) {
+            let last = seen.last.as_ref();
+            let Some((supply, at)) = last.filter(|(_, at)| at.mono >= waiting.started()) else {
+                findings.add_silent();
+                continue;
+            };
+            let reasons = judge.reasons(supply);
+            tally.add(reasons.iter().next());
+            findings.add(reasons, supply.capacity(), || {
+                let uneven = || census.groupings().next().filter(|_| judge.is_uneven);
+                let constraint = census.violated(&supply.agent).or_else(uneven);
+                constraint.map(ToString::to_string)
+            });
+            if !reasons.is_empty() && offers.len() < LISTED_MAX {
+                offers.push(UnusedOffer {
+                    offer: Arc::new(Offer {
+                        resources: supply.left().clone(),
+                        ..Offer::clone(&supply.offer)
+                    }),
+                    reasons: reasons.iter().collect(),
+                    at: at.wall,
+                });
+            }
+        }
+        let unexamined = self.agents.iter().len().saturating_sub(agents_max);
+        waiting.explanation(&tally, offers, findings.sentence(unexamined))
+    }
+}

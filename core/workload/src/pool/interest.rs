@@ -1,0 +1,88 @@
+//! Decides when offers are requested, suppressed, and for how long they are refused.
+//!
+//! Unused offers are declined in the step in which they arrive. The master then offers an agent
+//! again as soon as it has more free resources. New work needs the declined resources too, so it
+//! causes a `REVIVE`.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::Filters;
+use tepui_core::time::Time;
+
+/// Each `REVIVE` takes the offers of all agents from other frameworks for a moment. So the time
+/// between two of them grows with the cluster.
+const REVIVE_GAP: Duration = Duration::from_millis(5);
+const REVIVE_GAP_PER_AGENT: Duration = Duration::from_micros(10);
+const REFUSE_MIN: Duration = Duration::from_secs(5);
+const REFUSE_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Interest {
+    is_subscribed: bool,
+    /// `None` after a subscription, whose roles may or may not be suppressed.
+    is_suppressed: Option<bool>,
+    /// Whether a `REVIVE` is needed as soon as the gap allows it.
+    is_woken: bool,
+    wake_at: Option<Time>,
+    revived_at: Time,
+    /// The earliest time of the next `REVIVE`.
+    gap_end: Time,
+}
+
+impl Interest {
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.is_subscribed
+    }
+
+    pub(super) fn set_subscribed(&mut self, is_subscribed: bool) {
+        *self = Interest {
+            is_subscribed,
+            ..Interest::default()
+        };
+    }
+
+    pub(super) fn wake(&mut self) {
+        self.is_woken = true;
+    }
+
+    pub(super) fn wake_at(&mut self, at: Time) {
+        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// The longer work has waited, the less often the same resources are offered for it.
+    pub(super) fn filters(&self, now: Time) -> Filters {
+        Filters {
+            refuse: now.since(self.revived_at).clamp(REFUSE_MIN, REFUSE_MAX),
+        }
+    }
+
+    /// The call that is needed now, if any. It must follow the step's declines.
+    pub(super) fn call(&mut self, now: Time, wants_offers: bool, agents: usize) -> Option<Call> {
+        if !self.is_subscribed {
+            return None;
+        }
+        let roles = Vec::new();
+        if !wants_offers {
+            (self.is_woken, self.wake_at) = (false, None);
+            let was_suppressed = self.is_suppressed.replace(true) == Some(true);
+            return (!was_suppressed).then_some(Call::Suppress { roles });
+        }
+        let is_due = self.wake_at.take_if(|at| *at <= now).is_some();
+        self.is_woken |= is_due || self.is_suppressed != Some(false);
+        if !self.is_woken || now < self.gap_end {
+            return None;
+        }
+        let agents = u32::try_from(agents).unwrap_or(u32::MAX);
+        self.gap_end = now + REVIVE_GAP + REVIVE_GAP_PER_AGENT * agents;
+        (self.is_woken, self.is_suppressed) = (false, Some(false));
+        self.revived_at = now;
+        Some(Call::Revive { roles })
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let woken = self.is_woken.then_some(self.gap_end);
+        let next = woken.into_iter().chain(self.wake_at).min();
+        next.filter(|_| self.is_subscribed)
+    }
+}

@@ -1,0 +1,168 @@
+//! The offers of the current step, by agent and in the order in which they are tried.
+
+use super::supply::{Supply, shortages};
+use super::{Needs, Placement};
+use crate::Agent;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::ops::Bound;
+use tepui_core::ids::{AgentId, OfferId};
+use tepui_core::model::{Offer, OfferOperation};
+use tepui_core::placement::{Capacity, Free, GPUS_MAX, Measure, Policy, Rank, Shape};
+use tepui_core::resources::{Resources, Role};
+use tepui_core::rng::Rng;
+
+/// How many shapes that fit nowhere are remembered.
+const OVERSIZED_MAX: usize = 16;
+
+/// The offers of one agent to one role, which one `ACCEPT` can use together.
+#[derive(Clone, Debug)]
+pub(super) struct Lot {
+    pub(super) supply: Supply,
+    pub(super) offer_ids: Vec<OfferId>,
+    pub(super) operations: Vec<OfferOperation>,
+    key: Key,
+}
+
+/// The order of lots: the least room first, so that large agents stay free for large tasks. Agents
+/// with free GPUs come last, because their GPUs are of no use once their cpus are taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    has_gpus: bool,
+    rank: Rank,
+    pub(super) lot: usize,
+}
+
+impl Key {
+    fn new(capacity: &Capacity, lot: usize) -> Key {
+        Key {
+            has_gpus: capacity.gpus > 0,
+            rank: Policy::BestFit.rank(&Free::all_of(capacity), &Measure::new(&[], [])),
+            lot,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Lots {
+    lots: Vec<Lot>,
+    by_agent: BTreeMap<(AgentId, Role), usize>,
+    order: BTreeSet<Key>,
+    /// Shapes that fit into no lot. Larger ones need no search.
+    oversized: Vec<Shape>,
+}
+
+impl Lots {
+    /// Returns the index of the offer's lot.
+    pub(super) fn add(&mut self, agent: Arc<Agent>, offer: &Arc<Offer>) -> usize {
+        self.oversized.clear();
+        let name = (offer.agent_id.clone(), offer.role.clone());
+        if let Some(&index) = self.by_agent.get(&name) {
+            let lot = &mut self.lots[index];
+            lot.offer_ids.push(offer.id.clone());
+            // If the sum is too large to represent, the further offer is returned unused.
+            if let Ok(sum) = lot.supply.left().checked_add(&offer.resources) {
+                self.set_left(index, sum);
+            }
+            return index;
+        }
+        let supply = Supply::new(agent, offer);
+        let key = Key::new(supply.capacity(), self.lots.len());
+        self.by_agent.insert(name, key.lot);
+        self.order.insert(key);
+        self.lots.push(Lot {
+            supply,
+            offer_ids: vec![offer.id.clone()],
+            operations: Vec::new(),
+            key,
+        });
+        key.lot
+    }
+
+    pub(super) fn all(&self) -> &[Lot] {
+        &self.lots
+    }
+
+    pub(super) fn into_all(self) -> Vec<Lot> {
+        self.lots
+    }
+
+    pub(super) fn supply(&self, index: usize) -> &Supply {
+        &self.lots[index].supply
+    }
+
+    pub(super) fn key(&self, index: usize) -> Key {
+        self.lots[index].key
+    }
+
+    pub(super) fn operations(&mut self, index: usize) -> &mut Vec<OfferOperation> {
+        &mut self.lots[index].operations
+    }
+
+    /// The lots after `after` that have the amounts of `shape`, in order.
+    pub(super) fn with_room(&self, shape: &Shape, after: Option<Key>) -> impl Iterator<Item = Key> {
+        let least = Capacity {
+            cpu_milli: shape.cpu_milli,
+            memory_mib: shape.memory_mib,
+            gpus: (shape.gpus as usize).min(GPUS_MAX),
+            ..Capacity::default()
+        };
+        let start = after.map_or(Bound::Included(Key::new(&least, 0)), Bound::Excluded);
+        let keys = self.order.range((start, Bound::Unbounded)).copied();
+        keys.filter(move |key| shortages(self.supply(key.lot).capacity(), shape).is_empty())
+    }
+
+    /// Whether any lot has the amounts of `shape`.
+    pub(super) fn has_room(&mut self, shape: &Shape) -> bool {
+        let is_within = |small: &Shape| {
+            small.cpu_milli <= shape.cpu_milli
+                && small.memory_mib <= shape.memory_mib
+                && small.disk_mib <= shape.disk_mib
+                && small.ports <= shape.ports
+                && small.gpus <= shape.gpus
+        };
+        if self.oversized.iter().any(is_within) {
+            return false;
+        }
+        let has_room = self.with_room(shape, None).next().is_some();
+        if !has_room {
+            if self.oversized.len() == OVERSIZED_MAX {
+                self.oversized.remove(0);
+            }
+            self.oversized.push(*shape);
+        }
+        has_room
+    }
+
+    pub(super) fn take(&mut self, index: usize, needs: &Needs, rng: &mut Rng) -> Option<Placement> {
+        let (resources, host_ports) = self.lots[index].supply.take(needs, rng)?;
+        self.sort_in(index);
+        Some(self.placement(index, resources, host_ports))
+    }
+
+    pub(super) fn placement(&self, lot: usize, resources: Resources, ports: Vec<u16>) -> Placement {
+        let supply = self.supply(lot);
+        Placement {
+            agent: Arc::clone(&supply.agent),
+            framework_id: supply.offer.framework_id.clone(),
+            role: supply.offer.role.clone(),
+            resources,
+            host_ports: ports,
+            lot,
+        }
+    }
+
+    pub(super) fn set_left(&mut self, index: usize, left: Resources) {
+        self.lots[index].supply.set_left(left);
+        self.sort_in(index);
+    }
+
+    fn sort_in(&mut self, index: usize) {
+        let lot = &mut self.lots[index];
+        self.order.remove(&lot.key);
+        lot.key = Key::new(lot.supply.capacity(), index);
+        self.order.insert(lot.key);
+    }
+}

@@ -1,0 +1,208 @@
+//! The offers of one step, and the choice among them.
+//!
+//! Offers are never kept beyond the step in which they arrive. So work that does not fit takes
+//! nothing from other work or other frameworks, and no offer can be rescinded while it is here.
+
+mod agents;
+mod explain;
+mod interest;
+mod lots;
+mod needs;
+mod search;
+mod supply;
+mod volumes;
+
+pub use needs::{Demand, Needs, Placement};
+
+use crate::{Agent, Census, Waiting};
+use agents::Agents;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::time::Duration;
+use interest::Interest;
+use lots::Lots;
+use search::Search;
+use tepui_core::ids::AgentId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{OfferOperation, TaskInfo};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event;
+use tepui_core::time::{Now, Time};
+
+/// How long tasks wait for the groups of `GROUP_BY` that have less than their share. Afterwards
+/// they go to the smallest group with room, so a full or missing group never stops an application.
+pub const GROUP_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Places tasks on offers, answers the offers, and requests new ones. It is not stored.
+#[derive(Clone, Debug)]
+pub struct Pool {
+    rng: Rng,
+    lots: Lots,
+    /// The lot of each reservation of this framework, by its key and agent.
+    reserved: BTreeMap<(Arc<str>, AgentId), usize>,
+    /// How many offers this step has examined to record why work did not fit.
+    examined: usize,
+    agents: Agents,
+    interest: Interest,
+}
+
+impl Pool {
+    /// A pool for a scheduler that is not subscribed yet. `rng` chooses ports.
+    #[must_use]
+    pub fn new(rng: Rng) -> Pool {
+        Pool {
+            rng,
+            lots: Lots::default(),
+            reserved: BTreeMap::new(),
+            examined: 0,
+            agents: Agents::default(),
+            interest: Interest::default(),
+        }
+    }
+
+    /// Call this first with every event.
+    pub fn on_event(&mut self, _now: Now, event: &Event) {
+        self.agents.begin_event();
+        match event {
+            Event::Subscribed { .. } => self.interest.set_subscribed(true),
+            Event::Disconnected => self.interest.set_subscribed(false),
+            Event::Offers(offers) => {
+                for offer in offers {
+                    let lot = self.lots.add(self.agents.see(offer), offer);
+                    self.note_reservations(offer, lot);
+                }
+            }
+            Event::Failure {
+                agent_id,
+                executor_id: None,
+                ..
+            } => self.agents.forget(agent_id),
+            _ => {}
+        }
+    }
+
+    /// Requests the resources that were declined before. Call this when work begins to wait, or
+    /// when its needs or its census have changed so that it may fit now.
+    pub fn wake(&mut self) {
+        self.interest.wake();
+    }
+
+    /// Whether this step has offers.
+    #[must_use]
+    pub fn has_offers(&self) -> bool {
+        !self.lots.all().is_empty()
+    }
+
+    /// Takes resources for as many tasks of the demand as fit. Call this for the most urgent work
+    /// first. The census is the same afterwards: add the instances that are launched.
+    pub fn place(
+        &mut self,
+        now: Now,
+        demand: &Demand<'_>,
+        census: &mut Census,
+        waiting: &mut Waiting,
+    ) -> Vec<Placement> {
+        if demand.count == 0 || !self.has_offers() {
+            return Vec::new();
+        }
+        let mut placed = Vec::new();
+        if self.lots.has_room(&demand.needs.shape()) {
+            let has_groups = census.groupings().next().is_some();
+            let mut search = Search::new((&mut self.lots, &mut self.rng), census, demand, now.wall);
+            search.start_cluster();
+            if has_groups {
+                let patience_end = waiting.uneven_since.unwrap_or(now.mono) + GROUP_PATIENCE;
+                let agents = self.agents.iter().map(|seen| &*seen.agent);
+                if search.spread(agents, now.mono < patience_end) {
+                    waiting.uneven_since.get_or_insert(now.mono);
+                    self.interest.wake_at(patience_end);
+                }
+            } else {
+                search.pack();
+            }
+            placed = search.finish();
+        }
+        self.record(now, demand, census, &placed, waiting);
+        placed
+    }
+
+    /// Launches a task on a placement of this step.
+    ///
+    /// # Panics
+    /// May panic if the placement is from an earlier step.
+    pub fn launch(&mut self, placement: &Placement, task: Arc<TaskInfo>) {
+        let operations = self.lots.operations(placement.lot);
+        match operations.last_mut() {
+            Some(OfferOperation::Launch(tasks)) => tasks.push(task),
+            _ => operations.push(OfferOperation::Launch(vec![task])),
+        }
+    }
+
+    /// Ends a step: sends one `ACCEPT` for each agent that is used, declines all other offers, and
+    /// revives or suppresses offers. `wants_offers` tells whether work is left, or whether the
+    /// caller watches for new agents or for reservations to release.
+    pub fn settle(&mut self, now: Now, wants_offers: bool, calls: &mut Vec<Call>) {
+        let filters = self.interest.filters(now.mono);
+        let mut unused = Vec::new();
+        for lot in core::mem::take(&mut self.lots).into_all() {
+            if lot.operations.is_empty() {
+                unused.extend(lot.offer_ids);
+            } else {
+                calls.push(Call::Accept {
+                    offer_ids: lot.offer_ids,
+                    operations: lot.operations,
+                    filters,
+                });
+            }
+            self.agents.set_last(lot.supply, now);
+        }
+        if !unused.is_empty() {
+            calls.push(Call::Decline {
+                offer_ids: unused,
+                filters,
+            });
+        }
+        self.reserved.clear();
+        self.examined = 0;
+        let agents = self.agents.iter().len();
+        calls.extend(self.interest.call(now.mono, wants_offers, agents));
+    }
+
+    /// When [`Self::settle`] must be called next.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Time> {
+        self.interest.deadline()
+    }
+
+    /// The agents that have sent an offer or were remembered, and were not removed since.
+    pub fn agents(&self) -> impl ExactSizeIterator<Item = &Arc<Agent>> {
+        self.agents.iter().map(|seen| &seen.agent)
+    }
+
+    /// One of [`Self::agents`].
+    #[must_use]
+    pub fn agent(&self, agent_id: &AgentId) -> Option<&Arc<Agent>> {
+        self.agents.get(agent_id)
+    }
+
+    /// The agents that the last event has added, or whose attributes it has changed.
+    #[must_use]
+    pub fn new_agents(&self) -> &[Arc<Agent>] {
+        self.agents.newly_seen()
+    }
+
+    /// Adds the agent of a stored instance. A full agent sends no offers.
+    pub fn remember(&mut self, agent: &Arc<Agent>) {
+        self.agents.remember(agent);
+    }
+
+    /// Removes an agent that is unreachable or gone, until its next offer.
+    pub fn forget(&mut self, agent_id: &AgentId) {
+        self.agents.forget(agent_id);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

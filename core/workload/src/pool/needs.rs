@@ -1,0 +1,87 @@
+//! What is asked of the pool, and what it returns.
+
+use crate::{Agent, PersistentVolume, Reason};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::FrameworkId;
+use tepui_core::placement::{Shape, WHOLE_GPU_MILLI};
+use tepui_core::resources::{Resources, Role, Scalar};
+
+/// The resources that one task needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// In cpus.
+    pub cpus: Scalar,
+    /// In MiB.
+    pub mem: Scalar,
+    /// The space for the sandbox, in MiB.
+    pub disk: Scalar,
+    /// Whole GPUs.
+    pub gpus: u32,
+    /// Ports of the host. 0 stands for any port.
+    pub ports: Vec<u16>,
+    /// Persistent volumes, with their paths in the sandbox. See [`crate::Pool::reserve`].
+    pub volumes: Vec<(String, PersistentVolume)>,
+    /// Only offers to this role are used. `None` allows all roles of the framework.
+    pub role: Option<Role>,
+    /// Only resources that are reserved for these roles are used, and `*` stands for unreserved
+    /// ones. An empty list allows all.
+    pub accepted_roles: Vec<Role>,
+}
+
+impl Needs {
+    /// The amounts without the volumes, rounded up.
+    pub(super) fn shape(&self) -> Shape {
+        let whole = |amount: Scalar| (amount.milli() + 999) / 1000;
+        Shape {
+            cpu_milli: self.cpus.milli(),
+            memory_mib: whole(self.mem),
+            disk_mib: whole(self.disk),
+            ports: self.ports.len() as i64,
+            gpus: self.gpus,
+            gpu_milli: if self.gpus > 0 { WHOLE_GPU_MILLI } else { 0 },
+            ..Shape::default()
+        }
+    }
+}
+
+/// A number of equal tasks to place.
+#[derive(Clone, Copy)]
+pub struct Demand<'a> {
+    /// What each task needs.
+    pub needs: &'a Needs,
+    /// How many tasks are missing.
+    pub count: usize,
+    /// Returns a reason for each agent that must not be used, such as one that is being drained.
+    pub exclude: &'a dyn Fn(&Agent) -> Option<Reason>,
+}
+
+impl<'a> Demand<'a> {
+    /// A demand that excludes no agent.
+    #[must_use]
+    pub fn new(needs: &'a Needs, count: usize) -> Demand<'a> {
+        Demand {
+            needs,
+            count,
+            exclude: &|_| None,
+        }
+    }
+}
+
+/// The resources of one task, taken from the offers. It is valid until [`crate::Pool::settle`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Placement {
+    /// The chosen agent.
+    pub agent: Arc<Agent>,
+    /// The framework that received the offer.
+    pub framework_id: FrameworkId,
+    /// The role of the offer.
+    pub role: Role,
+    /// All resources of the task.
+    pub resources: Resources,
+    /// One port for each of [`Needs::ports`], in the same order.
+    pub host_ports: Vec<u16>,
+    /// The index of the agent's offers in the pool.
+    pub(super) lot: usize,
+}

@@ -1,0 +1,225 @@
+//! Chooses the agents for the tasks of one demand.
+//!
+//! The first criterion is the smallest group of `GROUP_BY`. The second keeps an application from
+//! running on fewer than [`AGENTS_MIN`] agents. The third is the order of the lots, which fills
+//! agents up. During one search resources only shrink and counts only grow, so an agent that was
+//! rejected once is not tried again.
+
+use super::lots::{Key, Lots};
+use super::{Demand, Placement};
+use crate::constraint::Shares;
+use crate::{Agent, Census};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use tepui_core::placement::{Free, Shape, on_machine};
+use tepui_core::rng::Rng;
+use tepui_core::time::Wall;
+
+/// Instances are divided among this many agents if they have room. Packing alone would put all of
+/// them on one agent, and its failure would stop the application.
+const AGENTS_MIN: usize = 3;
+
+pub(super) struct Search<'a> {
+    lots: &'a mut Lots,
+    rng: &'a mut Rng,
+    census: &'a mut Census,
+    demand: &'a Demand<'a>,
+    now: Wall,
+    shape: Shape,
+    /// An agent with this many instances is only used if no other one has room.
+    per_agent: u32,
+    placed: Vec<Placement>,
+}
+
+/// How good a lot is within its group. The lowest comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Choice {
+    /// The instances in the agent's groups of the other `GROUP_BY` constraints.
+    crowding: u32,
+    excess: u32,
+    key: Key,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(
+        (lots, rng): (&'a mut Lots, &'a mut Rng),
+        census: &'a mut Census,
+        demand: &'a Demand<'a>,
+        now: Wall,
+    ) -> Search<'a> {
+        let total = demand.count.saturating_add(census.total() as usize);
+        Search {
+            shape: demand.needs.shape(),
+            per_agent: u32::try_from(total.div_ceil(AGENTS_MIN)).unwrap_or(u32::MAX),
+            placed: Vec::new(),
+            lots,
+            rng,
+            census,
+            demand,
+            now,
+        }
+    }
+
+    /// Returns the placements, and leaves the census as it was.
+    pub(super) fn finish(self) -> Vec<Placement> {
+        for placement in &self.placed {
+            self.census.remove(&placement.agent);
+        }
+        self.placed
+    }
+
+    fn is_done(&self) -> bool {
+        self.placed.len() >= self.demand.count
+    }
+
+    fn agent(&self, lot: usize) -> &Agent {
+        &self.lots.supply(lot).agent
+    }
+
+    fn fits(&self, lot: usize) -> bool {
+        let supply = self.lots.supply(lot);
+        self.census.admits(&supply.agent)
+            && (supply.lacks(self.demand.needs, &self.shape, self.now)).is_empty()
+            && (self.demand.exclude)(&supply.agent).is_none()
+    }
+
+    fn fitting(&self, after: Option<Key>) -> impl Iterator<Item = Key> {
+        let keys = self.lots.with_room(&self.shape, after);
+        keys.filter(|key| self.fits(key.lot))
+    }
+
+    fn take(&mut self, lot: usize) -> bool {
+        let Some(placement) = self.lots.take(lot, self.demand.needs, self.rng) else {
+            return false;
+        };
+        self.census.add(&placement.agent);
+        self.placed.push(placement);
+        true
+    }
+
+    /// The first instance decides the value of `CLUSTER` for all others. So it goes to the value
+    /// with the most room, not to the fullest agent.
+    pub(super) fn start_cluster(&mut self) {
+        let Some(field) = self.census.undecided() else {
+            return;
+        };
+        let mut rooms: BTreeMap<Option<&str>, (i64, Reverse<Key>)> = BTreeMap::new();
+        for key in self.fitting(None) {
+            let supply = self.lots.supply(key.lot);
+            let (fits, _) = on_machine(&Free::all_of(supply.capacity()), &self.shape);
+            let room = rooms.entry(supply.agent.field(field));
+            let (sum, _) = room.or_insert((0, Reverse(key)));
+            *sum = sum.saturating_add(fits);
+        }
+        if let Some((_, Reverse(key))) = rooms.into_values().max() {
+            self.take(key.lot);
+        }
+    }
+
+    /// Places tasks without `GROUP_BY`. It visits only as many lots as it needs.
+    pub(super) fn pack(&mut self) {
+        let mut crowded = Vec::new();
+        let mut after = None;
+        while !self.is_done() {
+            let Some(key) = self.fitting(after).next() else {
+                break;
+            };
+            // A lot that is used moves towards the front, so it is not visited again.
+            after = Some(key);
+            while !self.is_done() && self.fits(key.lot) {
+                if self.choice(key.lot, None).excess > 0 {
+                    crowded.push(key.lot);
+                    break;
+                }
+                if !self.take(key.lot) {
+                    break;
+                }
+            }
+        }
+        self.level(&crowded, None, None);
+    }
+
+    /// Places tasks with `GROUP_BY`. If `is_strict`, no group exceeds its share, and the result
+    /// tells whether that left room unused.
+    pub(super) fn spread<'b>(
+        &mut self,
+        agents: impl Iterator<Item = &'b Agent>,
+        is_strict: bool,
+    ) -> bool {
+        let lots: Vec<usize> = self.fitting(None).map(|key| key.lot).collect();
+        if lots.is_empty() || self.is_done() {
+            return false;
+        }
+        let missing = self.demand.count - self.placed.len();
+        let shares = self.census.shares(missing, agents);
+        let grouping = shares.coarsest();
+        let was_limited = self.level(&lots, grouping, is_strict.then_some(shares));
+        was_limited && !self.is_done()
+    }
+
+    fn in_group(&self, lot: usize, grouping: Option<usize>) -> u32 {
+        grouping.map_or(0, |index| self.census.in_group(index, self.agent(lot)))
+    }
+
+    fn choice(&self, lot: usize, grouping: Option<usize>) -> Choice {
+        let agent = self.agent(lot);
+        Choice {
+            crowding: self.census.crowding(agent) - self.in_group(lot, grouping),
+            excess: (self.census.on_agent(&agent.id) + 1).saturating_sub(self.per_agent),
+            key: self.lots.key(lot),
+        }
+    }
+
+    /// Sorts lots into one queue for each value of the constraint `grouping`. So a placement
+    /// changes the position of one queue, and not that of every lot in the group.
+    fn queues(&self, lots: &[usize], grouping: Option<usize>) -> Vec<BTreeSet<Choice>> {
+        let constraint = grouping.and_then(|index| self.census.groupings().nth(index));
+        let mut queues: BTreeMap<Option<&str>, BTreeSet<Choice>> = BTreeMap::new();
+        for lot in lots {
+            let value = constraint.and_then(|one| self.agent(*lot).field(&one.field));
+            let queue = queues.entry(value).or_default();
+            queue.insert(self.choice(*lot, grouping));
+        }
+        queues.into_values().collect()
+    }
+
+    /// Places each task on the best of `lots`. Returns whether `shares` rejected a lot.
+    fn level(&mut self, lots: &[usize], grouping: Option<usize>, shares: Option<Shares>) -> bool {
+        let (mut shares, mut was_limited) = (shares, false);
+        let mut queues = self.queues(lots, grouping);
+        let head = |search: &Self, queue: &BTreeSet<Choice>, index: usize| {
+            let first = *queue.first()?;
+            Some((search.in_group(first.key.lot, grouping), first, index))
+        };
+        let heads = queues.iter().enumerate();
+        let mut heads: BTreeSet<_> = heads
+            .filter_map(|(index, queue)| head(self, queue, index))
+            .collect();
+        while !self.is_done() {
+            let Some((_, choice, index)) = heads.pop_first() else {
+                break;
+            };
+            let (queue, lot) = (&mut queues[index], choice.key.lot);
+            queue.remove(&choice);
+            let is_admitted = |shares: &Shares| shares.admit(self.census, self.agent(lot));
+            if !self.fits(lot) {
+                // The lot is dropped.
+            } else if !shares.as_ref().is_none_or(is_admitted) {
+                was_limited = true;
+            } else if self.choice(lot, grouping) != choice {
+                // A placement elsewhere has changed one of the lot's counts.
+                queue.insert(self.choice(lot, grouping));
+            } else {
+                if let Some(shares) = &mut shares {
+                    shares.take(self.census, self.agent(lot));
+                }
+                if self.take(lot) {
+                    queue.insert(self.choice(lot, grouping));
+                }
+            }
+            heads.extend(head(self, queue, index));
+        }
+        was_limited
+    }
+}

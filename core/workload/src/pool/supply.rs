@@ -1,0 +1,268 @@
+//! What is left of one agent's offers: whether a task fits, and taking its resources.
+
+use super::Needs;
+use crate::why::Reasons;
+use crate::{Agent, DiskKind, PersistentVolume, Reason};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::frameworks::Room;
+use tepui_core::model::Offer;
+use tepui_core::placement::{Capacity, Shape};
+use tepui_core::resources::{
+    DiskSourceKind, Range, Ranges, Resource, ResourceKind, Resources, Role, Scalar, Value,
+};
+use tepui_core::rng::Rng;
+use tepui_core::time::Wall;
+
+/// No tasks are started on an agent whose maintenance begins within this time.
+const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Supply {
+    pub(super) agent: Arc<Agent>,
+    /// The first of the offers.
+    pub(super) offer: Arc<Offer>,
+    left: Resources,
+    /// The amounts in `left` that any task may use.
+    capacity: Capacity,
+}
+
+impl Supply {
+    pub(super) fn new(agent: Arc<Agent>, offer: &Arc<Offer>) -> Supply {
+        Supply {
+            agent,
+            offer: Arc::clone(offer),
+            capacity: Capacity::of(&offer.resources.filter(is_general)),
+            left: offer.resources.clone(),
+        }
+    }
+
+    pub(super) fn left(&self) -> &Resources {
+        &self.left
+    }
+
+    pub(super) fn set_left(&mut self, left: Resources) {
+        self.capacity = Capacity::of(&left.filter(is_general));
+        self.left = left;
+    }
+
+    pub(super) fn capacity(&self) -> &Capacity {
+        &self.capacity
+    }
+
+    /// All reasons why the task does not fit. `shape` is that of `needs`.
+    pub(super) fn lacks(&self, needs: &Needs, shape: &Shape, now: Wall) -> Reasons {
+        let is_restricted = !needs.accepted_roles.is_empty() || !needs.volumes.is_empty();
+        let usable = is_restricted.then(|| self.usable(needs));
+        let mut reasons = match &usable {
+            Some(usable) => shortages(&Capacity::of(&usable.filter(is_general)), shape),
+            None => shortages(&self.capacity, shape),
+        };
+        let is_other_role = (needs.role.as_ref()).is_some_and(|role| *role != self.offer.role);
+        let cannot_reserve = !needs.volumes.is_empty() && self.offer.role.is_any();
+        let fits_other_roles = !reasons.is_empty() && shortages(&self.capacity, shape).is_empty();
+        if is_other_role || cannot_reserve || fits_other_roles {
+            reasons.add(Reason::UnfulfilledRole);
+        }
+        if self.is_in_maintenance(now) {
+            reasons.add(Reason::AgentMaintenance);
+        }
+        let usable = usable.as_ref().unwrap_or(&self.left);
+        let is_missing = |port: &u16| *port != 0 && !has_port(usable, *port);
+        if needs.ports.iter().any(is_missing) {
+            reasons.add(Reason::InsufficientPorts);
+        }
+        if !needs.volumes.is_empty() {
+            let rest = split_disks(usable, needs).map(|(_, rest)| rest.filter(is_general));
+            if rest.is_none_or(|rest| rest.scalar("disk") < needs.disk) {
+                reasons.add(Reason::InsufficientDisk);
+            }
+        }
+        reasons
+    }
+
+    fn is_in_maintenance(&self, now: Wall) -> bool {
+        let now = now.0.saturating_mul(1_000_000);
+        self.offer.unavailability.as_ref().is_some_and(|window| {
+            let start = window.start_nanos;
+            let end = (window.duration_nanos).map(|nanos| start.saturating_add(nanos));
+            start.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now && end.is_none_or(|end| now < end)
+        })
+    }
+
+    /// The resources whose roles the task accepts. A task with volumes reserves its resources,
+    /// which is only possible for unreserved ones.
+    fn usable(&self, needs: &Needs) -> Resources {
+        self.left.filter(|item| {
+            let role = item.kind.reserved_role();
+            let is_it = |accepted: &Role| role.map_or(accepted.is_any(), |role| role == accepted);
+            is_unclaimed(item)
+                && match needs.volumes.is_empty() {
+                    true => {
+                        needs.accepted_roles.is_empty() || needs.accepted_roles.iter().any(is_it)
+                    }
+                    false => role.is_none(),
+                }
+        })
+    }
+
+    /// Takes the resources of one task, and returns them with its host ports. Returns `None` and
+    /// takes nothing if they do not fit.
+    pub(super) fn take(&mut self, needs: &Needs, rng: &mut Rng) -> Option<(Resources, Vec<u16>)> {
+        let (disks, rest) = split_disks(&self.usable(needs), needs)?;
+        let mut room = Room::new(&rest.filter(is_general));
+        let amounts = [
+            ("cpus", needs.cpus),
+            ("mem", needs.mem),
+            ("disk", needs.disk),
+            ("gpus", Scalar::from_units(needs.gpus)),
+        ];
+        let amounts = amounts.into_iter().filter(|(_, amount)| !amount.is_zero());
+        let plain =
+            |(name, amount)| Resource::new(ResourceKind::plain(name), Value::Scalar(amount));
+        let mut taken = room.take(&Resources::new(amounts.map(plain)).ok()?)?;
+        for disk in &disks {
+            taken.include(disk).ok()?;
+        }
+        // Fixed ports come first, so that no random port is one of them.
+        for port in needs.ports.iter().filter(|port| **port != 0) {
+            taken = taken.checked_add(&take_port(&mut room, *port)?).ok()?;
+        }
+        let mut random = Vec::new();
+        for _ in needs.ports.iter().filter(|port| **port == 0) {
+            let port = random_port(room.left(), rng)?;
+            taken = taken.checked_add(&take_port(&mut room, port)?).ok()?;
+            random.push(port);
+        }
+        // A reservation does not record the order of its ports, so the order is always ascending.
+        random.sort_unstable();
+        let host_ports = fill_ports(&needs.ports, random)?;
+        self.set_left(self.left.checked_sub(&taken).ok()?);
+        Some((taken, host_ports))
+    }
+}
+
+/// The reasons for which a task of this shape does not fit into these amounts.
+pub(super) fn shortages(capacity: &Capacity, shape: &Shape) -> Reasons {
+    let tests = [
+        (
+            capacity.cpu_milli < shape.cpu_milli,
+            Reason::InsufficientCpus,
+        ),
+        (
+            capacity.memory_mib < shape.memory_mib,
+            Reason::InsufficientMemory,
+        ),
+        (capacity.disk_mib < shape.disk_mib, Reason::InsufficientDisk),
+        (
+            capacity.gpus < shape.gpus as usize,
+            Reason::InsufficientGpus,
+        ),
+        (capacity.ports < shape.ports, Reason::InsufficientPorts),
+    ];
+    let mut reasons = Reasons::default();
+    for (is_short, reason) in tests {
+        if is_short {
+            reasons.add(reason);
+        }
+    }
+    reasons
+}
+
+/// A reservation with labels belongs to one instance, of this or of another framework.
+fn is_unclaimed(item: &Resource) -> bool {
+    let kind = &item.kind;
+    let has_labels = (kind.reservations.iter()).any(|level| !level.labels.is_empty());
+    !has_labels && !kind.revocable && kind.volume().is_none()
+}
+
+/// Whether any task may use the resource. Further disks are only used for persistent volumes.
+fn is_general(item: &Resource) -> bool {
+    is_unclaimed(item) && item.kind.disk.is_none()
+}
+
+/// Chooses the disk space for each volume of `needs`, and returns it with the other resources.
+pub(super) fn split_disks(usable: &Resources, needs: &Needs) -> Option<(Vec<Resource>, Resources)> {
+    let mut rest = usable.clone();
+    let mut disks = Vec::new();
+    for (_, volume) in &needs.volumes {
+        let disk = disk_for(&rest, volume)?;
+        rest.exclude(&disk).ok()?;
+        disks.push(disk);
+    }
+    Some((disks, rest))
+}
+
+/// The space for a volume on the smallest disk that is large enough.
+pub(super) fn disk_for(resources: &Resources, volume: &PersistentVolume) -> Option<Resource> {
+    let scalar = |mib: u64| Scalar::from_milli(i64::try_from(mib).ok()?.checked_mul(1000)?).ok();
+    let size = scalar(volume.size_mib)?;
+    let size_max = volume.size_max_mib.and_then(scalar).unwrap_or(Scalar::MAX);
+    let suits = |item: &&Resource| {
+        let source = item
+            .kind
+            .disk
+            .as_ref()
+            .and_then(|disk| disk.source.as_ref());
+        let free = item.value.scalar().unwrap_or(Scalar::ZERO);
+        let is_kind = match (volume.disk, source.map(|source| source.kind)) {
+            (DiskKind::Root, None) | (DiskKind::Path, Some(DiskSourceKind::Path)) => true,
+            (DiskKind::Mount, Some(DiskSourceKind::Mount)) => free <= size_max,
+            _ => false,
+        };
+        item.name() == "disk" && item.kind.volume().is_none() && is_kind && free >= size
+    };
+    let disks = resources.iter().filter(suits);
+    let disk = disks.min_by_key(|item| item.value.scalar())?;
+    Some(match volume.disk {
+        DiskKind::Mount => disk.clone(),
+        DiskKind::Root | DiskKind::Path => Resource::new(disk.kind.clone(), Value::Scalar(size)),
+    })
+}
+
+/// The ranges of a resource, if it is `ports`.
+pub(super) fn port_ranges(item: &Resource) -> &[Range] {
+    match &item.value {
+        Value::Ranges(ranges) if item.name() == "ports" => ranges.as_slice(),
+        _ => &[],
+    }
+}
+
+fn has_port(resources: &Resources, port: u16) -> bool {
+    let items = resources.iter().filter(|item| is_general(item));
+    let mut ranges = items.flat_map(port_ranges);
+    ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
+}
+
+/// A random choice makes it unlikely that a task gets the port of one that has just ended, to
+/// which clients may still connect.
+fn random_port(resources: &Resources, rng: &mut Rng) -> Option<u16> {
+    let valid = |range: &Range| {
+        let begin = u16::try_from(range.begin.max(1)).ok()?;
+        Some(begin..=u16::try_from(range.end).unwrap_or(u16::MAX))
+    };
+    let ranges = || resources.iter().flat_map(port_ranges).filter_map(valid);
+    let count: usize = ranges().map(|range| range.len()).sum();
+    let index = (count > 0).then(|| rng.below(count as u64))?;
+    ranges().flatten().nth(index as usize)
+}
+
+fn take_port(room: &mut Room, port: u16) -> Option<Resources> {
+    let (begin, end) = (u64::from(port), u64::from(port));
+    let ranges = Ranges::new(alloc::vec![Range { begin, end }]).ok()?;
+    let wanted = Resource::new(ResourceKind::plain("ports"), Value::Ranges(ranges));
+    room.take(&Resources::new([wanted]).ok()?)
+}
+
+/// Replaces each 0 in `needed` by the next of `chosen`.
+pub(super) fn fill_ports(
+    needed: &[u16],
+    chosen: impl IntoIterator<Item = u16>,
+) -> Option<Vec<u16>> {
+    let mut chosen = chosen.into_iter();
+    let fill = |port: &u16| match port {
+        0 => chosen.next(),
+        port => Some(*port),
+    };
+    needed.iter().map(fill).collect()
+}

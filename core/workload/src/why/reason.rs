@@ -1,0 +1,106 @@
+//! The reasons for which an offer is not used, and their counts.
+
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Why an offer does not suit a task, with Marathon's names and in its order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Reason {
+    /// The resources are offered to, or reserved for, a role that the task does not accept.
+    UnfulfilledRole,
+    /// The agent violates a constraint.
+    UnfulfilledConstraint,
+    /// The offer does not contain the instance's persistent volume.
+    NoCorrespondingReservationFound,
+    /// The agent's maintenance has begun or begins soon.
+    AgentMaintenance,
+    /// Too few cpus are free.
+    InsufficientCpus,
+    /// Too little memory is free.
+    InsufficientMemory,
+    /// Too little disk space is free, for the sandbox or for a volume.
+    InsufficientDisk,
+    /// Too few GPUs are free.
+    InsufficientGpus,
+    /// Too few ports are free, or a fixed port is not.
+    InsufficientPorts,
+    /// Never the case: agents with GPUs are used last, but they are used. Clients expect the row.
+    DeclinedScarceResources,
+}
+
+impl Reason {
+    /// All reasons, in order.
+    pub const ALL: [Reason; 10] = [
+        Reason::UnfulfilledRole,
+        Reason::UnfulfilledConstraint,
+        Reason::NoCorrespondingReservationFound,
+        Reason::AgentMaintenance,
+        Reason::InsufficientCpus,
+        Reason::InsufficientMemory,
+        Reason::InsufficientDisk,
+        Reason::InsufficientGpus,
+        Reason::InsufficientPorts,
+        Reason::DeclinedScarceResources,
+    ];
+}
+
+/// A set of reasons.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reasons(u16);
+
+impl Reasons {
+    pub(crate) fn add(&mut self, reason: Reason) {
+        self.0 |= 1 << reason as u16;
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = Reason> {
+        let all = Reason::ALL.into_iter();
+        all.filter(move |reason| self.0 & 1 << *reason as u16 != 0)
+    }
+}
+
+/// One test that offers go through. Only those that pass it reach the next row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FunnelRow {
+    /// The test. It is serialized under Marathon's name.
+    pub reason: Reason,
+    /// How many offers failed it.
+    pub declined: u64,
+    /// How many offers reached it.
+    pub processed: u64,
+}
+
+/// Counts offers by their first reason.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tally {
+    processed: u64,
+    declined: [u64; Reason::ALL.len()],
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, first: Option<Reason>) {
+        self.processed += 1;
+        if let Some(reason) = first {
+            self.declined[reason as usize] += 1;
+        }
+    }
+
+    pub(super) fn funnel(&self) -> Vec<FunnelRow> {
+        let mut left = self.processed;
+        let row = |(reason, declined)| {
+            let processed = left;
+            left -= declined;
+            FunnelRow {
+                reason,
+                declined,
+                processed,
+            }
+        };
+        let rows = Reason::ALL.into_iter().zip(self.declined);
+        rows.map(row).collect()
+    }
+}
