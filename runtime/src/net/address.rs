@@ -18,12 +18,7 @@ pub fn parse(text: &str) -> Result<String, String> {
     }
 }
 
-/// This host's name. `None` if it is not UTF-8.
-#[must_use]
-pub fn host_name() -> Option<String> {
-    let system = rustix::system::uname();
-    system.nodename().to_str().ok().map(str::to_owned)
-}
+pub use tepui_server::host_name;
 
 #[cfg(test)]
 mod tests {

@@ -18,7 +18,7 @@ use tepui_core::resources::{Resources, Value};
 /// Answers `/metrics/snapshot`.
 pub async fn snapshot(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
     let asked = Parameters::of(query.as_deref());
-    if let Some(refused) = asked.bad_timeout() {
+    if let Some(refused) = crate::http::reply::bad_timeout(&asked) {
         return refused;
     }
     json(&all(&agent).await, asked.jsonp())

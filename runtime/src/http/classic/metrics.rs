@@ -29,7 +29,7 @@ use tepui_core::wire;
 /// Answers `/metrics/snapshot`.
 pub async fn snapshot(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
     let asked = Parameters::read(query.as_deref().unwrap_or_default());
-    if let Some(refused) = asked.bad_timeout() {
+    if let Some(refused) = crate::http::reply::bad_timeout(&asked) {
         return refused;
     }
     match all(&master).await {

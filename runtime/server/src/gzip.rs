@@ -159,7 +159,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::body::Bodies;
+    use crate::body::Bodies;
     use axum::http::StatusCode;
     use std::time::Duration;
 

@@ -11,10 +11,10 @@ mod names;
 
 pub use names::{Authority, Names};
 
-use super::reply::{Parameters, text};
+use crate::Parameters;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
 
 /// The longest function name that a JSONP request may contain.
@@ -87,8 +87,8 @@ impl Guard {
             Some(host) if self.names.is_own(&host) => Ok(Some(host)),
             _ => {
                 let why = format!(
-                    "'{named}' is not a name of this node. If it is, start masters and agents with \
-                     --allowed_hosts={named}, or use their address; a proxy can send another Host \
+                    "'{named}' is not a name of this node. If it is, start the node with \
+                     --allowed_hosts={named}, or use its address; a proxy can send another Host \
                      header. (Unknown names are refused because any web page could give its own \
                      name this address.)\n"
                 );
@@ -115,7 +115,7 @@ impl Guard {
         let origin = origin.unwrap_or("another site");
         let why = format!(
             "A page of {origin} may not change this cluster. If that is a proxy in front of it, \
-             start masters and agents with --allowed_hosts and the proxy's host name.\n"
+             start this node with --allowed_hosts and the proxy's host name.\n"
         );
         Err(refusal(StatusCode::FORBIDDEN, why))
     }
@@ -182,7 +182,7 @@ fn value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 }
 
 fn refusal(status: StatusCode, why: String) -> Box<Response> {
-    Box::new(text(status, why))
+    Box::new((status, why).into_response())
 }
 
 /// Whether `text` is a valid function name for JSONP: identifiers, separated by dots.

@@ -1,6 +1,5 @@
 //! The names by which clients may address a node, and the addresses of the cluster's masters.
 
-use crate::net::address;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
@@ -71,7 +70,7 @@ impl Names {
     pub fn of_host() -> Names {
         let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
         let resolver = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-        let name = address::host_name().unwrap_or_default();
+        let name = crate::host_name().unwrap_or_default();
         Names::found(&name, &hosts, &resolver)
     }
 

@@ -1,0 +1,211 @@
+//! Lets every instance answer: a follower forwards requests to the leader.
+//!
+//! A request is forwarded at most once, so there are no loops. An instance that receives a
+//! forwarded request and does not lead returns it, and the first instance tries again. A change is
+//! sent again only if it is certain that no leader has handled it.
+
+use crate::proxy::Link;
+use crate::{Hosted, Instance, Leader, Status, Unavailable};
+use axum::Router;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use hyper::body::{Frame, Incoming, SizeHint};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tepui_server::body::Bodies;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+/// The largest body of a request.
+pub const BODY_BYTES_MAX: usize = 16 << 20;
+
+/// How much memory the bodies of all requests may use.
+const BODIES_BYTES_MAX: usize = 256 << 20;
+
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a request waits for a leader. Common clients give up after 10 s.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The pause before a request is sent to the same leader again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Names the follower that forwarded a request, in the request and in its answer.
+const VIA: &str = "x-marathon-via";
+
+/// Marks the answer of an instance that did not handle a forwarded request.
+const RETURNED: &str = "x-tepui-not-leading";
+
+/// Builds an error answer in the form that the clients of an API read.
+pub type Refuse = fn(StatusCode, &str) -> Response;
+
+pub(crate) fn bodies() -> Bodies {
+    Bodies::new(BODY_BYTES_MAX, BODIES_BYTES_MAX)
+}
+
+impl<L: Hosted> Instance<L> {
+    /// Serves the routes and the fallback of `router` on the leader, and forwards them to the
+    /// leader on a follower. Merge routes that each instance answers itself into the result.
+    ///
+    /// The body of a request is in memory when its handler runs, so handlers can extract `Bytes`.
+    pub fn forwarding(&self, router: Router, refuse: Refuse) -> Router {
+        let via = HeaderValue::from_str(&format!("1.1 {}", self.address()));
+        let forwarder = Forwarder {
+            statuses: self.statuses(),
+            via: via.unwrap_or(HeaderValue::from_static("1.1 follower")),
+            bodies: bodies(),
+            refuse,
+        };
+        let answer = move |request: Request, next: Next| forwarder.clone().answer(request, next);
+        router
+            .layer(DefaultBodyLimit::disable())
+            .layer(from_fn(answer))
+    }
+}
+
+#[derive(Clone)]
+struct Forwarder {
+    statuses: watch::Receiver<Status>,
+    via: HeaderValue,
+    bodies: Bodies,
+    refuse: Refuse,
+}
+
+impl Forwarder {
+    async fn answer(self, request: Request, next: Next) -> Response {
+        let (head, body) = request.into_parts();
+        let body = match self.bodies.read(body, BODY_TIMEOUT).await {
+            Ok(body) => body,
+            Err(refusal) => {
+                let status = refusal.status();
+                let why = to_bytes(refusal.into_body(), 1 << 10).await;
+                return (self.refuse)(status, &String::from_utf8_lossy(&why.unwrap_or_default()));
+            }
+        };
+        let is_forwarded = head.headers.contains_key(VIA);
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
+        loop {
+            let leader = self.statuses.borrow().leader.clone();
+            let why = match &leader {
+                Leader::This { .. } => {
+                    let request = Request::from_parts(head.clone(), Body::from(body.clone()));
+                    let answer = next.clone().run(request).await;
+                    let failed = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
+                    if !(failed && head.method.is_safe() && self.statuses.borrow().leader != leader)
+                    {
+                        return answer;
+                    }
+                    String::from("the leader changed")
+                }
+                _ if is_forwarded => {
+                    let mut answer = self.unavailable(&Unavailable::NotLeading.to_string());
+                    answer.headers_mut().insert(RETURNED, self.via.clone());
+                    return answer;
+                }
+                Leader::Other { address } => match self.forward(address, &head, &body).await {
+                    Ok(answer) => return answer,
+                    Err(why) => format!("the leader, {address}, does not answer: {why}"),
+                },
+                Leader::Unknown if self.statuses.borrow().master.is_none() => {
+                    String::from("this instance cannot reach a leading master; check --master")
+                }
+                Leader::Unknown => String::from("the election has not ended"),
+            };
+            if Instant::now() >= deadline {
+                return self.unavailable(&format!("No leader is available: {why}. Try again."));
+            }
+            let _ = timeout_at(Instant::now() + RETRY_PAUSE, self.change_from(leader)).await;
+        }
+    }
+
+    /// An error means that the request may be sent again.
+    async fn forward(&self, address: &str, head: &Parts, body: &Bytes) -> Result<Response, String> {
+        let changed = || String::from("it stopped leading");
+        let mut change = Box::pin(self.change_from(Leader::Other {
+            address: address.to_owned(),
+        }));
+        let link = tokio::select! {
+            link = Link::open(address) => link?,
+            () = &mut change => return Err(changed()),
+        };
+        let mut head = head.clone();
+        head.headers.insert(VIA, self.via.clone());
+        let mut sent = Box::pin(link.send(&head, body.clone()));
+        let (answer, change) = tokio::select! {
+            biased;
+            answer = &mut sent => (answer, Some(change)),
+            // The answer to an abdication arrives at about the same time as the new leader's name.
+            () = &mut change => {
+                let late = tokio::time::timeout(RETRY_PAUSE, sent).await;
+                (late.unwrap_or_else(|_| Err(changed())), None)
+            }
+        };
+        match answer {
+            Ok(answer) if answer.headers().contains_key(RETURNED) => Err(changed()),
+            Ok(mut answer) => {
+                answer.headers_mut().insert(VIA, self.via.clone());
+                let change = change.map(|change| -> Change { change });
+                Ok(answer.map(|body| Body::new(WhileLeading { body, change })))
+            }
+            Err(why) if head.method.is_safe() => Err(why),
+            Err(_) => Ok(self.unavailable(&Unavailable::Unconfirmed.to_string())),
+        }
+    }
+
+    /// Resolves when `leader` no longer leads.
+    fn change_from(&self, leader: Leader) -> impl Future<Output = ()> + Send + use<> {
+        let mut statuses = self.statuses.clone();
+        async move {
+            let changed = statuses.wait_for(|status| status.leader != leader);
+            // The status of an instance that has ended never changes.
+            if changed.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    fn unavailable(&self, why: &str) -> Response {
+        let mut answer = (self.refuse)(StatusCode::SERVICE_UNAVAILABLE, why);
+        let soon = HeaderValue::from_static("1");
+        answer.headers_mut().insert(header::RETRY_AFTER, soon);
+        answer
+    }
+}
+
+type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The body of the leader's answer. It ends when the leader changes and no data is waiting:
+/// otherwise a stream from a silent host would never end.
+struct WhileLeading {
+    body: Incoming,
+    /// `None` once the leader has changed.
+    change: Option<Change>,
+}
+
+impl hyper::body::Body for WhileLeading {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+            return Poll::Ready(frame);
+        }
+        if let Some(change) = &mut self.change {
+            std::task::ready!(change.as_mut().poll(context));
+            self.change = None;
+        }
+        Poll::Ready(None)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,122 @@
+//! What all HTTP servers of Tepui share: limits on connections, heads and bodies, the rules for
+//! requests from browsers, and compression.
+
+pub mod body;
+pub mod browser;
+pub mod connections;
+pub mod gzip;
+pub mod hangup;
+mod parameters;
+mod path;
+
+pub use parameters::{Parameters, unescaped};
+
+use axum::Router;
+use axum::extract::ConnectInfo;
+use axum::http::{Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use browser::Guard;
+use connections::{AnswerBody, Connections, Watched};
+use hangup::Hangup;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+/// How long a client may take to send a request's head, once it began.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What a node serves over HTTP, to whom, and on how many connections.
+#[derive(Clone, Debug)]
+pub struct Served {
+    /// The endpoints.
+    pub router: Router,
+    /// The rules for requests from browsers.
+    pub guard: Guard,
+    /// All open HTTP connections of the node.
+    pub connections: Connections,
+    /// The largest head of a request, in bytes.
+    pub head_bytes_max: usize,
+}
+
+/// Serves one connection. Refuses it if the maximum is reached and every connection has a request.
+pub async fn serve(stream: TcpStream, served: Served) {
+    let Served {
+        router,
+        guard,
+        connections,
+        head_bytes_max,
+    } = served;
+    let hangup = Hangup::default();
+    let Some(connection) = connections.enter(hangup.clone()) else {
+        return tracing::warn!("refused an HTTP connection: all places have requests");
+    };
+    let client = stream.peer_addr().ok();
+    let routed = TowerToHyperService::new(router);
+    let here = connection.clone();
+    let hanging_up = hangup.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let answering = here.busy();
+        let (mut head, body) = path::listed(request).into_parts();
+        let passed = guard.pass(&head);
+        head.extensions.insert(hanging_up.clone());
+        if let Some(client) = client {
+            head.extensions.insert(ConnectInfo(client));
+        }
+        let wants_gzip = gzip::is_read(&head.headers);
+        let answered = passed.map(|passed| {
+            let request = gzip::decompress(Request::from_parts(head, body));
+            (routed.call(request), passed)
+        });
+        async move {
+            let mut answer = match answered {
+                Err(refusal) => *refusal,
+                Ok((answered, passed)) => {
+                    let mut answer = answered.await?;
+                    passed.dress(answer.headers_mut());
+                    answer
+                }
+            };
+            if wants_gzip {
+                answer = gzip::compress(answer).await;
+            }
+            Ok::<_, Infallible>(answer.map(|body| AnswerBody::new(body, answering)))
+        }
+    });
+    let stream = Watched::new(stream, connection.clone());
+    let serving = hyper::server::conn::http1::Builder::new()
+        // hyper's own timeout would also close idle connections between requests. `head_is_late`
+        // below does not.
+        .header_read_timeout(None)
+        .max_buf_size(head_bytes_max)
+        // Do not set `pipeline_flush`: it buffers the answers to pipelined requests without a
+        // bound.
+        .title_case_headers(true)
+        .serve_connection(TokioIo::new(stream), service);
+    tokio::select! {
+        served = serving => {
+            if let Err(error) = served {
+                tracing::debug!(%error, "an HTTP connection broke");
+            }
+        }
+        () = connection.head_is_late(HEAD_TIMEOUT) => {
+            tracing::debug!("hung up an HTTP connection: a head did not arrive in time");
+        }
+        () = hangup.wanted() => tracing::debug!("hung up an HTTP connection"),
+    }
+}
+
+/// The answer while the node is shutting down.
+pub fn ending() -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, "this node is ending").into_response()
+}
+
+/// This host's name. `None` if it is not UTF-8.
+#[must_use]
+pub fn host_name() -> Option<String> {
+    let system = rustix::system::uname();
+    system.nodename().to_str().ok().map(str::to_owned)
+}
