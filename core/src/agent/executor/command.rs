@@ -53,6 +53,8 @@ struct Task {
     /// Identifies the task's group. If one task of a group fails or is killed, the others are
     /// killed.
     group: Option<u64>,
+    /// Whether the task was killed only because another task of its group ended.
+    ends_with_group: bool,
     last_update: Option<UpdateId>,
     /// In a box, because most tasks have none, and a simulated cluster has a million tasks.
     watched: Option<Box<Watched>>,
@@ -192,6 +194,7 @@ impl CommandExecutor {
             last_update: None,
             watched: None,
             termination: None,
+            ends_with_group: false,
             reported: TaskState::Staging,
         };
         let task_id = info.task_id.clone();
@@ -253,7 +256,10 @@ impl CommandExecutor {
         }
         let killed = task.kill.is_some();
         let overdue = task.watched.as_ref().is_some_and(|watched| watched.overdue);
-        if let Some(termination) = task.termination.as_ref().filter(|_| !killed) {
+        // The tasks of a group share a limit. The end of the task that exceeded it may be reported
+        // after that of another one.
+        let is_requested = killed && !task.ends_with_group;
+        if let Some(termination) = task.termination.as_ref().filter(|_| !is_requested) {
             let message = termination.message.clone();
             let told = (TaskState::Failed, Some(termination.reason), message);
             self.end(task_id, told, cx);
@@ -301,9 +307,12 @@ impl CommandExecutor {
         };
         let others: alloc::vec::Vec<_> = self
             .tasks
-            .iter()
+            .iter_mut()
             .filter(|(_, task)| task.group == Some(group) && task.phase != Phase::Ended)
-            .map(|(task_id, _)| task_id.clone())
+            .map(|(task_id, task)| {
+                task.ends_with_group |= task.kill.is_none();
+                task_id.clone()
+            })
             .collect();
         for task_id in others {
             self.kill(&task_id, None, cx);

@@ -49,6 +49,7 @@ impl CommandExecutor {
                 last_update: None,
                 watched: None,
                 termination: None,
+                ends_with_group: false,
                 reported: resumed.reported,
             };
             // The agent must not launch the task again.

@@ -71,3 +71,21 @@ fn a_limit_is_the_reason_for_a_tasks_end() {
         ("too much", &[1][..])
     );
 }
+
+#[test]
+fn all_tasks_of_a_group_report_the_limit_that_ended_them() {
+    let mut bench = Bench::subscribed(Mode::Shared, false);
+    let tasks = vec![task("t"), task("u")];
+    bench.event(Event::LaunchGroup { tasks });
+    bench.started("t");
+    bench.started("u");
+    for name in ["u", "t"] {
+        bench.input(Input::Limited {
+            task_id: TaskId::new(name).unwrap(),
+            termination: Termination::new(Reason::ContainerLimitationMemory, "too much"),
+        });
+        let said = updates(&bench.exited(name, Some(137)));
+        assert_eq!(said[0].state, TaskState::Failed);
+        assert_eq!(said[0].reason, Some(Reason::ContainerLimitationMemory));
+    }
+}
