@@ -39,6 +39,7 @@ fn guarantees() -> Vec<Guarantee> {
         of(allocator::INVARIANTS),
         of(agent::INVARIANTS),
         of(scheduler::INVARIANTS),
+        of(scheduler::replicated::INVARIANTS),
         of(Service::INVARIANTS),
         of(Batch::INVARIANTS),
         of(Execute::INVARIANTS),

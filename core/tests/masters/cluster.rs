@@ -64,6 +64,8 @@ pub struct Cluster {
     events: u64,
     lost: Filter,
     pub said: Vec<Said>,
+    /// Which invariants are checked after every input.
+    pub checks: Cost,
     peers: u64,
     fx: Outbox<Effect>,
 }
@@ -102,6 +104,7 @@ impl Cluster {
             events: 0,
             lost: Box::new(|_, _, _| false),
             said: Vec::new(),
+            checks: Cost::Linear,
             peers: 0,
             fx: Outbox::new(MasterNode::EFFECTS_MAX),
         };
@@ -358,7 +361,7 @@ impl Cluster {
 
     fn check(&self, touched: MasterId) {
         if let Some(node) = &self.hosts[&touched].node {
-            assert_eq!(node.check(Cost::Linear), [], "{touched}");
+            assert_eq!(node.check(self.checks), [], "{touched}");
         }
         // No two masters may act under the same ballot.
         let mut ballots = BTreeSet::new();
@@ -409,7 +412,7 @@ impl Cluster {
         fx.drain().collect()
     }
 
-    fn moment(&self) -> Now {
+    pub fn moment(&self) -> Now {
         Now {
             mono: self.now,
             wall: Wall(1_700_000_000_000 + (self.now.as_nanos() / 1_000_000) as i64),

@@ -5,4 +5,5 @@ mod allocation;
 mod cluster;
 mod leadership;
 mod registry;
+mod replicated;
 mod script;
