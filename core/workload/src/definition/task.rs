@@ -33,6 +33,8 @@ pub struct TaskSpec {
     pub labels: Vec<Label>,
     /// The time between SIGTERM and SIGKILL; the agent's default if absent.
     pub kill_grace: Option<Duration>,
+    /// The agent kills the command after it has run for this long. Custom executors may ignore it.
+    pub time_limit: Option<Duration>,
     /// If this is set, the command, the files and the container are those of a custom executor
     /// with this id, which receives the task.
     pub executor: Option<ExecutorId>,

@@ -5,10 +5,12 @@ use crate::pool::tests::{needs, offer, place, pool};
 use crate::*;
 use core::time::Duration;
 use serde_json::{Value, json};
-use std::prelude::rust_2024::*;
+use std::sync::Arc;
+use std::vec::Vec;
 use std::{format, vec};
 use tepui_core::ids::{ExecutorId, TaskId};
 use tepui_core::model::{Label, TaskInfo};
+use tepui_mesos::media::Codec;
 use tepui_mesos::{convert, protobuf, v1};
 
 /// Checks that both forms of the task agree, and returns the encoded one as JSON.
@@ -16,12 +18,17 @@ fn decoded(spec: TaskSpec, placement: &Placement) -> Value {
     let task = spec.into_task(TaskId::new("t.1").unwrap(), placement);
     let message: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap();
     let converted = convert::task::to_core(&message, &placement.framework_id).unwrap();
-    let expected = TaskInfo {
-        verbatim: converted.verbatim.clone(),
-        ..TaskInfo::clone(&task)
+    // The two encoders write fields in different orders, so the messages are compared decoded.
+    let normal = |task: &TaskInfo| {
+        let mut task = task.clone();
+        task.verbatim = Arc::default();
+        let executor = task.executor.as_mut().map(Arc::make_mut);
+        let bytes = executor.map(|executor| core::mem::take(&mut executor.verbatim));
+        let decode = |bytes: Arc<[u8]>| protobuf::decode::<v1::ExecutorInfo>(&bytes).unwrap();
+        (task, bytes.map(decode))
     };
-    assert_eq!(converted, expected);
-    serde_json::from_slice(&tepui_mesos::json::encode(&message)).unwrap()
+    assert_eq!(normal(&converted), normal(&task));
+    serde_json::from_slice(&Codec::Json.encode(&message)).unwrap()
 }
 
 fn launched(spec: TaskSpec) -> Value {
@@ -156,7 +163,7 @@ fn addresses_are_read_from_a_status_and_a_cut_one_has_none() {
     let text = r#"{ "task_id": { "value": "t" }, "state": "TASK_RUNNING", "timestamp": 1.5,
         "container_status": { "network_infos": [{ "ip_addresses": [
             { "protocol": "IPv4", "ip_address": "10.0.0.1" }, { "ip_address": "::1" }] }] } }"#;
-    let message: v1::TaskStatus = tepui_mesos::json::decode(text.as_bytes()).unwrap();
+    let message: v1::TaskStatus = Codec::Json.decode(text.as_bytes()).unwrap();
     let mut status = convert::status::to_core(&message).unwrap();
     assert_eq!(ip_addresses(&status), ["10.0.0.1", "::1"]);
     while let Some((_, shorter)) = status.verbatim.split_last() {

@@ -45,10 +45,8 @@ fn value(out: &mut Writer, value: &Value) {
                 }
             });
         }
-        Value::Set(set) => {
-            out.number(2, 2_u8);
-            out.message(5, |out| set.iter().for_each(|item| out.text(1, item)));
-        }
+        // Placements contain no sets.
+        Value::Set(_) => out.number(2, 2_u8),
     }
 }
 

@@ -46,6 +46,10 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
         let nanos = i64::try_from(grace.as_nanos()).unwrap_or(i64::MAX);
         out.message(12, |out| out.message(1, |out| out.number(1, nanos as u64)));
     }
+    if let Some(limit) = spec.time_limit {
+        let nanos = i64::try_from(limit.as_nanos()).unwrap_or(i64::MAX);
+        out.message(14, |out| out.number(1, nanos as u64));
+    }
     out.finish()
 }
 
