@@ -1,2 +1,46 @@
 //! The scheduler that runs jobs on time, as a pure state machine.
+//!
+//! [`Jobs`] implements [`tepui_core::scheduler::replicated::Replicated`]. Users send it
+//! [`Request`]s, and read a [`JobStatus`] for each [`Job`].
+//!
+//! # Promises
+//! The *window* of a due time lasts from that time until the job's epsilon and 5 s have passed.
+//!
+//! 1. Never early: no run starts before its due time, by the leader's clock.
+//! 2. Never missed: a due time starts within its window, if for 10 s of it the scheduler has a
+//!    master, an agent has room, and no earlier run of the job is going.
+//! 3. Never doubled: a run gets another attempt only after the last one has surely ended.
+//! 4. Never overlapping: unless a job is `concurrent`, one of its tasks runs at a time.
+//! 5. Never silent: each due time ends in exactly one stored [`Outcome`].
+//! 6. Never lost: an accepted job is stored, and only due times count against `Rn`.
+//! 7. Never forgotten: which parents have succeeded is stored, and each round starts a child once.
+//! 8. Zones: due times follow the bundled zone rules, not the host's.
+//!
+//! They rest on one rule: a due time is spent, its run is opened, and each launch is recorded in
+//! the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4.
+//!
+//! # Map
+//! - `api`: definitions, requests, and what can be read.
+//! - `schedule`: ISO 8601 repeats, cron lines and zones.
+//! - `scheduler`: the state machine.
 #![no_std]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+mod api;
+mod schedule;
+mod scheduler;
+
+pub use api::config::Config;
+pub use api::job::{After, CatchUp, Job, JobName, OnLost, Trigger};
+pub use api::request::{Answer, Done, Error, Orphans, Output, Post, Request};
+pub use api::run::{
+    Attempt, AttemptEnd, Cause, Ending, Missed, Outcome, Phase, Record, Run, Skipped,
+};
+pub use api::status::{Activity, Counters, JobStatus, LastResult, Statistics, Totals, Waiting};
+pub use schedule::{
+    Calendar, Schedule, ScheduleError, format_utc, parse_duration, parse_time, zone_rules_version,
+};
+pub use scheduler::{Jobs, Metrics};

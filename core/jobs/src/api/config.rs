@@ -1,0 +1,42 @@
+//! Settings that hold for all jobs.
+
+use core::time::Duration;
+
+/// The settings of an instance. All instances of one scheduler should have the same.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// The time between two attempts, for jobs without [`crate::Job::retry_delay`].
+    pub retry_delay: Duration,
+    /// A job is disabled after this many failed runs in a row. Zero means never.
+    pub disable_after_failures: u64,
+    /// How many results are kept for each job.
+    pub history: usize,
+    /// How many results are kept for all jobs together. With many jobs, each keeps its share of
+    /// these, but at least 3.
+    pub history_total: usize,
+    /// How many open runs one job may have: concurrent ones, and manual ones that wait.
+    pub open_runs_max: usize,
+    /// How many jobs may exist.
+    pub jobs_max: usize,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        Config {
+            retry_delay: Duration::from_secs(60),
+            disable_after_failures: 0,
+            history: 100,
+            history_total: 300_000,
+            open_runs_max: 100,
+            jobs_max: 250_000,
+        }
+    }
+}
+
+impl Config {
+    /// How many results each of so many jobs keeps.
+    pub(crate) fn history_of_each(&self, jobs: usize) -> usize {
+        let share = (self.history_total / jobs.max(1)).max(3);
+        self.history.clamp(1, share)
+    }
+}

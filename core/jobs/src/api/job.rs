@@ -1,0 +1,377 @@
+//! The definition of a job, and its validation.
+
+use super::request::Error;
+use crate::schedule::Schedule;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::fmt;
+use core::time::Duration;
+use serde::{Deserialize, Serialize, Serializer};
+use tepui_core::resources::Scalar;
+use tepui_core::wire;
+use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator};
+
+/// A name of this length leaves room for the other parts of a task's id.
+const NAME_BYTES_MAX: usize = 160;
+const PARENTS_MAX: usize = 1_000;
+const CONSTRAINTS_MAX: usize = 64;
+const DEFINITION_BYTES_MAX: usize = 512 * 1024;
+/// Linux rejects longer arguments and variables.
+const ARGUMENT_BYTES_MAX: usize = 127 * 1024;
+
+/// The name of a job: letters, digits, spaces and `_ - . #`. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+pub struct JobName(Arc<str>);
+
+impl JobName {
+    /// Validates a name.
+    ///
+    /// # Errors
+    /// [`Error::Name`].
+    pub fn new(text: &str) -> Result<JobName, Error> {
+        let is_allowed = |c: char| c.is_alphanumeric() || "_-.# ".contains(c);
+        // Clients remove `.` and `..` from the path of a URL.
+        let is_usable = !matches!(text.trim(), "" | "." | "..");
+        match is_usable && text.len() <= NAME_BYTES_MAX && text.chars().all(is_allowed) {
+            true => Ok(JobName(Arc::from(text))),
+            false => Err(Error::Name(text.chars().take(64).collect())),
+        }
+    }
+
+    /// The text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for JobName {
+    type Error = Error;
+
+    fn try_from(text: String) -> Result<JobName, Error> {
+        JobName::new(&text)
+    }
+}
+
+impl Serialize for JobName {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
+    }
+}
+
+impl Borrow<str> for JobName {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for JobName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// What starts a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Trigger {
+    /// Its due times.
+    Schedule(Schedule),
+    /// It starts once each time that all these jobs have ended as [`Job::after`] requires.
+    Parents(BTreeSet<JobName>),
+    /// Only [`crate::Request::Run`].
+    Manual,
+}
+
+impl Trigger {
+    /// The schedule, if there is one.
+    #[must_use]
+    pub fn schedule(&self) -> Option<&Schedule> {
+        match self {
+            Trigger::Schedule(schedule) => Some(schedule),
+            Trigger::Parents(_) | Trigger::Manual => None,
+        }
+    }
+
+    /// The parents, in the order of their names.
+    pub fn parents(&self) -> impl Iterator<Item = &JobName> {
+        let parents = match self {
+            Trigger::Parents(parents) => Some(parents),
+            Trigger::Schedule(_) | Trigger::Manual => None,
+        };
+        parents.into_iter().flatten()
+    }
+}
+
+/// Which results of its parents a job waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum After {
+    /// A success, or a failure of a parent with [`Job::soft_error`].
+    #[default]
+    Success,
+    /// A failure, after all retries.
+    Failure,
+    /// Either.
+    Any,
+}
+
+/// What happens to due times that could not start within their windows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CatchUp {
+    /// They are recorded as missed or skipped.
+    #[default]
+    Never,
+    /// The latest one runs late. The others are recorded.
+    One,
+    /// All run late, in order and one at a time.
+    All,
+}
+
+/// What happens to a run whose agent is unreachable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnLost {
+    /// The job waits until the agent returns or is marked as gone, or the time limit has passed.
+    #[default]
+    Wait,
+    /// The attempt counts as failed, and a retry starts at once. The first one may still run.
+    Retry,
+}
+
+/// The definition of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Unique among all jobs.
+    pub name: JobName,
+    /// What starts it.
+    pub trigger: Trigger,
+    /// Only used with parents.
+    pub after: After,
+    /// A line for the shell, a program, or the URL of a program to download and run. If it is
+    /// empty, the image's own command runs.
+    pub command: String,
+    /// Whether `command` is a line for the shell.
+    pub shell: bool,
+    /// The arguments of the program or of the image's entry point. A shell line has none.
+    pub arguments: Vec<String>,
+    /// Variables. They cannot replace those that the scheduler sets.
+    pub environment: Vec<(String, String)>,
+    /// The user that runs the command; the framework's user if absent.
+    pub user: Option<String>,
+    /// Files for the sandbox, as Chronos' older field lists them. Excludes `fetch`.
+    pub uris: Vec<String>,
+    /// Files for the sandbox.
+    pub fetch: Vec<Fetch>,
+    /// Persistent volumes are not supported.
+    pub container: Option<Container>,
+    /// The networks that the container joins.
+    pub network: Network,
+    /// On which agents it may run.
+    pub constraints: Vec<Constraint>,
+    /// In cpus, above zero.
+    pub cpus: Scalar,
+    /// In MiB, above zero.
+    pub mem: Scalar,
+    /// In MiB.
+    pub disk: Scalar,
+    /// The command of a custom executor; empty for the agent's own.
+    pub executor: String,
+    /// Added to the executor's command.
+    pub executor_flags: String,
+    /// The data that a custom executor receives. If it is empty, it receives `command`.
+    pub task_data: String,
+    /// How late a due time may still start.
+    pub epsilon: Duration,
+    /// How many more attempts a run gets after its first one has failed.
+    pub retries: u32,
+    /// The time between two attempts; [`crate::Config::retry_delay`] if absent.
+    pub retry_delay: Option<Duration>,
+    /// An attempt is killed after it has run for this long. Above zero.
+    pub time_limit: Option<Duration>,
+    /// What happens to due times whose windows have ended.
+    pub catch_up: CatchUp,
+    /// What happens to a run whose agent is unreachable.
+    pub on_lost: OnLost,
+    /// Whether runs are skipped. Tasks that are running go on.
+    pub disabled: bool,
+    /// Whether runs may overlap.
+    pub concurrent: bool,
+    /// Whether an attempt ends with [`crate::Request::Complete`] and not with its task.
+    pub is_async: bool,
+    /// Whether children start although this job has failed.
+    pub soft_error: bool,
+    /// Whether its runs are placed before those of other jobs.
+    pub high_priority: bool,
+    /// Whether it accepts [`crate::Request::Progress`].
+    pub data_processing: bool,
+    /// Mail addresses, separated by commas.
+    pub owner: String,
+    /// For display.
+    pub owner_name: String,
+    /// For display.
+    pub description: String,
+}
+
+impl Job {
+    /// A job with Chronos' defaults.
+    #[must_use]
+    pub fn new(name: JobName, trigger: Trigger, command: &str) -> Job {
+        Job {
+            name,
+            trigger,
+            after: After::default(),
+            command: command.to_string(),
+            shell: true,
+            arguments: Vec::new(),
+            environment: Vec::new(),
+            user: None,
+            uris: Vec::new(),
+            fetch: Vec::new(),
+            container: None,
+            network: Network::Host,
+            constraints: Vec::new(),
+            cpus: Scalar::from_milli(100).expect("0.1 is a valid amount"),
+            mem: Scalar::from_units(128),
+            disk: Scalar::from_units(256),
+            executor: String::new(),
+            executor_flags: String::new(),
+            task_data: String::new(),
+            epsilon: Duration::from_secs(60),
+            retries: 2,
+            retry_delay: None,
+            time_limit: None,
+            catch_up: CatchUp::default(),
+            on_lost: OnLost::default(),
+            disabled: false,
+            concurrent: false,
+            is_async: false,
+            soft_error: false,
+            high_priority: false,
+            data_processing: false,
+            owner: String::new(),
+            owner_name: String::new(),
+            description: String::new(),
+        }
+    }
+
+    /// Checks everything that does not depend on other jobs.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], with the first problem found.
+    pub fn validate(&self) -> Result<(), Error> {
+        let problem = self.limits_problem();
+        let problem = problem.or_else(|| self.command_problem());
+        match problem.or_else(|| self.container_problem()) {
+            None => Ok(()),
+            Some((field, why)) => Err(Error::Invalid {
+                name: self.name.clone(),
+                field,
+                why,
+            }),
+        }
+    }
+
+    fn limits_problem(&self) -> Option<Problem> {
+        let parents = self.trigger.parents().count();
+        if matches!(self.trigger, Trigger::Parents(_)) && !(1..=PARENTS_MAX).contains(&parents) {
+            return Some(("list of parents", format!("name 1 to {PARENTS_MAX} jobs")));
+        }
+        if wire::encoded_len(self) > DEFINITION_BYTES_MAX {
+            return Some(("size", format!("at most {DEFINITION_BYTES_MAX} bytes")));
+        }
+        if self.constraints.len() > CONSTRAINTS_MAX {
+            return Some(("list of constraints", format!("at most {CONSTRAINTS_MAX}")));
+        }
+        let mut constraints = self.constraints.iter();
+        if let Some(error) = constraints.find_map(|one| one.validate().err()) {
+            return Some(("constraint", error.to_string()));
+        }
+        let is_zero_limit = self.time_limit.is_some_and(|limit| limit.is_zero());
+        first_problem([
+            (self.cpus.is_zero(), "number of cpus", "use at least 0.001"),
+            (self.mem.is_zero(), "amount of memory", "use more than 0"),
+            (is_zero_limit, "time limit", "use more than 0, or no limit"),
+        ])
+    }
+
+    fn command_problem(&self) -> Option<Problem> {
+        let has_program = !self.command.trim().is_empty() || self.has_image();
+        let is_bad = |text: &String| text.contains('\0') || text.len() > ARGUMENT_BYTES_MAX;
+        let is_bad_variable = |(name, value): &(String, String)| {
+            name.is_empty() || name.contains(['=', '\0']) || is_bad(value)
+        };
+        let mut uris = (self.uris.iter()).chain(self.fetch.iter().map(|file| &file.uri));
+        first_problem([
+            (
+                !has_program && self.executor.is_empty(),
+                "command",
+                "it is empty: give a command, or a container with an image",
+            ),
+            (
+                is_bad(&self.command) || self.arguments.iter().any(is_bad),
+                "command",
+                "it and each argument may have 127 KiB at most, and no NUL character",
+            ),
+            (
+                self.environment.iter().any(is_bad_variable),
+                "environment variable",
+                "each needs a name without '=', and a value of at most 127 KiB without NUL",
+            ),
+            (
+                !self.uris.is_empty() && !self.fetch.is_empty(),
+                "list of files",
+                "use either uris or fetch",
+            ),
+            (
+                uris.any(|uri| uri.trim().is_empty()),
+                "list of files",
+                "a URI is empty",
+            ),
+        ])
+    }
+
+    fn container_problem(&self) -> Option<Problem> {
+        let container = self.container.as_ref()?;
+        let mut volumes = container.volumes.iter();
+        first_problem([
+            (
+                container.kind == ContainerKind::Docker && !self.has_image(),
+                "container",
+                "a Docker container needs an image",
+            ),
+            (
+                !container.persistent_volumes().is_empty(),
+                "container",
+                "jobs cannot have persistent volumes: mount a path of the host",
+            ),
+            (
+                volumes.any(|volume| volume.container_path.is_empty()),
+                "container",
+                "each volume needs a path in the container",
+            ),
+        ])
+    }
+
+    pub(crate) fn has_image(&self) -> bool {
+        let image = self.container.as_ref().and_then(|one| one.image.as_ref());
+        image.is_some_and(|image| !image.is_empty())
+    }
+
+    /// Whether a constraint depends on where the job's other runs are.
+    pub(crate) fn counts_agents(&self) -> bool {
+        use Operator::{Cluster, GroupBy, MaxPer, Unique};
+        let counts = |one: &Constraint| matches!(one.operator, Unique | Cluster | GroupBy | MaxPer);
+        self.constraints.iter().any(counts)
+    }
+}
+
+/// The name of a field, and why it is invalid.
+type Problem = (&'static str, String);
+
+fn first_problem<const N: usize>(checks: [(bool, &'static str, &str); N]) -> Option<Problem> {
+    let (_, field, why) = checks.into_iter().find(|(is_invalid, ..)| *is_invalid)?;
+    Some((field, why.to_string()))
+}

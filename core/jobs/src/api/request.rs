@@ -1,0 +1,161 @@
+//! Requests, their answers, and events.
+
+use super::job::{Job, JobName};
+use super::run::{Attempt, Record};
+use super::status::Counters;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
+use tepui_core::time::Wall;
+use thiserror::Error;
+
+/// A change that a user asks for. A rejected request changes nothing.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Request {
+    /// Creates or replaces jobs: all of them, or none. They may be each other's parents, in any
+    /// order. A replaced job keeps its counters, its history and its open runs. It also keeps its
+    /// next due time if the schedule is the same, or is a text that was shown for it.
+    Post(Vec<Post>),
+    /// Deletes a job and kills its tasks. A child with further parents loses only this one.
+    Delete { name: JobName, orphans: Orphans },
+    /// Runs a job once, besides its schedule, with `arguments` added to its command. Unless the job
+    /// is concurrent, the run waits for earlier ones.
+    Run { name: JobName, arguments: String },
+    /// Counts a success without a run. The job's children start as after any success.
+    MarkSuccess { name: JobName },
+    /// Ends all open runs of a job, without retries.
+    Kill { name: JobName },
+    /// Ends all open runs of all jobs, without retries.
+    KillAll,
+    /// Reports the result of an asynchronous job's attempt. A `status` of zero is a success.
+    Complete { task_id: TaskId, status: i32 },
+    /// Adds to the number of elements that a data processing job's attempt has processed.
+    Progress { task_id: TaskId, elements: u64 },
+}
+
+impl Request {
+    /// Creates or replaces one job.
+    #[must_use]
+    pub fn post(job: Job) -> Request {
+        Request::Post(alloc::vec![Post::from(job)])
+    }
+}
+
+/// One job of a [`Request::Post`].
+#[derive(Clone, Debug)]
+pub struct Post {
+    /// The definition.
+    pub job: Arc<Job>,
+    /// The counters of a job that is moved here from another scheduler. They have no effect on a
+    /// job that exists.
+    pub counters: Counters,
+}
+
+impl From<Job> for Post {
+    fn from(job: Job) -> Post {
+        Post {
+            job: Arc::new(job),
+            counters: Counters::default(),
+        }
+    }
+}
+
+/// What happens to children whose only parent is deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Orphans {
+    /// The request is rejected with [`Error::HasChildren`].
+    #[default]
+    Refuse,
+    /// They take the deleted job's parents, or what is left of its schedule.
+    Inherit,
+}
+
+/// The answer to a [`Request`].
+pub type Answer = Result<Done, Error>;
+
+/// What an accepted request did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Done {
+    /// So many jobs were created, and so many existed already.
+    Posted { created: usize, replaced: usize },
+    /// The job was deleted.
+    Deleted,
+    /// A run was opened. [`crate::Run::id`] and, later, [`Record::id`] are `run`.
+    Queued { run: u64, due: Wall },
+    /// So many runs were ended, or will end when their tasks have been killed.
+    Killed { runs: usize },
+    /// The success, the result or the progress was stored.
+    Recorded,
+}
+
+/// Why a request was rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error(
+        "{0:?} is not a valid job name: use 1 to 160 letters, digits, spaces and the characters \
+         _ - . #"
+    )]
+    Name(String),
+    #[error("job '{name}' has an invalid {field}: {why}")]
+    Invalid {
+        name: JobName,
+        field: &'static str,
+        why: String,
+    },
+    #[error("job '{0}' does not exist")]
+    UnknownJob(JobName),
+    #[error("the parent '{parent}' of job '{name}' does not exist: create it first")]
+    UnknownParent { name: JobName, parent: JobName },
+    #[error("job '{0}' would be its own ancestor: remove one of the parents in the cycle")]
+    Cycle(JobName),
+    #[error("job '{0}' is in the request twice: send each job once")]
+    Duplicate(JobName),
+    #[error(
+        "job '{name}' is the only parent of '{child}': change or delete its children first, or \
+         force the deletion"
+    )]
+    HasChildren { name: JobName, child: JobName },
+    #[error("job '{0}' is disabled: enable it before you run it")]
+    Disabled(JobName),
+    #[error("the limit of {max} {what} is reached")]
+    Limit { what: &'static str, max: usize },
+    #[error("task '{0}' does not belong to an open run")]
+    UnknownTask(TaskId),
+    #[error("job '{0}' is not asynchronous: its runs end with their tasks")]
+    NotAsynchronous(JobName),
+    #[error("job '{0}' does not count elements: set dataProcessingJobType")]
+    NotDataProcessing(JobName),
+}
+
+/// An event for logs, notifications and subscribers. It is released once it is stored.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Output {
+    /// A job was created or changed.
+    Posted(Arc<Job>),
+    /// A job was deleted.
+    Deleted(Arc<Job>),
+    /// A job was disabled because of [`crate::Config::disable_after_failures`].
+    Disabled(Arc<Job>),
+    /// The command of an attempt began to run.
+    Started {
+        job: Arc<Job>,
+        due: Wall,
+        attempt: Attempt,
+    },
+    /// An attempt failed, and the next one starts at `at` or later.
+    Retrying {
+        job: Arc<Job>,
+        attempt: Attempt,
+        at: Wall,
+    },
+    /// A run or a series of due times has its result.
+    Ended { job: Arc<Job>, record: Arc<Record> },
+    /// The next due times of so many jobs were computed with newer zone rules than this build has.
+    /// They stand. Later ones follow this build's rules, so this instance should be upgraded.
+    OlderZoneRules { stored: String, jobs: usize },
+}

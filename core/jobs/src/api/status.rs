@@ -1,0 +1,340 @@
+//! What can be read about one job.
+
+use super::job::{Job, JobName};
+use super::run::{Outcome, Phase, Record, Round, Run};
+use crate::schedule::{Calendar, Cursor, format_utc};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::TaskId;
+use tepui_core::time::Wall;
+
+/// A job with its state at one moment. The scheduler shares it through an `Arc`, and copies it
+/// before a change, so a reader can format it without holding up the scheduler.
+#[derive(Clone, Debug)]
+pub struct JobStatus {
+    pub(crate) job: Arc<Job>,
+    /// Present exactly if the job has a schedule, as is `state.cursor`.
+    pub(crate) calendar: Option<Calendar>,
+    pub(crate) state: State,
+    /// Oldest first. The last record's key has the number `state.records - 1`.
+    pub(crate) history: VecDeque<Arc<Record>>,
+}
+
+/// The part of a job that changes with each run. It is stored as one entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) cursor: Option<Cursor>,
+    /// The latest due time that was spent, of this schedule or an earlier one.
+    pub(crate) last_due: Option<Wall>,
+    /// How many due times were spent, of all schedules that the job has had.
+    pub(crate) spent: u64,
+    /// How many of them have a result.
+    pub(crate) resolved: u64,
+    /// Oldest first.
+    pub(crate) runs: Vec<Run>,
+    pub(crate) next_run: u64,
+    /// How many records were ever added to the history.
+    pub(crate) records: u64,
+    /// The parents that have ended as required since the job's last round.
+    pub(crate) marks: BTreeMap<JobName, Mark>,
+    pub(crate) counters: Counters,
+    pub(crate) totals: Totals,
+    /// How long the latest successful attempts took, in milliseconds.
+    pub(crate) durations: VecDeque<u64>,
+    /// The task ids that this job has used.
+    pub(crate) used_ids: UsedIds,
+    /// The task ids that deleted jobs of the same name have used.
+    pub(crate) inherited_ids: UsedIds,
+}
+
+/// The first and the last round in which a parent has ended as required.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Mark {
+    pub(crate) first: Round,
+    pub(crate) last: Round,
+}
+
+/// Bounds for task ids: none has a later due time, and all have lower numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UsedIds {
+    pub(crate) due: Wall,
+    pub(crate) numbers: u32,
+}
+
+impl UsedIds {
+    pub(crate) fn include(&mut self, other: UsedIds) {
+        self.due = self.due.max(other.due);
+        self.numbers = self.numbers.max(other.numbers);
+    }
+}
+
+/// Chronos' counters. They change when a run ends; attempts that are retried do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields have Chronos' names")]
+pub struct Counters {
+    pub success_count: u64,
+    pub error_count: u64,
+    pub errors_since_last_success: u64,
+    pub last_success: Option<Wall>,
+    pub last_error: Option<Wall>,
+}
+
+/// How many results of each kind were recorded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields are the variants of `Outcome`")]
+pub struct Totals {
+    pub succeeded: u64,
+    pub failed: u64,
+    pub missed: u64,
+    pub skipped: u64,
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, outcome: &Outcome, count: u64) {
+        let total = match outcome {
+            Outcome::Succeeded => &mut self.succeeded,
+            Outcome::Failed => &mut self.failed,
+            Outcome::Missed(_) => &mut self.missed,
+            Outcome::Skipped(_) => &mut self.skipped,
+        };
+        *total = total.saturating_add(count);
+    }
+}
+
+/// The result of the latest run that ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastResult {
+    /// No run has ended.
+    Fresh,
+    /// It succeeded.
+    Success,
+    /// It failed.
+    Failure,
+}
+
+/// What a job is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// It has no open run.
+    Idle,
+    /// All its open runs wait for a launch.
+    Queued,
+    /// So many of its runs were launched.
+    Running(usize),
+}
+
+/// How long a job's latest successful runs took.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are percentiles")]
+pub struct Statistics {
+    /// How many runs were measured: the latest 32 at most. If 0, all durations are zero.
+    pub count: usize,
+    pub mean: Duration,
+    pub median: Duration,
+    pub p75: Duration,
+    pub p95: Duration,
+    pub p98: Duration,
+    pub p99: Duration,
+}
+
+impl JobStatus {
+    /// The definition.
+    #[must_use]
+    pub fn job(&self) -> &Arc<Job> {
+        &self.job
+    }
+
+    /// Chronos' counters, including those that the job was imported with.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        self.state.counters
+    }
+
+    /// How many results of each kind this scheduler has recorded for the job.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        self.state.totals
+    }
+
+    /// What is left of the schedule: `R(runs left)/(next due time)/PERIOD`, or the cron line.
+    /// Posting this text changes nothing. `None` if the job has no schedule.
+    #[must_use]
+    pub fn schedule_text(&self) -> Option<String> {
+        let (calendar, cursor) = self.position()?;
+        Some(calendar.show(self.job.trigger.schedule()?, cursor))
+    }
+
+    /// The calendar, which also formats times in the job's zone; `None` without a schedule.
+    #[must_use]
+    pub fn calendar(&self) -> Option<&Calendar> {
+        self.calendar.as_ref()
+    }
+
+    /// The due times that are not spent, in order. The first one is in the past while it waits for
+    /// an earlier run. The iterator may have no end.
+    pub fn next_runs(&self) -> impl Iterator<Item = Wall> + use<'_> {
+        let position = self.position().into_iter();
+        position.flat_map(|(calendar, cursor)| calendar.remaining(cursor.clone()))
+    }
+
+    /// The first of [`Self::next_runs`].
+    #[must_use]
+    pub fn next_run(&self) -> Option<Wall> {
+        self.state.cursor.as_ref()?.next
+    }
+
+    /// How many due times are left; `None` if there is no limit, or no schedule.
+    #[must_use]
+    pub fn runs_left(&self) -> Option<u64> {
+        let (calendar, cursor) = self.position()?;
+        calendar.runs_left(cursor)
+    }
+
+    /// Whether the job has a schedule, and every due time of it has a result.
+    #[must_use]
+    pub fn is_used_up(&self) -> bool {
+        let is_open = self.state.runs.iter().any(|run| run.cause.is_scheduled());
+        self.calendar.is_some() && self.next_run().is_none() && !is_open
+    }
+
+    /// The version of the zone rules that computed the next due time; `None` without a named zone.
+    #[must_use]
+    pub fn zone_rules(&self) -> Option<&str> {
+        let version = self.state.cursor.as_ref()?.zone_rules.as_str();
+        (!version.is_empty()).then_some(version)
+    }
+
+    /// The runs that have no result yet, oldest first.
+    #[must_use]
+    pub fn runs(&self) -> &[Run] {
+        &self.state.runs
+    }
+
+    /// The latest results, newest first.
+    pub fn history(&self) -> impl DoubleEndedIterator<Item = &Arc<Record>> + ExactSizeIterator {
+        self.history.iter().rev()
+    }
+
+    /// The result of the latest run that ended. Missed and skipped due times do not count.
+    #[must_use]
+    pub fn last_result(&self) -> LastResult {
+        let counters = &self.state.counters;
+        if counters.errors_since_last_success > 0 {
+            LastResult::Failure
+        } else if counters.success_count > 0 {
+            LastResult::Success
+        } else {
+            LastResult::Fresh
+        }
+    }
+
+    /// What the job is doing.
+    #[must_use]
+    pub fn activity(&self) -> Activity {
+        let runs = &self.state.runs;
+        match runs.iter().filter(|run| !run.is_queued()).count() {
+            0 if runs.is_empty() => Activity::Idle,
+            0 => Activity::Queued,
+            launched => Activity::Running(launched),
+        }
+    }
+
+    /// How long the latest successful runs took.
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        let mut sorted: Vec<u64> = self.state.durations.iter().copied().collect();
+        sorted.sort_unstable();
+        let count = sorted.len();
+        if count == 0 {
+            return Statistics::default();
+        }
+        let at = |percent: usize| Duration::from_millis(sorted[(count * percent - 1) / 100]);
+        let sum = sorted.iter().copied().fold(0, u64::saturating_add);
+        Statistics {
+            count,
+            mean: Duration::from_millis(sum / count as u64),
+            median: at(50),
+            p75: at(75),
+            p95: at(95),
+            p98: at(98),
+            p99: at(99),
+        }
+    }
+
+    pub(crate) fn position(&self) -> Option<(&Calendar, &Cursor)> {
+        self.calendar.as_ref().zip(self.state.cursor.as_ref())
+    }
+
+    pub(crate) fn has_unreachable_run(&self) -> bool {
+        let mut runs = self.state.runs.iter();
+        runs.any(|run| run.phase == Phase::Unreachable)
+    }
+}
+
+/// What a job or one of its runs waits for. `Display` gives a sentence for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Waiting {
+    /// The job is disabled.
+    Disabled,
+    /// Every due time has a result.
+    UsedUp,
+    /// The job runs only on request.
+    Request,
+    /// The next due time has not come.
+    DueTime(Wall),
+    /// These parents have not ended as required in this round.
+    Parents(Vec<JobName>),
+    /// The scheduler is not subscribed to a master.
+    Master,
+    /// No offer fits. The text has the details.
+    Offer(String),
+    /// A run waits for its next attempt until this time.
+    Retry(Wall),
+    /// The run or due time of this time waits for an earlier run to end.
+    EarlierRun(Wall),
+    /// The agent prepares the task, for example by pulling its image.
+    Start { task_id: TaskId, hostname: String },
+    /// The task's agent is unreachable, and the task may still run.
+    Agent { task_id: TaskId, hostname: String },
+    /// The asynchronous job has not reported the result of this task.
+    Report { task_id: TaskId },
+}
+
+impl fmt::Display for Waiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Waiting::Disabled => f.write_str("the job is disabled"),
+            Waiting::UsedUp => f.write_str("the schedule has no more due times"),
+            Waiting::Request => f.write_str("the job runs only on request"),
+            Waiting::DueTime(at) => write!(f, "the next run is due at {}", format_utc(*at)),
+            Waiting::Parents(parents) => {
+                let names: Vec<&str> = parents.iter().map(JobName::as_str).collect();
+                write!(f, "waiting for the parents {}", names.join(", "))
+            }
+            Waiting::Master => f.write_str("the scheduler is not connected to a master"),
+            Waiting::Offer(details) => f.write_str(details),
+            Waiting::Retry(at) => write!(f, "the next attempt is due at {}", format_utc(*at)),
+            Waiting::EarlierRun(due) => {
+                let due = format_utc(*due);
+                write!(f, "the run of {due} waits for an earlier run to end")
+            }
+            Waiting::Start { task_id, hostname } => {
+                write!(f, "{hostname} has not started task {task_id} yet")
+            }
+            Waiting::Agent { task_id, hostname } => write!(
+                f,
+                "{hostname} is unreachable and may still run task {task_id}: bring the agent \
+                 back, or mark it as gone"
+            ),
+            Waiting::Report { task_id } => {
+                write!(f, "the result of task {task_id} was not reported yet")
+            }
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Cron lines of five fields: minute, hour, day of the month, month, day of the week.
+//!
+//! As in crontab(5), a day matches if either of the two day fields does, unless one of them starts
+//! with `*`. A line that matches every hour runs in both hours that have the same local time when
+//! the clock is set back. All other lines run in the first one only.
+
+use super::ScheduleError;
+use super::iso::number;
+use super::zone::{DAY, END, HOUR, MINUTE, Zone, civil};
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// No clock is changed by more than this at once.
+const CHANGE_MAX: i64 = 3 * HOUR;
+
+/// The rarest line, a 29 February on one weekday, matches within 40 years.
+const SEARCH_DAYS_MAX: i64 = 41 * 366;
+
+const ALL_HOURS: u64 = (1 << 24) - 1;
+
+struct Field {
+    name: &'static str,
+    min: u8,
+    max: u8,
+    /// Names of the values from `min` on.
+    names: &'static str,
+}
+
+const FIELDS: [Field; 5] = [
+    Field::new("minute", 0, 59, ""),
+    Field::new("hour", 0, 23, ""),
+    Field::new("day of the month", 1, 31, ""),
+    Field::new(
+        "month",
+        1,
+        12,
+        "jan feb mar apr may jun jul aug sep oct nov dec",
+    ),
+    Field::new("day of the week", 0, 7, "sun mon tue wed thu fri sat"),
+];
+
+impl Field {
+    const fn new(name: &'static str, min: u8, max: u8, names: &'static str) -> Field {
+        Field {
+            name,
+            min,
+            max,
+            names,
+        }
+    }
+
+    /// The values that `text` matches, one bit each.
+    fn parse(&self, text: &str) -> Result<u64, ScheduleError> {
+        let mut items = text.split(',');
+        let bits = items.try_fold(0, |bits, item| Some(bits | self.item(item)?));
+        bits.ok_or_else(|| ScheduleError::CronField {
+            field: self.name,
+            text: text.to_string(),
+            min: self.min,
+            max: self.max,
+        })
+    }
+
+    fn item(&self, text: &str) -> Option<u64> {
+        let (range, step) = match text.split_once('/') {
+            Some((range, step)) => (range, Some(u8::try_from(number(step)?).ok()?)),
+            None => (text, None),
+        };
+        let (first, mut last) = match range.split_once('-') {
+            _ if range == "*" => (self.min, self.max),
+            Some((first, last)) => (self.value(first)?, self.value(last)?),
+            None if step.is_some() => (self.value(range)?, self.max),
+            None => (self.value(range)?, self.value(range)?),
+        };
+        // Sunday is both 0 and 7, so SAT-SUN is a valid range.
+        if self.max == 7 && last == 0 && first > 0 {
+            last = 7;
+        }
+        let step = step.unwrap_or(1);
+        if first > last || step == 0 || step > self.max + 1 {
+            return None;
+        }
+        let values = (first..=last).step_by(usize::from(step));
+        Some(values.fold(0, |bits, value| bits | 1 << value))
+    }
+
+    fn value(&self, text: &str) -> Option<u8> {
+        let mut names = self.names.split_whitespace().zip(self.min..);
+        match names.find(|(name, _)| name.eq_ignore_ascii_case(text)) {
+            Some((_, value)) => Some(value),
+            None => u8::try_from(number(text)?).ok(),
+        }
+        .filter(|value| (self.min..=self.max).contains(value))
+    }
+}
+
+/// The values of each field, one bit each.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Line {
+    minutes: u64,
+    hours: u64,
+    days: u64,
+    months: u64,
+    weekdays: u64,
+    either_day: bool,
+}
+
+impl Line {
+    pub(super) fn parse(text: &str) -> Result<Line, ScheduleError> {
+        let expanded = match text {
+            "@hourly" => "0 * * * *",
+            "@daily" | "@midnight" => "0 0 * * *",
+            "@weekly" => "0 0 * * 0",
+            "@monthly" => "0 0 1 * *",
+            "@yearly" | "@annually" => "0 0 1 1 *",
+            text => text,
+        };
+        let fields: Vec<&str> = expanded.split_whitespace().collect();
+        let [minutes, hours, days, months, weekdays] = fields[..] else {
+            return Err(ScheduleError::Form(text.to_string()));
+        };
+        let mut line = Line {
+            minutes: FIELDS[0].parse(minutes)?,
+            hours: FIELDS[1].parse(hours)?,
+            days: FIELDS[2].parse(days)?,
+            months: FIELDS[3].parse(months)?,
+            weekdays: FIELDS[4].parse(weekdays)?,
+            either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
+        };
+        line.weekdays |= line.weekdays >> 7;
+        let lengths = (1..).zip([31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]);
+        let mut lengths = lengths.filter(|(month, _)| has(line.months, *month));
+        let has_day = lengths.any(|(_, length)| line.days.trailing_zeros() <= length);
+        if !has_day && !line.either_day {
+            return Err(ScheduleError::CronNever(text.to_string()));
+        }
+        Ok(line)
+    }
+
+    /// The first due instant at or after `from`.
+    pub(super) fn first_from(&self, zone: &Zone, from: i64) -> Option<i64> {
+        // Near a clock change, the order of local times is not the order of their instants. So the
+        // search covers the local times under both offsets.
+        let offsets = |at: i64| (zone.offset(at - CHANGE_MAX), zone.offset(at + CHANGE_MAX));
+        let from = from.clamp(0, END);
+        let (before, after) = offsets(from);
+        let mut local = from + before.min(after);
+        let mut best: Option<i64> = None;
+        let mut limit = END;
+        while let Some(found) = self.first_local(local).filter(|found| *found < limit) {
+            let (first, second) = zone.instants(found);
+            let second = second.filter(|_| self.hours == ALL_HOURS);
+            let at = [Some(first), second].into_iter().flatten();
+            if let Some(at) = at.filter(|at| *at >= from).chain(best).min() {
+                let (before, after) = offsets(at);
+                (best, limit) = (Some(at), at + before.max(after));
+            }
+            local = found + MINUTE;
+        }
+        best
+    }
+
+    /// How many due instants lie in `from..until`, and the last of them. Takes time in proportion
+    /// to the number of days.
+    pub(super) fn count(&self, zone: &Zone, mut from: i64, until: i64) -> (u64, Option<i64>) {
+        let (mut count, mut last) = (0, None);
+        while let Some(at) = self.first_from(zone, from).filter(|at| *at < until) {
+            let offset = zone.offset(at);
+            let midnight = (at + offset).div_euclid(DAY) * DAY - offset;
+            let end = midnight + DAY;
+            let is_steady =
+                zone.offset(at - CHANGE_MAX) == offset && zone.offset(end + CHANGE_MAX) == offset;
+            if is_steady && end <= until {
+                let (hour, minute) = ((at - midnight) / HOUR, (at - midnight) % HOUR / MINUTE);
+                let later_hours = (self.hours >> (hour + 1)).count_ones();
+                let this_hour = (self.minutes >> minute).count_ones();
+                count += u64::from(later_hours * self.minutes.count_ones() + this_hour);
+                let (hour, minute) = (self.hours.ilog2(), self.minutes.ilog2());
+                last = Some(midnight + i64::from(hour) * HOUR + i64::from(minute) * MINUTE);
+                from = end;
+            } else {
+                (count, last, from) = (count + 1, Some(at), at + 1);
+            }
+        }
+        (count, last)
+    }
+
+    /// The first matching local time at or after `from`.
+    fn first_local(&self, from: i64) -> Option<i64> {
+        let from = (from + MINUTE - 1).div_euclid(MINUTE) * MINUTE;
+        let first_day = from.div_euclid(DAY);
+        let days = (first_day..first_day + SEARCH_DAYS_MAX).map(|day| day * DAY);
+        days.take_while(|midnight| *midnight < END)
+            .filter(|midnight| self.matches_day(*midnight))
+            .find_map(|midnight| Some(midnight + self.first_in_day((from - midnight).max(0))?))
+    }
+
+    fn first_in_day(&self, from: i64) -> Option<i64> {
+        let (hour, minute) = (from / HOUR, from % HOUR / MINUTE);
+        match first_bit(self.minutes, minute).filter(|_| has(self.hours, hour)) {
+            Some(minute) => Some(hour * HOUR + minute * MINUTE),
+            None => {
+                let hour = first_bit(self.hours, hour + 1)?;
+                Some(hour * HOUR + first_bit(self.minutes, 0)? * MINUTE)
+            }
+        }
+    }
+
+    fn matches_day(&self, midnight: i64) -> bool {
+        let date = civil(midnight).date();
+        let day = has(self.days, date.day().into());
+        let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset().into());
+        let matches = match self.either_day {
+            true => day || weekday,
+            false => day && weekday,
+        };
+        matches && has(self.months, date.month().into())
+    }
+}
+
+fn has(bits: u64, value: i64) -> bool {
+    bits >> value & 1 == 1
+}
+
+/// The lowest value in `bits` that is at least `from`.
+fn first_bit(bits: u64, from: i64) -> Option<i64> {
+    let rest = bits >> from;
+    (rest != 0).then(|| from + i64::from(rest.trailing_zeros()))
+}

@@ -1,0 +1,39 @@
+//! When each job needs attention next, by the time of day.
+
+use crate::JobName;
+use core::time::Duration;
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::timers::Timers;
+
+/// The time of day can be set at any moment, so the scheduler reads it at least this often.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+/// The timers count milliseconds since 1970. They never leave this type.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Agenda(Timers<JobName>);
+
+impl Agenda {
+    pub(super) fn set(&mut self, name: &JobName, at: Option<Wall>) {
+        match at {
+            Some(at) => self.0.set(name.clone(), ticks(at)),
+            None => self.0.cancel(name),
+        }
+    }
+
+    pub(super) fn contains(&self, name: &JobName) -> bool {
+        self.0.at(name).is_some()
+    }
+
+    pub(super) fn pop_due(&mut self, now: Wall) -> Option<JobName> {
+        self.0.pop_due(ticks(now))
+    }
+
+    pub(super) fn deadline(&self, now: Now) -> Option<Time> {
+        let (next, wall) = (self.0.next()?.as_nanos(), ticks(now.wall).as_nanos());
+        Some(now.mono + Duration::from_millis(next.saturating_sub(wall)).min(SLEEP_MAX))
+    }
+}
+
+fn ticks(at: Wall) -> Time {
+    Time::from_nanos(at.0.max(0).unsigned_abs())
+}

@@ -1,0 +1,249 @@
+//! The attempts of a run, from the launch to the end.
+
+use super::{Edit, later};
+use crate::api::status::UsedIds;
+use crate::scheduler::spec;
+use crate::{Attempt, AttemptEnd, Ending, OnLost, Outcome, Output, Phase, Run};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskInfo;
+use tepui_core::time::{Wall, doubled};
+use tepui_workload::{Agent, Placement};
+
+/// How many attempts a run lists.
+const ATTEMPTS_MAX: usize = 10;
+
+/// The wait after the second dropped launch in a row, and the longest one.
+const DROP_WAIT_FIRST: Duration = Duration::from_millis(100);
+const DROP_WAIT_MAX: Duration = Duration::from_secs(5);
+
+impl Edit<'_> {
+    /// Records a launch, and returns its task. `None` if the run is not queued.
+    pub(in crate::scheduler) fn launch(
+        &mut self,
+        id: u64,
+        placement: &Placement,
+        is_live: impl Fn(&TaskId) -> bool,
+    ) -> Option<Arc<TaskInfo>> {
+        let status = &mut *self.status;
+        let mut runs = status.state.runs.iter_mut();
+        let run = runs.find(|run| run.id == id && run.is_queued())?;
+        let job = &status.job;
+        let is_recorded = |task_id: &TaskId| {
+            let mut attempts = status.history.iter().flat_map(|record| &record.attempts);
+            attempts.any(|attempt| attempt.task_id == *task_id)
+        };
+        // A late update of an earlier task with the same id would be taken for this one's.
+        let ids = (run.next_task..u32::MAX).map(|number| (number, spec::task_id(job, run, number)));
+        let mut ids = ids.filter(|(_, task_id)| !is_live(task_id) && !is_recorded(task_id));
+        let (number, task_id) = ids.next()?;
+        run.next_task = number + 1;
+        status.state.used_ids.include(UsedIds {
+            due: run.due,
+            numbers: run.next_task,
+        });
+        if run.attempts.len() == ATTEMPTS_MAX {
+            run.attempts.remove(0);
+        }
+        run.attempts.push(Attempt {
+            task_id: task_id.clone(),
+            agent_id: placement.agent.id.clone(),
+            hostname: placement.agent.hostname.clone(),
+            launched: self.around.now,
+            started: None,
+            end: None,
+            elements: 0,
+        });
+        run.phase = Phase::Launched;
+        run.reported = None;
+        run.reached_agent = false;
+        run.agent_limit = job.time_limit.filter(|_| job.executor.is_empty());
+        run.counted_agent = job.counts_agents().then(|| Agent::clone(&placement.agent));
+        self.metrics.launches += 1;
+        let spec = spec::of(job, run, &task_id, &placement.agent.hostname);
+        Some(spec.into_task(task_id, placement))
+    }
+
+    /// The task exists on a reachable agent. `running_at` is set if its command runs.
+    pub(in crate::scheduler) fn on_alive(
+        &mut self,
+        task_id: &TaskId,
+        is_on_agent: bool,
+        running_at: Option<Wall>,
+    ) {
+        let job = Arc::clone(&self.status.job);
+        let Some(run) = self.run_of(task_id) else {
+            return;
+        };
+        run.reached_agent |= is_on_agent;
+        let Some(attempt) = run.attempts.last_mut() else {
+            return;
+        };
+        let is_first = attempt.started.is_none() && running_at.is_some();
+        attempt.started = attempt.started.or(running_at);
+        run.phase = match attempt.started {
+            Some(_) => Phase::Running,
+            None => Phase::Launched,
+        };
+        if is_first {
+            let (due, attempt) = (run.due, attempt.clone());
+            if run.failures == 0 {
+                self.metrics.add_start(due, self.around.now);
+            }
+            self.step.emit(Output::Started { job, due, attempt });
+        }
+    }
+
+    /// Returns whether the attempt was given up, although its task may still run.
+    pub(in crate::scheduler) fn on_unreachable(&mut self, task_id: &TaskId) -> bool {
+        if let Some(run) = self.run_of(task_id) {
+            run.phase = Phase::Unreachable;
+        }
+        let gives_up = self.status.job.on_lost == OnLost::Retry;
+        if gives_up {
+            let end = self.end_now(Ending::Lost, "The agent is unreachable");
+            self.end_attempt(task_id, end);
+        }
+        gives_up
+    }
+
+    /// The master or the agent has no record of the task. Unless the agent has reported on it, the
+    /// command never ran, and the launch does not count as an attempt.
+    pub(in crate::scheduler) fn on_not_delivered(&mut self, task_id: &TaskId, message: &str) {
+        let now = self.around.now;
+        let Some(run) = self.run_of(task_id) else {
+            return;
+        };
+        if run.reached_agent {
+            let end = self.end_now(Ending::Lost, message);
+            return self.end_attempt(task_id, end);
+        }
+        run.attempts.pop();
+        let wait = match run.drops {
+            0 => Duration::ZERO,
+            drops => doubled(DROP_WAIT_FIRST, drops - 1, DROP_WAIT_MAX),
+        };
+        run.drops = run.drops.saturating_add(1);
+        run.counted_agent = None;
+        // The next leader's clock may be behind, so the due time still counts.
+        let earliest = if run.cause.is_scheduled() {
+            run.due
+        } else {
+            now
+        };
+        let not_before = later(now, wait).max(earliest);
+        run.phase = Phase::Queued { not_before };
+        self.metrics.dropped_launches += 1;
+    }
+
+    /// The task has ended. An asynchronous job's attempt goes on until it has a report.
+    pub(in crate::scheduler) fn on_task_end(&mut self, task_id: &TaskId, end: AttemptEnd) {
+        let is_async = self.status.job.is_async;
+        let Some(run) = self.run_of(task_id) else {
+            return;
+        };
+        match run.reported {
+            _ if end.how != Ending::Succeeded => self.end_attempt(task_id, end),
+            Some(status) => self.end_as_reported(task_id, status),
+            None if is_async && !run.is_killed => run.phase = Phase::AwaitingReport,
+            None => self.end_attempt(task_id, end),
+        }
+    }
+
+    /// The attempt ends only when its task has ended too, so that the next one cannot overlap it.
+    pub(in crate::scheduler) fn on_report(&mut self, task_id: &TaskId, status: i32) {
+        match self.run_of(task_id) {
+            Some(run) if run.phase != Phase::AwaitingReport => run.reported = Some(status),
+            _ => self.end_as_reported(task_id, status),
+        }
+    }
+
+    pub(in crate::scheduler) fn on_progress(&mut self, task_id: &TaskId, elements: u64) {
+        if let Some(attempt) = self.run_of(task_id).and_then(|run| run.attempts.last_mut()) {
+            attempt.elements = attempt.elements.saturating_add(elements);
+        }
+    }
+
+    /// Ends all open runs, as soon as their tasks have ended. Returns their number.
+    pub(in crate::scheduler) fn kill(&mut self) -> usize {
+        let count = self.status.runs().len();
+        let mut awaited = alloc::vec::Vec::new();
+        for run in &mut self.status.state.runs {
+            run.is_killed = true;
+            let current = run.current().filter(|_| run.task().is_none());
+            awaited.extend(current.map(|attempt| attempt.task_id.clone()));
+        }
+        for task_id in awaited {
+            let end = self.end_now(Ending::Killed, "Killed before the result was reported");
+            self.end_attempt(&task_id, end);
+        }
+        count
+    }
+
+    /// Ends the attempt, and then the run unless it gets a retry.
+    pub(in crate::scheduler) fn end_attempt(&mut self, task_id: &TaskId, end: AttemptEnd) {
+        let job = Arc::clone(&self.status.job);
+        let (now, config) = (self.around.now, self.around.config);
+        let Some(run) = self.run_of(task_id) else {
+            return;
+        };
+        let Some(attempt) = run.attempts.last_mut() else {
+            return;
+        };
+        let (id, how) = (run.id, end.how);
+        attempt.end = Some(end);
+        if how == Ending::Succeeded {
+            return self.close(id, Outcome::Succeeded);
+        }
+        run.failures = run.failures.saturating_add(1);
+        if run.failures > job.retries || run.is_killed || job.disabled {
+            return self.close(id, Outcome::Failed);
+        }
+        let at = match (how, job.on_lost) {
+            (Ending::Lost, OnLost::Retry) => now,
+            _ => later(now, job.retry_delay.unwrap_or(config.retry_delay)),
+        };
+        let attempt = attempt.clone();
+        let not_before = if run.cause.is_scheduled() {
+            at.max(run.due)
+        } else {
+            at
+        };
+        run.phase = Phase::Queued { not_before };
+        run.drops = 0;
+        run.counted_agent = None;
+        self.metrics.retries += 1;
+        self.step.emit(Output::Retrying { job, attempt, at });
+    }
+
+    /// An end that the scheduler has determined itself.
+    pub(in crate::scheduler) fn end_now(&self, how: Ending, message: &str) -> AttemptEnd {
+        AttemptEnd {
+            at: self.around.now,
+            how,
+            exit: None,
+            message: String::from(message),
+        }
+    }
+
+    fn end_as_reported(&mut self, task_id: &TaskId, status: i32) {
+        let how = if status == 0 {
+            Ending::Succeeded
+        } else {
+            Ending::Failed
+        };
+        let end = AttemptEnd {
+            exit: Some(status),
+            ..self.end_now(how, &format!("The job reported status {status}"))
+        };
+        self.end_attempt(task_id, end);
+    }
+
+    fn run_of(&mut self, task_id: &TaskId) -> Option<&mut Run> {
+        let mut runs = self.status.state.runs.iter_mut();
+        runs.find(|run| run.current().is_some_and(|one| one.task_id == *task_id))
+    }
+}

@@ -1,0 +1,236 @@
+//! Turns due times into runs and results.
+//!
+//! A due time that cannot start yet stays in the calendar, behind the cursor. So a job that is far
+//! behind needs no more memory than one that is on time.
+
+use super::{Edit, later, millis};
+use crate::api::run::Round;
+use crate::schedule::Spent;
+use crate::{CatchUp, Cause, Job, JobStatus, Missed, Outcome, Phase, Run, Skipped};
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::time::Wall;
+
+/// An epsilon of zero could never be met.
+const EPSILON_MIN: Duration = Duration::from_secs(1);
+/// A run that was opened within epsilon may be launched this much later. The rest of the window's
+/// 5 s is left for the agent.
+const LAUNCH_MARGIN: Duration = Duration::from_secs(3);
+
+/// The shortest time between two batches of a job's due times. It bounds the writes that a very
+/// short period causes.
+const OPEN_GAP: Duration = Duration::from_millis(100);
+const SKIP_GAP: Duration = Duration::from_secs(1);
+
+fn epsilon(job: &Job) -> Duration {
+    job.epsilon.max(EPSILON_MIN)
+}
+
+/// The last time at which the run may be launched; `None` if it waits without a limit.
+fn launch_deadline(job: &Job, run: &Run) -> Option<Wall> {
+    let is_first = run.cause == Cause::Schedule && run.failures == 0;
+    let window = job.epsilon.saturating_add(LAUNCH_MARGIN);
+    (is_first && job.catch_up == CatchUp::Never).then(|| later(run.due, window))
+}
+
+/// The runs that only wait for an offer.
+pub(in crate::scheduler) fn ready_runs(
+    status: &JobStatus,
+    now: Wall,
+    is_blocked: bool,
+) -> impl Iterator<Item = &Run> {
+    let runs = status.runs();
+    let allowed = match status.job.concurrent {
+        true => runs.len(),
+        false => usize::from(!is_blocked && runs.iter().all(Run::is_queued)),
+    };
+    runs.iter().take(allowed).filter(move |run| {
+        let is_time = matches!(run.phase, Phase::Queued { not_before } if not_before <= now);
+        is_time && launch_deadline(&status.job, run).is_none_or(|last| now <= last)
+    })
+}
+
+/// When time alone changes the job next. It is later than `now` after [`Edit::advance`].
+pub(in crate::scheduler) fn next_wake(
+    status: &JobStatus,
+    now: Wall,
+    has_spent: bool,
+) -> Option<Wall> {
+    let job = &status.job;
+    let after = |at: Wall| Wall(at.0.saturating_add(1));
+    let of_runs = status.runs().iter().flat_map(|run| match run.phase {
+        Phase::Queued { not_before } => [
+            Some(not_before).filter(|at| *at > now),
+            launch_deadline(job, run).map(after),
+        ],
+        _ => [None, None],
+    });
+    let of_schedule = status.next_run().and_then(|next| {
+        let at = match job.catch_up {
+            _ if next > now => next,
+            CatchUp::Never => after(later(next, epsilon(job))),
+            CatchUp::One => after(later(status.next_runs().nth(1)?, epsilon(job))),
+            CatchUp::All => return None,
+        };
+        let gap = match (has_spent, next <= now || job.disabled) {
+            (false, _) => Duration::from_millis(1),
+            (true, false) => OPEN_GAP,
+            (true, true) => SKIP_GAP,
+        };
+        Some(at.max(later(now, gap)))
+    });
+    of_runs.flatten().chain(of_schedule).min()
+}
+
+impl Edit<'_> {
+    /// Gives results to the due times that are too late, and opens runs for the others while the
+    /// job has room.
+    pub(super) fn spend_due_times(&mut self) {
+        let now = self.around.now;
+        if self.status.next_run().is_none_or(|next| next > now) {
+            return;
+        }
+        if self.status.job.disabled {
+            self.skip_before(Wall(now.0.saturating_add(1)), Skipped::Disabled);
+            return;
+        }
+        self.give_up_late_times();
+        while let Some(due) = self.status.next_run().filter(|next| *next <= now) {
+            let is_late = due < self.late_before();
+            if !self.has_room(is_late) {
+                break;
+            }
+            let status = &mut *self.status;
+            if let (Some(calendar), Some(cursor)) = (&status.calendar, &mut status.state.cursor) {
+                calendar.spend_one(cursor);
+            }
+            status.state.spent += 1;
+            status.state.last_due = Some(due);
+            let cause = if is_late {
+                Cause::CatchUp
+            } else {
+                Cause::Schedule
+            };
+            self.open(due, cause, Round::new());
+        }
+    }
+
+    /// Skips what was already too late when the schedule was posted.
+    pub(super) fn skip_past(&mut self) {
+        if let Some(until) = self.given_up_before() {
+            self.skip_before(until, Skipped::Past);
+        }
+    }
+
+    /// Skips the due times that wait for an earlier run, because their schedule ends.
+    pub(super) fn cancel_due_times(&mut self) {
+        let until = Wall(self.around.now.0.saturating_add(1));
+        self.skip_before(until, Skipped::Cancelled);
+    }
+
+    /// Ends the queued runs that can no longer be launched. Returns whether there were any.
+    pub(super) fn close_queued_runs(&mut self) -> bool {
+        let (job, now) = (&self.status.job, self.around.now);
+        let is_over = |run: &&Run| {
+            let is_late = launch_deadline(job, run).is_some_and(|last| last < now);
+            run.is_queued() && (job.disabled || run.is_killed || is_late)
+        };
+        let over = self.status.runs().iter().filter(is_over);
+        let over: Vec<_> = over
+            .map(|run| (run.id, self.why_not_launched(run)))
+            .collect();
+        let has_any = !over.is_empty();
+        for (id, outcome) in over {
+            self.close(id, outcome);
+        }
+        has_any
+    }
+
+    fn why_not_launched(&self, run: &Run) -> Outcome {
+        let job = &self.status.job;
+        if run.failures > 0 {
+            Outcome::Failed
+        } else if run.is_killed {
+            Outcome::Skipped(Skipped::Cancelled)
+        } else if job.disabled {
+            Outcome::Skipped(Skipped::Disabled)
+        } else if run.drops > 0 {
+            Outcome::Missed(Missed::LaunchLost)
+        } else if run.due < self.leaderless_before() {
+            Outcome::Missed(Missed::NoLeader)
+        } else if job.concurrent {
+            Outcome::Missed(Missed::NoOffer((self.around.why_no_offer)()))
+        } else {
+            self.obstacle()
+        }
+    }
+
+    fn give_up_late_times(&mut self) {
+        let Some(until) = self.given_up_before() else {
+            return;
+        };
+        if let Some(spent) = self.spend_before(until.min(self.leaderless_before())) {
+            self.record_unstarted(spent, Outcome::Missed(Missed::NoLeader));
+        }
+        if let Some(spent) = self.spend_before(until) {
+            self.record_unstarted(spent, self.obstacle());
+        }
+    }
+
+    /// What keeps the job from starting another run.
+    fn obstacle(&self) -> Outcome {
+        let runs = self.status.runs();
+        let has_begun = |run: &Run| !run.is_queued() || run.failures > 0;
+        if self.status.has_unreachable_run() {
+            Outcome::Skipped(Skipped::Unreachable)
+        } else if self.around.is_blocked || runs.iter().any(has_begun) {
+            Outcome::Skipped(Skipped::StillRunning)
+        } else if runs.is_empty() {
+            // The process was paused, or the clock has jumped.
+            Outcome::Missed(Missed::NoLeader)
+        } else {
+            Outcome::Missed(Missed::NoOffer((self.around.why_no_offer)()))
+        }
+    }
+
+    /// Due times before this one are more than epsilon ago.
+    fn late_before(&self) -> Wall {
+        let epsilon = millis(epsilon(&self.status.job));
+        Wall(self.around.now.0.saturating_sub(epsilon))
+    }
+
+    /// Due times before this one were too late when the subscription began.
+    fn leaderless_before(&self) -> Wall {
+        let epsilon = millis(epsilon(&self.status.job));
+        let since = self.around.subscribed;
+        Wall(since.map_or(i64::MAX, |since| since.0.saturating_sub(epsilon)))
+    }
+
+    /// Due times before this one never run, by the job's rule for catching up.
+    fn given_up_before(&self) -> Option<Wall> {
+        match self.status.job.catch_up {
+            CatchUp::Never => Some(self.late_before()),
+            CatchUp::One => {
+                let (calendar, cursor) = self.status.position()?;
+                let late = calendar.spend_before(&mut cursor.clone(), self.late_before())?;
+                Some(late.last)
+            }
+            CatchUp::All => None,
+        }
+    }
+
+    fn skip_before(&mut self, until: Wall, why: Skipped) {
+        if let Some(spent) = self.spend_before(until) {
+            self.record_unstarted(spent, Outcome::Skipped(why));
+        }
+    }
+
+    fn spend_before(&mut self, until: Wall) -> Option<Spent> {
+        let state = &mut self.status.state;
+        let calendar = self.status.calendar.as_ref()?;
+        let spent = calendar.spend_before(state.cursor.as_mut()?, until)?;
+        state.spent = state.spent.saturating_add(spent.count);
+        state.last_due = Some(spent.last);
+        Some(spent)
+    }
+}

@@ -1,0 +1,192 @@
+//! The rules for one job: due times (`due`), attempts (`attempts`), parents (`rounds`) and results
+//! (`results`). Nothing here refers to another job, or to an index.
+
+mod attempts;
+mod due;
+mod results;
+mod rounds;
+
+pub(super) use due::{next_wake, ready_runs};
+pub(super) use rounds::ParentResult;
+
+use super::{Metrics, Step};
+use crate::api::run::Round;
+use crate::schedule::{Calendar, Zones};
+use crate::{Cause, Config, Job, JobStatus, Output, Phase, Run, Trigger};
+use alloc::collections::VecDeque;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::time::Wall;
+
+/// How many milliseconds are tried as the due time of a run that the schedule did not cause.
+const DUE_TRIES_MAX: i64 = 256;
+
+/// What the rules need from the rest of the scheduler.
+pub(super) struct Surroundings<'a> {
+    pub(super) config: &'a Config,
+    pub(super) now: Wall,
+    /// When the current subscription began.
+    pub(super) subscribed: Option<Wall>,
+    /// Whether a task of this name still runs that belongs to no open run.
+    pub(super) is_blocked: bool,
+    /// How many results the job keeps.
+    pub(super) history: usize,
+    pub(super) why_no_offer: &'a dyn Fn() -> String,
+}
+
+/// One job while it is changed.
+pub(super) struct Edit<'a> {
+    pub(super) status: &'a mut JobStatus,
+    pub(super) around: Surroundings<'a>,
+    pub(super) step: &'a mut Step,
+    pub(super) metrics: &'a mut Metrics,
+    pub(super) results: &'a mut VecDeque<ParentResult>,
+}
+
+impl Edit<'_> {
+    /// Does everything that the current time and the job's state call for.
+    pub(super) fn advance(&mut self) {
+        // Due times that waited behind a queued run share its reason, so they come first.
+        self.spend_due_times();
+        if self.close_queued_runs() {
+            self.spend_due_times();
+        }
+        self.start_round();
+    }
+
+    /// Replaces the definition.
+    pub(super) fn redefine(&mut self, mut job: Arc<Job>, zones: &mut Zones) {
+        let old = Arc::clone(&self.status.job);
+        let schedules = old.trigger.schedule().zip(job.trigger.schedule());
+        let is_continued = (schedules.zip(self.status.position())).is_some_and(
+            |((own, posted), (calendar, cursor))| calendar.is_continued_by(own, cursor, posted),
+        );
+        if is_continued && job.trigger != old.trigger {
+            Arc::make_mut(&mut job).trigger = old.trigger.clone();
+        }
+        if job == old {
+            return;
+        }
+        if !is_continued {
+            self.cancel_due_times();
+        }
+        self.set_job(job);
+        if !is_continued {
+            self.begin_schedule(zones);
+        }
+    }
+
+    /// Takes the place of a deleted parent: its parents, or its position in its schedule.
+    pub(super) fn inherit(&mut self, parent: &JobStatus) {
+        self.set_trigger(parent.job.trigger.clone());
+        self.status.calendar = parent.calendar.clone();
+        self.status.state.cursor = parent.state.cursor.clone();
+    }
+
+    pub(super) fn set_trigger(&mut self, trigger: Trigger) {
+        let job = Job::clone(&self.status.job);
+        self.set_job(Arc::new(Job { trigger, ..job }));
+    }
+
+    fn set_job(&mut self, job: Arc<Job>) {
+        let marks = &mut self.status.state.marks;
+        marks.retain(|parent, _| job.trigger.parents().any(|one| one == parent));
+        self.step.emit(Output::Posted(Arc::clone(&job)));
+        self.status.job = job;
+    }
+
+    /// Starts the definition's schedule from its beginning, or removes the earlier one.
+    pub(super) fn begin_schedule(&mut self, zones: &mut Zones) {
+        let now = self.around.now;
+        let schedule = self.status.job.trigger.schedule();
+        let calendar = schedule.map(|schedule| Calendar::load(schedule, now, 0, zones));
+        let state = &mut self.status.state;
+        state.cursor = calendar.as_ref().map(|calendar| {
+            let mut cursor = calendar.begin();
+            // The earlier schedule has covered this time. Its due times must not run again.
+            if let Some(last) = state.last_due {
+                calendar.spend_before(&mut cursor, Wall(last.0.saturating_add(1).min(now.0)));
+            }
+            cursor
+        });
+        self.status.calendar = calendar;
+        self.skip_past();
+    }
+
+    /// Opens a run that a user has requested. Returns its id and its due time.
+    pub(super) fn open_manual(&mut self, arguments: String) -> (u64, Wall) {
+        let due = self.free_due_time();
+        let run = self.open(due, Cause::Manual, Round::new());
+        run.arguments = arguments;
+        (run.id, due)
+    }
+
+    fn open(&mut self, due: Wall, cause: Cause, round: Round) -> &mut Run {
+        let id = self.take_ids(1);
+        let state = &mut self.status.state;
+        let inherited = state.inherited_ids;
+        // The clock may be set back, or the next leader's may be behind.
+        let not_before = if cause.is_scheduled() { due } else { Wall(0) };
+        state.runs.push(Run {
+            id,
+            due,
+            cause,
+            arguments: String::new(),
+            phase: Phase::Queued { not_before },
+            attempts: Vec::new(),
+            failures: 0,
+            is_killed: false,
+            next_task: if due <= inherited.due {
+                inherited.numbers
+            } else {
+                0
+            },
+            drops: 0,
+            reported: None,
+            agent_limit: None,
+            reached_agent: false,
+            counted_agent: None,
+            round,
+        });
+        state.runs.last_mut().expect("a run was just added")
+    }
+
+    fn take_ids(&mut self, count: u64) -> u64 {
+        let first = self.status.state.next_run;
+        self.status.state.next_run = first.saturating_add(count);
+        first
+    }
+
+    /// The current time, or a slightly later one if another run has it. Task ids contain it.
+    fn free_due_time(&self) -> Wall {
+        let status = &*self.status;
+        let is_taken = |due: Wall| {
+            let is_due = |calendar: &Calendar| calendar.due_times(due).next() == Some(due);
+            status.runs().iter().any(|run| run.due == due)
+                || status.history().any(|record| record.due == due)
+                || status.calendar().is_some_and(is_due)
+        };
+        let now = self.around.now;
+        let mut times = (0..DUE_TRIES_MAX).map(|later| Wall(now.0.saturating_add(later)));
+        times.find(|due| !is_taken(*due)).unwrap_or(now)
+    }
+
+    /// Whether another run may be opened. `alone` demands that no other one is open.
+    fn has_room(&self, alone: bool) -> bool {
+        let open = self.status.state.runs.len();
+        match self.status.job.concurrent && !alone {
+            true => open < self.around.config.open_runs_max,
+            false => open == 0 && !self.around.is_blocked,
+        }
+    }
+}
+
+fn later(at: Wall, by: Duration) -> Wall {
+    Wall(at.0.saturating_add(millis(by)))
+}
+
+fn millis(span: Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+}

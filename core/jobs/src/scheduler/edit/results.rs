@@ -1,0 +1,154 @@
+//! Records results: the history, the counters, and what the children receive.
+
+use super::{Edit, ParentResult};
+use crate::api::run::Round;
+use crate::schedule::Spent;
+use crate::scheduler::storage;
+use crate::{Attempt, Cause, Job, Outcome, Output, Record};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem::discriminant;
+
+/// How many durations the statistics are based on. They are rewritten with each change of the job.
+const DURATIONS_MAX: usize = 32;
+
+impl Edit<'_> {
+    /// Ends an open run with its result.
+    pub(super) fn close(&mut self, id: u64, outcome: Outcome) {
+        let state = &mut self.status.state;
+        let Some(index) = state.runs.iter().position(|run| run.id == id) else {
+            return;
+        };
+        let mut run = state.runs.remove(index);
+        let duration = run.attempts.last().and_then(Attempt::duration);
+        if let (Outcome::Succeeded, Some(duration)) = (&outcome, duration) {
+            if state.durations.len() == DURATIONS_MAX {
+                state.durations.pop_front();
+            }
+            (state.durations).push_back(super::millis(duration).unsigned_abs());
+        }
+        if run.cause != Cause::Parents {
+            run.round.insert(self.status.job.name.clone(), run.due);
+        }
+        let record = Record {
+            id,
+            due: run.due,
+            last_due: run.due,
+            count: 1,
+            cause: run.cause,
+            outcome,
+            at: self.around.now,
+            attempts: run.attempts,
+        };
+        self.record(record, run.round);
+    }
+
+    /// Counts a success that had no task.
+    pub(in crate::scheduler) fn mark_success(&mut self) {
+        let (id, _) = self.open_manual(alloc::string::String::new());
+        self.close(id, Outcome::Succeeded);
+    }
+
+    /// Gives one result to due times that had no run.
+    pub(super) fn record_unstarted(&mut self, spent: Spent, outcome: Outcome) {
+        let record = Record {
+            id: self.take_ids(spent.count),
+            due: spent.first,
+            last_due: spent.last,
+            count: spent.count,
+            cause: Cause::Schedule,
+            outcome,
+            at: self.around.now,
+            attempts: Vec::new(),
+        };
+        self.record(record, Round::new());
+    }
+
+    fn record(&mut self, record: Record, round: Round) {
+        let state = &mut self.status.state;
+        state.totals.add(&record.outcome, record.count);
+        self.metrics.results.add(&record.outcome, record.count);
+        if record.cause.is_scheduled() {
+            state.resolved = state.resolved.saturating_add(record.count);
+        }
+        let record = Arc::new(record);
+        self.add_to_history(&record);
+        self.step.emit(Output::Ended {
+            job: Arc::clone(&self.status.job),
+            record: Arc::clone(&record),
+        });
+        match record.outcome {
+            Outcome::Succeeded => self.count(true, round),
+            Outcome::Failed => self.count(false, round),
+            Outcome::Missed(_) | Outcome::Skipped(_) => {}
+        }
+    }
+
+    fn count(&mut self, succeeded: bool, round: Round) {
+        let counters = &mut self.status.state.counters;
+        if succeeded {
+            counters.success_count = counters.success_count.saturating_add(1);
+            counters.errors_since_last_success = 0;
+            counters.last_success = Some(self.around.now);
+        } else {
+            counters.error_count = counters.error_count.saturating_add(1);
+            counters.errors_since_last_success =
+                counters.errors_since_last_success.saturating_add(1);
+            counters.last_error = Some(self.around.now);
+        }
+        let job = &self.status.job;
+        self.results.push_back(ParentResult {
+            parent: job.name.clone(),
+            succeeded,
+            is_soft: job.soft_error,
+            round,
+        });
+        let limit = self.around.config.disable_after_failures;
+        if limit > 0 && counters.errors_since_last_success >= limit && !job.disabled {
+            self.status.job = Arc::new(Job {
+                disabled: true,
+                ..Job::clone(job)
+            });
+            let job = Arc::clone(&self.status.job);
+            self.step.emit(Output::Disabled(job));
+        }
+    }
+
+    fn add_to_history(&mut self, record: &Arc<Record>) {
+        let status = &mut *self.status;
+        let name = &status.job.name;
+        // A long series of skipped due times must not push the runs out of the history.
+        if let Some(last) = status.history.back_mut()
+            && continues(last, record)
+        {
+            *last = Arc::new(Record {
+                id: last.id,
+                due: last.due,
+                count: last.count + record.count,
+                ..Record::clone(record)
+            });
+            storage::put_record(name, status.state.records - 1, last, self.step);
+            return;
+        }
+        storage::put_record(name, status.state.records, record, self.step);
+        status.state.records += 1;
+        status.history.push_back(Arc::clone(record));
+        while status.history.len() > self.around.history {
+            let oldest = status.state.records - status.history.len() as u64;
+            storage::delete_record(name, oldest, self.step);
+            status.history.pop_front();
+        }
+    }
+}
+
+/// Whether `next` has the due times right after those of `last`, with the same reason not to run.
+fn continues(last: &Record, next: &Record) -> bool {
+    let is_same = match (&last.outcome, &next.outcome) {
+        (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),
+        (Outcome::Skipped(one), Outcome::Skipped(other)) => one == other,
+        _ => false,
+    };
+    let are_due_times = last.cause.is_scheduled() && next.cause.is_scheduled();
+    let is_next = last.id.checked_add(last.count) == Some(next.id) && last.last_due < next.due;
+    is_same && are_due_times && is_next
+}

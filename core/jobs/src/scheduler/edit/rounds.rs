@@ -1,0 +1,83 @@
+//! Starts a job once all its parents have ended as it requires.
+//!
+//! Each parent leaves one mark, so extra successes do not pile up. Parents with a common ancestor
+//! must also have reached the same run of that ancestor. Without this, a parent that failed once
+//! would stay a round behind for ever, and the child would start while the other parent still runs.
+
+use super::Edit;
+use crate::api::run::Round;
+use crate::api::status::Mark;
+use crate::{After, Cause, JobName};
+use alloc::collections::BTreeMap;
+
+/// How many ancestors a round records. Further ones are not compared.
+const ANCESTORS_MAX: usize = 16;
+
+/// The end of a run, as the job's children receive it.
+#[derive(Clone, Debug)]
+pub(in crate::scheduler) struct ParentResult {
+    pub(in crate::scheduler) parent: JobName,
+    pub(super) succeeded: bool,
+    pub(super) is_soft: bool,
+    pub(super) round: Round,
+}
+
+impl Edit<'_> {
+    pub(in crate::scheduler) fn mark(&mut self, result: &ParentResult) {
+        let is_required = match self.status.job.after {
+            After::Success => result.succeeded || result.is_soft,
+            After::Failure => !result.succeeded,
+            After::Any => true,
+        };
+        if !is_required {
+            return;
+        }
+        let mark = self.status.state.marks.entry(result.parent.clone());
+        let mark = mark.or_insert_with(|| Mark {
+            first: result.round.clone(),
+            last: Round::new(),
+        });
+        mark.last.clone_from(&result.round);
+    }
+
+    /// The marks are removed in the step that opens the run, so each round starts it once.
+    pub(super) fn start_round(&mut self) {
+        let status = &*self.status;
+        if status.state.marks.is_empty() || status.missing_parents().next().is_some() {
+            return;
+        }
+        // The marks stay while an earlier run is open.
+        if !self.has_room(false) {
+            return;
+        }
+        let mut round = Round::new();
+        for (ancestor, due) in status.state.marks.values().flat_map(|mark| &mark.last) {
+            let reached = round.entry(ancestor.clone()).or_insert(*due);
+            *reached = (*reached).min(*due);
+        }
+        let round = round.into_iter().take(ANCESTORS_MAX).collect();
+        self.status.state.marks.clear();
+        self.open(self.free_due_time(), Cause::Parents, round);
+        // The round of a disabled job gets its result at once.
+        self.close_queued_runs();
+    }
+}
+
+impl crate::JobStatus {
+    /// The parents that the job's next round waits for.
+    pub fn missing_parents(&self) -> impl Iterator<Item = &JobName> {
+        let marks = &self.state.marks;
+        // The round to reach is the latest one in which a parent left its first mark. It does not
+        // move on, so a slow parent cannot be outrun.
+        let mut target = BTreeMap::new();
+        for (ancestor, due) in marks.values().flat_map(|mark| &mark.first) {
+            let latest = target.entry(ancestor).or_insert(due);
+            *latest = due.max(latest);
+        }
+        self.job.trigger.parents().filter(move |parent| {
+            let is_behind = |(ancestor, due)| target.get(ancestor).is_some_and(|at| due < *at);
+            let mark = marks.get(*parent);
+            mark.is_none_or(|mark| mark.last.iter().any(is_behind))
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Parents and children, and the checks that a set of posted jobs must pass together.
+
+use super::Table;
+use crate::{Error, Job, JobName, Post};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use tepui_core::wire;
+
+/// The children of a job are all changed in the step in which its run ends.
+const CHILDREN_MAX: usize = 10_000;
+
+/// The jobs of one request are stored in one write, whose size the masters limit.
+const POSTED_BYTES_MAX: usize = 40 << 20;
+/// What a new job stores besides its definition and its two keys.
+const STATE_BYTES: usize = 150;
+
+/// The children of each job that has any.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Children(BTreeMap<JobName, BTreeSet<JobName>>);
+
+impl Children {
+    pub(super) fn of(&self, parent: &JobName) -> impl Iterator<Item = &JobName> {
+        self.0.get(parent).into_iter().flatten()
+    }
+
+    fn count(&self, parent: &JobName) -> usize {
+        self.0.get(parent).map_or(0, BTreeSet::len)
+    }
+
+    pub(super) fn link(&mut self, child: &Job) {
+        for parent in child.trigger.parents() {
+            let children = self.0.entry(parent.clone()).or_default();
+            children.insert(child.name.clone());
+        }
+    }
+
+    pub(super) fn unlink(&mut self, child: &Job) {
+        for parent in child.trigger.parents() {
+            if let Some(children) = self.0.get_mut(parent) {
+                children.remove(&child.name);
+                if children.is_empty() {
+                    self.0.remove(parent);
+                }
+            }
+        }
+    }
+}
+
+/// Checks the posted jobs together with those that exist.
+pub(super) fn check(
+    posts: &[Post],
+    table: &Table,
+    children: &Children,
+    jobs_max: usize,
+) -> Result<(), Error> {
+    let bytes = |job: &Job| wire::encoded_len(job) + 2 * job.name.as_str().len() + STATE_BYTES;
+    if posts.iter().map(|post| bytes(&post.job)).sum::<usize>() > POSTED_BYTES_MAX {
+        let (what, max) = ("bytes of jobs in one request", POSTED_BYTES_MAX);
+        return Err(Error::Limit { what, max });
+    }
+    let mut posted = BTreeMap::new();
+    for post in posts {
+        post.job.validate()?;
+        if posted.insert(&post.job.name, &*post.job).is_some() {
+            return Err(Error::Duplicate(post.job.name.clone()));
+        }
+    }
+    let created = posted.keys().filter(|name| !table.contains_key(**name));
+    let created = created.count();
+    if created > 0 && table.len() + created > jobs_max {
+        let (what, max) = ("jobs", jobs_max);
+        return Err(Error::Limit { what, max });
+    }
+    let find = |name: &JobName| {
+        let stored = || table.get(name).map(|status| &*status.job);
+        posted.get(name).copied().or_else(stored)
+    };
+    let mut added: BTreeMap<&JobName, usize> = BTreeMap::new();
+    for job in posted.values() {
+        for parent in job.trigger.parents() {
+            if find(parent).is_none() {
+                let (name, parent) = (job.name.clone(), parent.clone());
+                return Err(Error::UnknownParent { name, parent });
+            }
+            let is_linked = (children.0.get(parent)).is_some_and(|all| all.contains(&job.name));
+            let count = added.entry(parent).or_default();
+            *count += usize::from(!is_linked);
+            if !is_linked && children.count(parent) + *count > CHILDREN_MAX {
+                let (what, max) = ("children of one job", CHILDREN_MAX);
+                return Err(Error::Limit { what, max });
+            }
+        }
+    }
+    // A new cycle contains a posted job, and that job has a child.
+    let has_child = |job: &&Job| added.contains_key(&job.name) || children.count(&job.name) > 0;
+    match find_cycle(posted.values().copied().filter(has_child), find) {
+        Some(name) => Err(Error::Cycle(name.clone())),
+        None => Ok(()),
+    }
+}
+
+/// A job that is its own ancestor, among `starts` and their ancestors. A chain may have any length,
+/// so the search does not recurse.
+pub(super) fn find_cycle<'a>(
+    starts: impl Iterator<Item = &'a Job>,
+    find: impl Fn(&JobName) -> Option<&'a Job>,
+) -> Option<&'a JobName> {
+    // A job is `false` while it is on the path, and `true` once all its ancestors were visited.
+    let mut is_done = BTreeMap::new();
+    for start in starts {
+        if is_done.contains_key(&start.name) {
+            continue;
+        }
+        is_done.insert(&start.name, false);
+        let mut path = vec![(&start.name, start.trigger.parents())];
+        while let Some((name, parents)) = path.last_mut() {
+            let Some(parent) = parents.next() else {
+                is_done.insert(*name, true);
+                path.pop();
+                continue;
+            };
+            match (is_done.get(parent), find(parent)) {
+                (Some(false), _) => return Some(parent),
+                (None, Some(job)) => {
+                    is_done.insert(parent, false);
+                    path.push((parent, job.trigger.parents()));
+                }
+                (Some(true), _) | (None, None) => {}
+            }
+        }
+    }
+    None
+}

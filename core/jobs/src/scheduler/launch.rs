@@ -1,0 +1,95 @@
+//! Launches waiting runs on the offers of one step.
+
+use super::queue::{ClassKey, Ticket};
+use super::{Jobs, Step, edit};
+use alloc::vec::Vec;
+use tepui_workload::{Agent, Demand, Placement, Reason};
+
+/// How many runs of a class are placed with one search.
+const BATCH_MAX: usize = 256;
+/// How many batches one step places. This bounds its time, but not the throughput: the offers that
+/// are left are requested again.
+const BATCHES_PER_STEP_MAX: usize = 100_000;
+
+impl Jobs {
+    /// Goes through the queue in its order, across all classes.
+    pub(super) fn place(&mut self, step: &mut Step) {
+        let mut heads = self.queue.heads();
+        let mut batches = 0;
+        while let Some((_, key)) = heads.pop_first() {
+            if batches == BATCHES_PER_STEP_MAX {
+                return self.pool.wake();
+            }
+            let Some(class) = self.queue.class_mut(&key) else {
+                continue;
+            };
+            let other = heads.first_key_value().map(|(ticket, _)| ticket);
+            let tickets = class.tickets.iter().take(BATCH_MAX).enumerate();
+            let is_ahead = |ticket: &Ticket| other.is_none_or(|other| ticket < other);
+            let tickets = tickets.take_while(|(index, ticket)| *index == 0 || is_ahead(ticket));
+            let tickets: Vec<Ticket> = tickets.map(|(_, ticket)| ticket.clone()).collect();
+
+            let placements = self.find_room(&key, tickets.len());
+            for (ticket, placement) in tickets.iter().zip(&placements) {
+                self.launch(ticket, placement, step);
+            }
+            if placements.len() < tickets.len() {
+                continue;
+            }
+            batches += 1;
+            let class = self.queue.class_mut(&key);
+            if let Some(next) = class.and_then(|class| class.tickets.first()) {
+                heads.insert(next.clone(), key);
+            }
+        }
+    }
+
+    fn find_room(&mut self, key: &ClassKey, count: usize) -> Vec<Placement> {
+        let Some(class) = self.queue.class_mut(key) else {
+            return Vec::new();
+        };
+        let owner = key.owner.as_ref().and_then(|name| self.table.get(name));
+        let runs = owner.into_iter().flat_map(|status| status.runs());
+        let counted: Vec<&Agent> = runs.filter_map(|run| run.counted_agent.as_ref()).collect();
+        counted.iter().for_each(|agent| class.census.add(agent));
+
+        // An agent that was cut off is offered until the master notices, and a launch there holds
+        // up its job. So agents that are slow to start a task are used last.
+        let tasks = &self.tasks;
+        let is_slow = |agent: &Agent| tasks.is_slow(&agent.id);
+        let mut demand = Demand::new(&class.needs, count);
+        let exclude = |agent: &Agent| is_slow(agent).then_some(Reason::UnfulfilledConstraint);
+        demand.exclude = &exclude;
+        let (census, waiting) = (&mut class.census, &mut class.waiting);
+        let mut placed = self.pool.place(self.now, &demand, census, waiting);
+        if placed.len() < count && tasks.has_slow_agents() {
+            placed.iter().for_each(|one| census.add(&one.agent));
+            let demand = Demand::new(&class.needs, count - placed.len());
+            let more = self.pool.place(self.now, &demand, census, waiting);
+            placed.iter().for_each(|one| census.remove(&one.agent));
+            placed.extend(more);
+        }
+        counted.iter().for_each(|agent| census.remove(agent));
+        placed
+    }
+
+    fn launch(&mut self, ticket: &Ticket, placement: &Placement, step: &mut Step) {
+        // Ids that are in use have the job's name, so there are few.
+        let status = self.table.get(&ticket.name);
+        let runs = status.into_iter().flat_map(|status| status.runs());
+        let attempts = runs.flat_map(|run| &run.attempts).map(|one| &one.task_id);
+        let in_use = attempts.chain(self.leftovers.of(&ticket.name));
+        let in_use: Vec<_> = in_use.cloned().collect();
+        let task = self.edit(&ticket.name, step, |edit| {
+            // The window may have ended, or the clock was set back, since the run was queued.
+            let (now, is_blocked) = (edit.around.now, edit.around.is_blocked);
+            edit::ready_runs(edit.status, now, is_blocked).find(|run| run.id == ticket.run)?;
+            edit.launch(ticket.run, placement, |id| in_use.contains(id))
+        });
+        match task.flatten() {
+            Some(task) => self.pool.launch(placement, task),
+            // The placement's resources are declined, although other runs could use them.
+            None => self.pool.wake(),
+        }
+    }
+}

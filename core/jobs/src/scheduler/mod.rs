@@ -1,0 +1,274 @@
+//! The state machine.
+//!
+//! The stored state is one [`JobStatus`] for each job. Every change to one goes through
+//! [`Jobs::edit`], which writes what changed and updates the indices: when each job needs attention
+//! (`agenda`), which runs wait for offers (`queue`), and which tasks exist (`tasks`). A new leader
+//! builds the same indices from the stored state, so it needs nothing from the old one.
+
+mod agenda;
+mod edit;
+mod graph;
+mod invariants;
+mod launch;
+mod leftovers;
+mod queue;
+mod reads;
+mod requests;
+mod spec;
+mod storage;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod updates;
+
+pub use reads::Metrics;
+
+use crate::schedule::Zones;
+use crate::{Answer, Config, JobName, JobStatus, Output, Request};
+use agenda::Agenda;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use edit::{Edit, ParentResult, Surroundings};
+use graph::Children;
+use leftovers::Leftovers;
+use queue::Queue;
+use tasks::Tasks;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::invariant::Invariant;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time, Wall};
+use tepui_core::wire::DecodeError;
+use tepui_workload::{Kills, Pool};
+
+type Step = tepui_core::scheduler::replicated::Step<Output>;
+type Table = BTreeMap<JobName, Arc<JobStatus>>;
+
+/// How many jobs or tasks one tick handles. If more are due, the next tick follows at once.
+const TIMERS_PER_TICK: usize = 1_000;
+
+/// The scheduler of jobs. See the [crate's documentation](crate) for what it promises.
+#[derive(Clone, Debug)]
+pub struct Jobs {
+    config: Config,
+    /// The time of the current or the last step.
+    now: Now,
+    /// When the current subscription began.
+    subscribed: Option<Wall>,
+    table: Table,
+    children: Children,
+    zones: Zones,
+    agenda: Agenda,
+    queue: Queue,
+    tasks: Tasks,
+    leftovers: Leftovers,
+    pool: Pool,
+    kills: Kills,
+    metrics: Metrics,
+    /// Results of this step that the children have not received yet.
+    results: VecDeque<ParentResult>,
+    /// What `restore` has to write and to report. It goes out with the first step.
+    restored: Step,
+}
+
+impl Replicated for Jobs {
+    type Config = Config;
+    type Request = Request;
+    type Answer = Answer;
+    type Output = Output;
+
+    fn restore(
+        config: &Config,
+        now: Now,
+        _term: u64,
+        rng: Rng,
+        entries: &Entries,
+    ) -> Result<Jobs, DecodeError> {
+        let mut jobs = Jobs {
+            config: config.clone(),
+            now,
+            subscribed: None,
+            table: Table::new(),
+            children: Children::default(),
+            zones: Zones::default(),
+            agenda: Agenda::default(),
+            queue: Queue::default(),
+            tasks: Tasks::default(),
+            leftovers: Leftovers::default(),
+            pool: Pool::new(rng),
+            kills: Kills::default(),
+            metrics: Metrics::default(),
+            results: VecDeque::new(),
+            restored: Step::default(),
+        };
+        jobs.load(entries)?;
+        Ok(jobs)
+    }
+
+    fn on_event(&mut self, now: Now, event: &Event, step: &mut Step) {
+        self.begin_step(now, step);
+        self.pool.on_event(now, event);
+        self.kills.on_event(event);
+        match event {
+            Event::Subscribed { .. } => self.subscribed = Some(now.wall),
+            Event::Disconnected => self.subscribed = None,
+            Event::Offers(_) => self.place(step),
+            Event::Update { status } => self.on_update(status, step),
+            Event::LaunchDropped { task_ids } => {
+                for task_id in task_ids {
+                    self.on_dropped(task_id, step);
+                }
+            }
+            // Every launch is stored first, so no decision has to wait for reconciliation.
+            Event::Reconciled
+            | Event::Rescind { .. }
+            | Event::Message { .. }
+            | Event::Failure { .. }
+            | Event::InverseOffers(_)
+            | Event::RescindInverseOffer { .. }
+            | Event::Operation { .. } => {}
+        }
+        self.end_step(step);
+    }
+
+    fn on_request(&mut self, now: Now, request: Request, step: &mut Step) -> Answer {
+        self.now = now;
+        self.check(&request)?;
+        self.begin_step(now, step);
+        let done = self.apply(request, step);
+        self.end_step(step);
+        Ok(done)
+    }
+
+    fn on_tick(&mut self, now: Now, step: &mut Step) {
+        self.begin_step(now, step);
+        for _ in 0..TIMERS_PER_TICK {
+            let Some(name) = self.agenda.pop_due(now.wall) else {
+                break;
+            };
+            self.edit(&name, step, |_| ());
+        }
+        for _ in 0..TIMERS_PER_TICK {
+            let Some(task_id) = self.tasks.pop_overdue(now.mono) else {
+                break;
+            };
+            self.on_overdue(&task_id, step);
+        }
+        self.leftovers.expire(now.mono, step);
+        self.end_step(step);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let is_unsent = !self.restored.writes.is_empty() || !self.restored.outputs.is_empty();
+        let deadlines = [
+            is_unsent.then_some(self.now.mono),
+            self.agenda.deadline(self.now),
+            self.tasks.deadline(),
+            self.leftovers.deadline(),
+            self.pool.deadline(),
+            self.kills.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
+        self.tasks.live().chain(self.leftovers.tasks()).collect()
+    }
+
+    const INVARIANTS: &'static [Invariant<Jobs>] = invariants::INVARIANTS;
+}
+
+impl Jobs {
+    fn begin_step(&mut self, now: Now, step: &mut Step) {
+        self.now = now;
+        step.writes.append(&mut self.restored.writes);
+        step.outputs.append(&mut self.restored.outputs);
+    }
+
+    /// A parent's result and its children's marks are written in the same step.
+    fn end_step(&mut self, step: &mut Step) {
+        while let Some(result) = self.results.pop_front() {
+            let children: Vec<JobName> = self.children.of(&result.parent).cloned().collect();
+            for child in children {
+                self.edit(&child, step, |edit| edit.mark(&result));
+            }
+        }
+        let wants_offers = !self.queue.is_empty();
+        self.pool.settle(self.now, wants_offers, &mut step.calls);
+        self.kills.settle(self.now, &mut step.calls);
+    }
+
+    /// Changes one job; `None` if it does not exist. Time is applied to the job before the change,
+    /// so that due times which have passed get their results by the state that held then.
+    fn edit<T>(
+        &mut self,
+        name: &JobName,
+        step: &mut Step,
+        change: impl FnOnce(&mut Edit<'_>) -> T,
+    ) -> Option<T> {
+        let history = self.config.history_of_each(self.table.len());
+        let shared = self.table.get_mut(name)?;
+        let (job_before, before) = (Arc::clone(&shared.job), shared.state.clone());
+        let (queue, pool, now) = (&self.queue, &self.pool, self.now);
+        let mut edit = Edit {
+            status: Arc::make_mut(shared),
+            around: Surroundings {
+                config: &self.config,
+                now: now.wall,
+                subscribed: self.subscribed,
+                is_blocked: self.leftovers.blocks(name),
+                history,
+                why_no_offer: &|| queue.explain(name, pool, now),
+            },
+            step,
+            metrics: &mut self.metrics,
+            results: &mut self.results,
+        };
+        edit.advance();
+        let value = change(&mut edit);
+        edit.advance();
+
+        let status = Arc::clone(shared);
+        if !Arc::ptr_eq(&job_before, &status.job) {
+            self.children.unlink(&job_before);
+            self.children.link(&status.job);
+            storage::put_job(&status.job, step);
+        }
+        if before != status.state {
+            storage::put_state(&status, step);
+        }
+        for run in &before.runs {
+            let mut current = status.runs().iter().filter_map(|run| run.current());
+            if let Some(old) = run.current()
+                && current.all(|attempt| attempt.task_id != old.task_id)
+            {
+                self.tasks.forget(&old.task_id);
+                // An agent that the job's constraints excluded may be free now.
+                if run.counted_agent.is_some() {
+                    self.pool.wake();
+                }
+            }
+        }
+        self.index(&status);
+        let has_spent = before.spent != status.state.spent;
+        let wake = edit::next_wake(&status, now.wall, has_spent);
+        self.agenda.set(name, wake);
+        Some(value)
+    }
+
+    /// Enters the job's runs into the queue and its tasks into the table of tasks.
+    fn index(&mut self, status: &JobStatus) {
+        let is_blocked = self.leftovers.blocks(&status.job.name);
+        let ready = edit::ready_runs(status, self.now.wall, is_blocked);
+        if self.queue.set(&status.job, ready, self.now) {
+            self.pool.wake();
+        }
+        for run in status.runs() {
+            if let Some((task_id, agent_id)) = self.tasks.track(&status.job, run, self.now.mono) {
+                self.kills.add(task_id, Some(agent_id), self.now.mono);
+            }
+        }
+    }
+}

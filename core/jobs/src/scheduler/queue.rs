@@ -1,0 +1,165 @@
+//! The runs that wait for offers.
+//!
+//! Runs with the same needs form a class. If the first run of a class fits no offer, the others are
+//! not tried. So handling offers takes time in proportion to the classes and the launches, and a
+//! run that fits nowhere holds up no other class.
+
+use crate::{Job, JobName, Run};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::resources::Scalar;
+use tepui_core::time::{Now, Wall};
+use tepui_workload::{Census, Constraint, Demand, Needs, Pool, Waiting};
+
+/// How many agents an explanation examines.
+const EXPLAINED_AGENTS_MAX: usize = 200;
+
+/// A waiting run. The order is that of launches: high priority first, then the oldest due time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket {
+    is_ordinary: bool,
+    due: Wall,
+    pub(super) name: JobName,
+    pub(super) run: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClassKey {
+    amounts: [Scalar; 3],
+    constraints: Vec<Constraint>,
+    /// Set if the constraints count this job's tasks. No other job is in the class then.
+    pub(super) owner: Option<JobName>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Class {
+    pub(super) needs: Needs,
+    pub(super) census: Census,
+    pub(super) waiting: Waiting,
+    pub(super) tickets: BTreeSet<Ticket>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    classes: BTreeMap<Arc<ClassKey>, Class>,
+    by_job: BTreeMap<JobName, (Arc<ClassKey>, Vec<Ticket>)>,
+    len: usize,
+}
+
+impl Queue {
+    /// Replaces the waiting runs of a job. Returns whether any of them is new.
+    pub(super) fn set<'a>(
+        &mut self,
+        job: &Job,
+        runs: impl Iterator<Item = &'a Run>,
+        now: Now,
+    ) -> bool {
+        let ticket = |run: &Run| Ticket {
+            is_ordinary: !job.high_priority,
+            due: run.due,
+            name: job.name.clone(),
+            run: run.id,
+        };
+        let tickets: Vec<Ticket> = runs.map(ticket).collect();
+        if tickets.is_empty() {
+            self.remove(&job.name);
+            return false;
+        }
+        let key = Arc::new(ClassKey {
+            amounts: [job.cpus, job.mem, job.disk],
+            constraints: job.constraints.clone(),
+            owner: job.counts_agents().then(|| job.name.clone()),
+        });
+        let old = self.by_job.remove(&job.name);
+        let class = self.classes.entry(Arc::clone(&key));
+        let class = class.or_insert_with(|| Class::new(job, now));
+        let added = tickets
+            .iter()
+            .filter(|one| class.tickets.insert(Ticket::clone(one)));
+        let added = added.count();
+        self.len += added;
+        // The new tickets were added first, so that a class which goes on keeps its statistics.
+        if let Some((old_key, mut old_tickets)) = old {
+            old_tickets.retain(|one| old_key != key || !tickets.contains(one));
+            self.take_out(&old_key, &old_tickets);
+        }
+        self.by_job.insert(job.name.clone(), (key, tickets));
+        added > 0
+    }
+
+    pub(super) fn remove(&mut self, name: &JobName) {
+        if let Some((key, tickets)) = self.by_job.remove(name) {
+            self.take_out(&key, &tickets);
+        }
+    }
+
+    fn take_out(&mut self, key: &ClassKey, tickets: &[Ticket]) {
+        let Some(class) = self.classes.get_mut(key) else {
+            return;
+        };
+        self.len -= tickets
+            .iter()
+            .filter(|one| class.tickets.remove(one))
+            .count();
+        if class.tickets.is_empty() {
+            self.classes.remove(key);
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(super) fn contains(&self, name: &JobName, run: u64) -> bool {
+        let entry = self.by_job.get(name);
+        entry.is_some_and(|(_, tickets)| tickets.iter().any(|ticket| ticket.run == run))
+    }
+
+    /// The first ticket of each class.
+    pub(super) fn heads(&self) -> BTreeMap<Ticket, Arc<ClassKey>> {
+        let classes = self.classes.iter();
+        let head = |key: &Arc<ClassKey>, class: &Class| {
+            Some((class.tickets.first()?.clone(), key.clone()))
+        };
+        classes
+            .filter_map(|(key, class)| head(key, class))
+            .collect()
+    }
+
+    pub(super) fn class_mut(&mut self, key: &ClassKey) -> Option<&mut Class> {
+        self.classes.get_mut(key)
+    }
+
+    /// Why the job's waiting runs have found no offer, in one sentence.
+    pub(super) fn explain(&self, name: &JobName, pool: &Pool, now: Now) -> String {
+        let entry = self.by_job.get(name);
+        let Some(class) = entry.and_then(|(key, _)| self.classes.get(key)) else {
+            return String::from("no offer was received in time");
+        };
+        let demand = Demand::new(&class.needs, 1);
+        let (census, waiting) = (&class.census, &class.waiting);
+        (pool.explain(now, &demand, census, waiting, EXPLAINED_AGENTS_MAX)).sentence
+    }
+}
+
+impl Class {
+    fn new(job: &Job, now: Now) -> Class {
+        Class {
+            needs: Needs {
+                cpus: job.cpus,
+                mem: job.mem,
+                disk: job.disk,
+                ..Needs::default()
+            },
+            census: Census::new(&job.constraints),
+            waiting: Waiting::new(now),
+            tickets: BTreeSet::new(),
+        }
+    }
+}

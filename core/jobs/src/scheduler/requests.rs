@@ -1,0 +1,210 @@
+//! Handles requests. [`Jobs::check`] decides without a change, and [`Jobs::apply`] cannot fail.
+
+use super::{Jobs, Step, graph, storage};
+use crate::api::status::{State, UsedIds};
+use crate::{Done, Error, Job, JobName, JobStatus, Orphans, Output, Phase, Post, Request, Trigger};
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
+
+/// The longest arguments of a manual run. They are rewritten with each change of the job.
+const ARGUMENTS_BYTES_MAX: usize = 4096;
+
+impl Jobs {
+    /// Returns the error that `request` would be rejected with now. Changes nothing.
+    ///
+    /// # Errors
+    /// If the request would be rejected.
+    pub fn check(&self, request: &Request) -> Result<(), Error> {
+        match request {
+            Request::Post(posts) => {
+                graph::check(posts, &self.table, &self.children, self.config.jobs_max)
+            }
+            Request::Delete { name, orphans } => self.check_delete(name, *orphans),
+            Request::Run { name, arguments } => self.check_run(name, arguments),
+            Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
+            Request::KillAll => Ok(()),
+            Request::Complete { task_id, .. } => {
+                let job = self.job_of(task_id)?;
+                // The job may have stopped being asynchronous after its task finished.
+                let task = self.tasks.get(task_id);
+                let is_awaited = task.is_some_and(|task| task.phase == Phase::AwaitingReport);
+                let error = || Error::NotAsynchronous(job.name.clone());
+                (job.is_async || is_awaited).then_some(()).ok_or_else(error)
+            }
+            Request::Progress { task_id, .. } => {
+                let job = self.job_of(task_id)?;
+                let error = || Error::NotDataProcessing(job.name.clone());
+                job.data_processing.then_some(()).ok_or_else(error)
+            }
+        }
+    }
+
+    /// Checks jobs as a scheduler without any jobs would, if they were posted together.
+    ///
+    /// # Errors
+    /// The first problem found.
+    pub fn check_posts(posts: &[Post]) -> Result<(), Error> {
+        let (table, children) = Default::default();
+        graph::check(posts, &table, &children, usize::MAX)
+    }
+
+    fn find(&self, name: &JobName) -> Result<&JobStatus, Error> {
+        let status = self.table.get(name).map(|status| &**status);
+        status.ok_or_else(|| Error::UnknownJob(name.clone()))
+    }
+
+    fn job_of(&self, task_id: &TaskId) -> Result<&Job, Error> {
+        let task = self.tasks.get(task_id);
+        let task = task.ok_or_else(|| Error::UnknownTask(task_id.clone()))?;
+        Ok(&self.find(&task.name)?.job)
+    }
+
+    fn check_delete(&self, name: &JobName, orphans: Orphans) -> Result<(), Error> {
+        self.find(name)?;
+        let mut children = self.children.of(name).filter_map(|one| self.table.get(one));
+        match children.find(|child| child.job.trigger.parents().count() == 1) {
+            Some(child) if orphans == Orphans::Refuse => Err(Error::HasChildren {
+                name: name.clone(),
+                child: child.job.name.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_run(&self, name: &JobName, arguments: &str) -> Result<(), Error> {
+        let status = self.find(name)?;
+        if status.job.disabled {
+            return Err(Error::Disabled(name.clone()));
+        }
+        if arguments.len() > ARGUMENTS_BYTES_MAX || arguments.contains('\0') {
+            return Err(Error::Invalid {
+                name: name.clone(),
+                field: "argument",
+                why: format!("use at most {ARGUMENTS_BYTES_MAX} bytes, and no NUL character"),
+            });
+        }
+        let max = self.config.open_runs_max;
+        let what = "open runs of one job";
+        (status.runs().len() < max)
+            .then_some(())
+            .ok_or(Error::Limit { what, max })
+    }
+
+    pub(super) fn apply(&mut self, request: Request, step: &mut Step) -> Done {
+        match request {
+            Request::Post(posts) => {
+                let count = posts.len();
+                let before = self.table.len();
+                posts.into_iter().for_each(|post| self.post(post, step));
+                let created = self.table.len() - before;
+                let replaced = count - created;
+                return Done::Posted { created, replaced };
+            }
+            Request::Delete { name, .. } => {
+                self.delete(&name, step);
+                return Done::Deleted;
+            }
+            Request::Run { name, arguments } => {
+                let opened = self.edit(&name, step, |edit| edit.open_manual(arguments));
+                let (run, due) = opened.expect("the check has found the job");
+                return Done::Queued { run, due };
+            }
+            Request::Kill { name } => return self.kill([name], step),
+            Request::KillAll => {
+                let busy = self.table.values().filter(|one| !one.runs().is_empty());
+                let names: Vec<_> = busy.map(|status| status.job.name.clone()).collect();
+                return self.kill(names, step);
+            }
+            Request::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),
+            Request::Complete { task_id, status } => {
+                let name = self.tasks.get(&task_id).map(|task| task.name.clone());
+                name.and_then(|name| self.edit(&name, step, |it| it.on_report(&task_id, status)))
+            }
+            Request::Progress { task_id, elements } => {
+                let name = self.tasks.get(&task_id).map(|task| task.name.clone());
+                name.and_then(|name| {
+                    self.edit(&name, step, |it| it.on_progress(&task_id, elements))
+                })
+            }
+        };
+        Done::Recorded
+    }
+
+    fn kill(&mut self, names: impl IntoIterator<Item = JobName>, step: &mut Step) -> Done {
+        let names = names.into_iter();
+        let killed = names.filter_map(|name| self.edit(&name, step, |edit| edit.kill()));
+        Done::Killed { runs: killed.sum() }
+    }
+
+    fn post(&mut self, post: Post, step: &mut Step) {
+        let Post { job, counters } = post;
+        let name = job.name.clone();
+        let mut zones = core::mem::take(&mut self.zones);
+        if self.table.contains_key(&name) {
+            self.edit(&name, step, |edit| edit.redefine(job, &mut zones));
+        } else {
+            let state = State {
+                counters,
+                inherited_ids: self.leftovers.take_ids(&name, step).unwrap_or_default(),
+                ..State::default()
+            };
+            let status = JobStatus {
+                job: Arc::clone(&job),
+                calendar: None,
+                state,
+                history: VecDeque::new(),
+            };
+            self.children.link(&job);
+            storage::put_job(&job, step);
+            storage::put_state(&status, step);
+            step.emit(Output::Posted(job));
+            self.table.insert(name.clone(), Arc::new(status));
+            self.edit(&name, step, |edit| edit.begin_schedule(&mut zones));
+        }
+        self.zones = zones;
+    }
+
+    fn delete(&mut self, name: &JobName, step: &mut Step) {
+        let Some(status) = self.table.remove(name) else {
+            return;
+        };
+        storage::delete_job(&status, step);
+        step.emit(Output::Deleted(Arc::clone(&status.job)));
+        self.children.unlink(&status.job);
+        self.agenda.set(name, None);
+        self.queue.remove(name);
+        for run in status.runs() {
+            if let Some(attempt) = run.current() {
+                self.tasks.forget(&attempt.task_id);
+            }
+            if let Some(attempt) = run.task() {
+                let is_reachable = run.phase != Phase::Unreachable;
+                self.abandon(
+                    &attempt.task_id,
+                    Some(&attempt.agent_id),
+                    is_reachable,
+                    step,
+                );
+            }
+        }
+        let mut ids = status.state.used_ids;
+        ids.include(status.state.inherited_ids);
+        if ids != UsedIds::default() {
+            self.leftovers.put_ids(name, ids, self.now.mono, step);
+        }
+        let children: Vec<JobName> = self.children.of(name).cloned().collect();
+        for child in children {
+            self.edit(&child, step, |edit| {
+                let others = edit.status.job.trigger.parents().filter(|one| *one != name);
+                let others: BTreeSet<JobName> = others.cloned().collect();
+                match others.is_empty() {
+                    true => edit.inherit(&status),
+                    false => edit.set_trigger(Trigger::Parents(others)),
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The task of an attempt, with the id, the name and the variables that Chronos gives it.
+
+use crate::{Job, JobName, Run};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
+use tepui_core::model::CommandInfo;
+use tepui_workload::{ContainerKind, Fetch, TaskSpec};
+
+/// `ct:DUE:NUMBER:NAME:ARGUMENTS`. The arguments are shortened to what an id may contain.
+pub(super) fn task_id(job: &Job, run: &Run, number: u32) -> TaskId {
+    let mut text = format!("ct:{}:{number}:{}:", run.due.0, job.name);
+    let room = ID_BYTES_MAX - text.len();
+    let is_allowed = |c: &char| (c.is_ascii_graphic() || *c == ' ') && !"/\\:".contains(*c);
+    text.extend(run.arguments.chars().filter(is_allowed).take(room));
+    TaskId::new(&text).expect("a job's name is short and has no characters that ids forbid")
+}
+
+/// The job that a task's id names.
+pub(super) fn job_of(task_id: &TaskId) -> Option<JobName> {
+    let rest = task_id.as_str().strip_prefix("ct:")?;
+    JobName::new(rest.split(':').nth(2)?).ok()
+}
+
+pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
+    let uris = job.uris.iter().map(|uri| Fetch::of_uri(uri));
+    let mut spec = TaskSpec {
+        name: format!("ChronosTask:{}", job.name),
+        fetch: uris.chain(job.fetch.iter().cloned()).collect(),
+        container: job.container.clone(),
+        network: job.network.clone(),
+        time_limit: job.time_limit,
+        ..TaskSpec::default()
+    };
+    spec.command = if !job.executor.is_empty() {
+        // Each task has an executor of its own, because the variables differ.
+        spec.executor = ExecutorId::new(task_id.as_str()).ok();
+        spec.data = match job.task_data.is_empty() {
+            true => joined(&job.command, &run.arguments).into_bytes(),
+            false => job.task_data.clone().into_bytes(),
+        };
+        CommandInfo::shell(&joined(&job.executor, &job.executor_flags))
+    } else if let Some((file, line)) = download(&job.command) {
+        spec.fetch.push(file);
+        CommandInfo::shell(&joined(&line, &run.arguments))
+    } else if job.shell && !job.command.trim().is_empty() {
+        CommandInfo::shell(&joined(&job.command, &run.arguments))
+    } else {
+        program(job, run)
+    };
+    spec.command.user.clone_from(&job.user);
+    spec.command.environment = environment(job, run, task_id, hostname);
+    spec
+}
+
+fn joined(line: &str, more: &str) -> String {
+    match more.is_empty() {
+        true => line.to_string(),
+        false => format!("{line} {more}"),
+    }
+}
+
+/// For a command that starts with a URL: the file to download, and the line that runs it.
+fn download(command: &str) -> Option<(Fetch, String)> {
+    let (uri, rest) = command.split_once(' ').unwrap_or((command, ""));
+    let (scheme, path) = uri.split_once("://")?;
+    if !matches!(scheme, "http" | "https" | "ftp" | "ftps") {
+        return None;
+    }
+    let last = path.split(['?', '#']).next()?.rsplit('/').next()?;
+    // The name becomes a word of a shell line.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_usable = last.chars().all(is_plain) && !matches!(last, "" | "." | "..");
+    let name = if is_usable { last } else { "command" };
+    let file = Fetch {
+        uri: uri.to_string(),
+        executable: true,
+        output_file: Some(name.to_string()),
+        ..Fetch::default()
+    };
+    Some((file, joined(&format!("./{name}"), rest)))
+}
+
+/// A program that runs without a shell, or the image's entry point.
+fn program(job: &Job, run: &Run) -> CommandInfo {
+    let value = job.command.trim();
+    let is_docker = (job.container.as_ref()).is_some_and(|one| one.kind == ContainerKind::Docker);
+    // Docker supplies `argv[0]` itself, and users who know Mesos list it.
+    let is_name = |first: &String| first == value || value.rsplit('/').next() == Some(first);
+    let has_name = value.is_empty() || is_docker || job.arguments.first().is_some_and(is_name);
+    let name = (!has_name).then(|| value.to_string());
+    let own = name.into_iter().chain(job.arguments.iter().cloned());
+    let added = run.arguments.split_whitespace().map(String::from);
+    CommandInfo {
+        value: value.to_string(),
+        arguments: own.chain(added).collect(),
+        ..CommandInfo::default()
+    }
+}
+
+fn environment(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Vec<(String, String)> {
+    // Chronos prints amounts with at least one decimal, such as `128.0`.
+    let fixed = [
+        ("mesos_task_id", task_id.to_string()),
+        ("CHRONOS_JOB_OWNER", job.owner.replace('\0', "")),
+        ("CHRONOS_JOB_NAME", job.name.to_string()),
+        ("HOST", hostname.to_string()),
+        ("CHRONOS_RESOURCE_MEM", format!("{:?}", job.mem.to_f64())),
+        ("CHRONOS_RESOURCE_CPU", format!("{:?}", job.cpus.to_f64())),
+        ("CHRONOS_RESOURCE_DISK", format!("{:?}", job.disk.to_f64())),
+        ("CHRONOS_JOB_RUN_TIME", run.due.0.to_string()),
+        ("CHRONOS_JOB_RUN_ATTEMPT", run.failures.to_string()),
+    ];
+    let is_free = |name: &str| fixed.iter().all(|(taken, _)| *taken != name);
+    let own = job.environment.iter().filter(|(name, _)| is_free(name));
+    let mut variables: Vec<_> = own.cloned().collect();
+    variables.extend(fixed.map(|(name, value)| (name.to_string(), value)));
+    variables
+}

@@ -1,0 +1,148 @@
+//! The stored entries, and how a new leader reads them.
+//!
+//! | key | value |
+//! |---|---|
+//! | `job/NAME` | the definition |
+//! | `state/NAME` | the position in the schedule, open runs, marks of parents, counters |
+//! | `result/NAME/NUMBER` | one record of the history |
+//! | `unwanted/TASK` | a task that must be killed |
+//! | `deleted/NAME` | the task ids that a deleted job has used |
+//!
+//! Names and task ids contain no `/`.
+
+use super::leftovers::Unwanted;
+use super::{Jobs, Step, edit};
+use crate::api::status::{State, UsedIds};
+use crate::schedule::{Calendar, zone_rules_version};
+use crate::{Job, JobName, JobStatus, Output, Record};
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use core::ops::Bound;
+use serde::Serialize;
+use tepui_core::ids::TaskId;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::wire::{self, DecodeError};
+
+pub(super) fn put_job(job: &Job, step: &mut Step) {
+    put(format!("job/{}", job.name), Some(job), step);
+}
+
+pub(super) fn put_state(status: &JobStatus, step: &mut Step) {
+    let key = format!("state/{}", status.job.name);
+    put(key, Some(&status.state), step);
+}
+
+pub(super) fn put_record(name: &JobName, number: u64, record: &Record, step: &mut Step) {
+    put(record_key(name, number), Some(record), step);
+}
+
+pub(super) fn delete_record(name: &JobName, number: u64, step: &mut Step) {
+    step.delete(record_key(name, number));
+}
+
+pub(super) fn put_unwanted(task_id: &TaskId, task: Option<&Unwanted>, step: &mut Step) {
+    put(format!("unwanted/{task_id}"), task, step);
+}
+
+pub(super) fn put_used_ids(name: &JobName, ids: Option<&UsedIds>, step: &mut Step) {
+    put(format!("deleted/{name}"), ids, step);
+}
+
+pub(super) fn delete_job(status: &JobStatus, step: &mut Step) {
+    let name = &status.job.name;
+    step.delete(format!("job/{name}"));
+    step.delete(format!("state/{name}"));
+    for number in (0..status.state.records).rev().take(status.history.len()) {
+        delete_record(name, number, step);
+    }
+}
+
+/// The first letter gives the number of digits, so that the keys are in the order of the numbers.
+fn record_key(name: &JobName, number: u64) -> String {
+    let digits = char::from(b'a' + number.checked_ilog10().unwrap_or(0) as u8);
+    format!("result/{name}/{digits}{number}")
+}
+
+fn put<T: Serialize>(key: String, value: Option<&T>, step: &mut Step) {
+    match value {
+        Some(value) => step.put(key, wire::encode(value)),
+        None => step.delete(key),
+    }
+}
+
+/// The entries whose keys start with `prefix`, with the rest of their keys.
+fn below<'a>(entries: &'a Entries, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    let from = entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    from.map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, &**value)))
+}
+
+fn malformed(why: &impl ToString) -> DecodeError {
+    DecodeError::Malformed {
+        expected: "state of jobs",
+        why: why.to_string(),
+    }
+}
+
+impl Jobs {
+    pub(super) fn load(&mut self, entries: &Entries) -> Result<(), DecodeError> {
+        for (key, value) in below(entries, "unwanted/") {
+            let task_id = TaskId::new(key).map_err(|error| malformed(&error))?;
+            let task: Unwanted = wire::decode(value)?;
+            if task.is_reachable {
+                (self.kills).add(task_id.clone(), task.agent_id.clone(), self.now.mono);
+            }
+            self.leftovers.load_task(task_id, task);
+        }
+        for (key, value) in below(entries, "deleted/") {
+            let name = JobName::new(key).map_err(|error| malformed(&error))?;
+            (self.leftovers).load_ids(name, wire::decode(value)?, self.now.mono);
+        }
+        let mut states = below(entries, "state/");
+        for (key, value) in below(entries, "job/") {
+            let state = states.next().filter(|(name, _)| *name == key);
+            let (_, state) = state.ok_or_else(|| malformed(&format!("'{key}' has no state")))?;
+            let mut history = VecDeque::new();
+            for (_, record) in below(entries, &format!("result/{key}/")) {
+                history.push_back(Arc::new(wire::decode(record)?));
+            }
+            self.load_job(wire::decode(value)?, wire::decode(state)?, history);
+        }
+        let stored = self.table.values().filter_map(|status| status.zone_rules());
+        let newer = stored.filter(|version| *version > zone_rules_version());
+        let (jobs, stored) = newer.fold((0, ""), |(jobs, one), other| (jobs + 1, one.max(other)));
+        if jobs > 0 {
+            let stored = stored.to_string();
+            self.restored.emit(Output::OlderZoneRules { stored, jobs });
+        }
+        Ok(())
+    }
+
+    fn load_job(&mut self, job: Job, mut state: State, history: VecDeque<Arc<Record>>) {
+        let mut has_moved = false;
+        let schedule = job.trigger.schedule().zip(state.cursor.as_mut());
+        let calendar = schedule.map(|(schedule, cursor)| {
+            let calendar = Calendar::restore(schedule, cursor, &mut self.zones);
+            has_moved = calendar.adopt_newer_rules(cursor);
+            calendar
+        });
+        let status = JobStatus {
+            job: Arc::new(job),
+            calendar,
+            state,
+            history,
+        };
+        if has_moved {
+            put_state(&status, &mut self.restored);
+        }
+        self.children.link(&status.job);
+        self.index(&status);
+        let now = self.now.wall;
+        let is_due = status.next_run().is_some_and(|next| next <= now);
+        let wake = is_due.then_some(now);
+        let wake = wake.or_else(|| edit::next_wake(&status, now, false));
+        self.agenda.set(&status.job.name, wake);
+        self.table.insert(status.job.name.clone(), Arc::new(status));
+    }
+}

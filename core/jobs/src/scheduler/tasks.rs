@@ -1,0 +1,163 @@
+//! The current attempts of all runs, by their task ids, and their timeouts.
+//!
+//! Timeouts use this leader's monotonic clock. After a failover they start again, which delays them
+//! but never makes them early.
+
+use crate::{Job, JobName, Phase, Run};
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::time::Time;
+use tepui_core::timers::Timers;
+
+/// An agent that has not reported on a task this long after the launch is used last.
+const SLOW_AFTER: Duration = Duration::from_secs(2);
+/// The agent enforces the time limit. The scheduler sends a kill this much later, for executors
+/// that do not.
+const KILL_MARGIN: Duration = Duration::from_secs(2);
+/// This long after its time limit, a task on an unreachable agent is taken to have ended.
+const END_MARGIN: Duration = Duration::from_secs(10);
+/// The time limit counts from the start of the command. If no start was reported, the agent is
+/// taken to need at most this long for files and images.
+const START_MAX: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Debug)]
+pub(super) struct Task {
+    pub(super) name: JobName,
+    pub(super) agent_id: AgentId,
+    pub(super) phase: Phase,
+    /// Whether the scheduler kills it because of its time limit.
+    pub(super) is_overdue: bool,
+    is_slow: bool,
+    since: Time,
+    running_since: Option<Time>,
+    unreachable_since: Option<Time>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tasks {
+    tasks: BTreeMap<TaskId, Task>,
+    limits: Timers<TaskId>,
+    starts: Timers<TaskId>,
+    /// How many slow tasks each agent has. No count is zero.
+    slow_agents: BTreeMap<AgentId, usize>,
+}
+
+impl Tasks {
+    /// Adds or updates the run's current attempt. Returns its task if that must be killed.
+    pub(super) fn track(&mut self, job: &Job, run: &Run, now: Time) -> Option<(TaskId, AgentId)> {
+        let attempt = run.current()?;
+        let task_id = &attempt.task_id;
+        let task = self.tasks.entry(task_id.clone()).or_insert_with(|| Task {
+            name: job.name.clone(),
+            agent_id: attempt.agent_id.clone(),
+            phase: run.phase,
+            is_overdue: false,
+            is_slow: false,
+            since: now,
+            running_since: None,
+            unreachable_since: None,
+        });
+        task.phase = run.phase;
+        if attempt.started.is_some() {
+            task.running_since.get_or_insert(now);
+        }
+        let is_unreachable = run.phase == Phase::Unreachable;
+        task.unreachable_since = is_unreachable.then(|| task.unreachable_since.unwrap_or(now));
+        match task.limit_end(job, run) {
+            Some(at) => self.limits.set(task_id.clone(), at),
+            None => self.limits.cancel(task_id),
+        }
+        let is_reachable = matches!(run.phase, Phase::Launched | Phase::Running);
+        let must_end = is_reachable && (run.is_killed || task.is_overdue);
+        if run.phase != Phase::Launched || run.reached_agent {
+            self.end_start(task_id);
+        } else if !task.is_slow {
+            self.starts.set(task_id.clone(), task.since + SLOW_AFTER);
+        }
+        must_end.then(|| (task_id.clone(), attempt.agent_id.clone()))
+    }
+
+    pub(super) fn forget(&mut self, task_id: &TaskId) {
+        self.end_start(task_id);
+        self.limits.cancel(task_id);
+        self.tasks.remove(task_id);
+    }
+
+    fn end_start(&mut self, task_id: &TaskId) {
+        self.starts.cancel(task_id);
+        if let Some(task) = self.tasks.get_mut(task_id)
+            && core::mem::take(&mut task.is_slow)
+            && let Some(count) = self.slow_agents.get_mut(&task.agent_id)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.slow_agents.remove(&task.agent_id);
+            }
+        }
+    }
+
+    /// The next task whose time limit has passed.
+    pub(super) fn pop_overdue(&mut self, now: Time) -> Option<TaskId> {
+        while let Some(task_id) = self.starts.pop_due(now) {
+            if let Some(task) = self.tasks.get_mut(&task_id) {
+                task.is_slow = true;
+                *self.slow_agents.entry(task.agent_id.clone()).or_default() += 1;
+            }
+        }
+        let task_id = self.limits.pop_due(now)?;
+        self.tasks.get_mut(&task_id)?.is_overdue = true;
+        Some(task_id)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let deadlines = self.limits.next().into_iter();
+        deadlines.chain(self.starts.next()).min()
+    }
+
+    pub(super) fn get(&self, task_id: &TaskId) -> Option<&Task> {
+        self.tasks.get(task_id)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.tasks.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TaskId, &Task)> {
+        self.tasks.iter()
+    }
+
+    /// The tasks that may be running.
+    pub(super) fn live(&self) -> impl Iterator<Item = (TaskId, Option<AgentId>)> {
+        self.iter()
+            .filter(|(_, task)| task.phase != Phase::AwaitingReport)
+            .map(|(task_id, task)| (task_id.clone(), Some(task.agent_id.clone())))
+    }
+
+    pub(super) fn is_slow(&self, agent_id: &AgentId) -> bool {
+        self.slow_agents.contains_key(agent_id)
+    }
+
+    pub(super) fn has_slow_agents(&self) -> bool {
+        !self.slow_agents.is_empty()
+    }
+}
+
+impl Task {
+    fn limit_end(&self, job: &Job, run: &Run) -> Option<Time> {
+        match self.phase {
+            Phase::Running if !self.is_overdue => {
+                Some(self.running_since? + job.time_limit? + KILL_MARGIN)
+            }
+            // Only the limit that the task was launched with is enforced on the agent.
+            Phase::Unreachable => {
+                let latest_start = self.unreachable_since? + START_MAX;
+                Some(self.running_since.unwrap_or(latest_start) + run.agent_limit? + END_MARGIN)
+            }
+            Phase::AwaitingReport => {
+                Some(self.running_since.unwrap_or(self.since) + job.time_limit?)
+            }
+            Phase::Queued { .. } | Phase::Launched | Phase::Running => None,
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Retries, lost launches, unreachable agents and time limits.
+
+use super::*;
+use TaskState::{Failed, Finished, Gone, Killed, Running, Unknown, Unreachable};
+
+fn once(change: impl FnOnce(&mut Job)) -> Bench {
+    let mut job = scheduled("a", "R1//PT24H");
+    change(&mut job);
+    let mut bench = Bench::new();
+    bench.post(job);
+    bench
+}
+
+fn endings(bench: &Bench) -> Vec<(Ending, Option<i32>)> {
+    let attempts = &bench.status("a").history().next().unwrap().attempts;
+    let ends = attempts.iter().map(|attempt| attempt.end.as_ref().unwrap());
+    ends.map(|end| (end.how, end.exit)).collect()
+}
+
+#[test]
+fn a_failing_run_gets_its_retries_and_counts_once() {
+    let mut bench = once(|job| job.retry_delay = Some(seconds(100)));
+    for number in 0..3 {
+        let task_id = bench.complete(Failed);
+        assert_eq!(task_id, id(0, number, "a"));
+        bench.update(&task_id, Failed);
+        bench.fail_over(99);
+        assert_eq!(bench.offer(), []);
+        bench.wait(1);
+    }
+    assert_eq!(bench.offer(), []);
+    assert_eq!(endings(&bench), [(Ending::Failed, Some(3)); 3]);
+    assert_eq!(bench.status("a").counters().error_count, 1);
+    assert_eq!(bench.status("a").runs_left(), Some(0));
+}
+
+#[test]
+fn a_launch_that_was_lost_is_repeated_under_a_new_id() {
+    let mut bench = once(|job| job.retries = 0);
+    let lost = bench.offer().remove(0);
+    bench.fail_over(1);
+    assert_eq!(bench.jobs.tasks()[0].0, lost);
+    assert_eq!(bench.offer(), []);
+    bench.update(&lost, Gone);
+    assert_eq!(bench.offer(), [id(0, 1, "a")]);
+    // The master may answer twice.
+    bench.update(&lost, Gone);
+    assert_eq!(bench.offer(), []);
+    bench.wait(70);
+    bench.update(&id(0, 1, "a"), Gone);
+    let missed = Outcome::Missed(Missed::LaunchLost);
+    assert_eq!(bench.results("a"), [(missed, 1)]);
+}
+
+#[test]
+fn a_task_that_may_have_run_counts_as_an_attempt() {
+    for states in [&[Running, Gone][..], &[Unknown]] {
+        let mut bench = once(|job| job.retries = 0);
+        let task_id = bench.offer().remove(0);
+        states.iter().for_each(|one| bench.update(&task_id, *one));
+        assert_eq!(endings(&bench), [(Ending::Lost, None)]);
+    }
+}
+
+#[test]
+fn a_job_waits_for_its_unreachable_agent() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R//PT100S"));
+    let task_id = bench.complete(Unreachable);
+    bench.wait(290);
+    assert_eq!(bench.offer(), []);
+    let waiting = bench.jobs.why_waiting("a");
+    assert!(matches!(waiting[0], Waiting::Agent { .. }));
+    bench.update(&task_id, Finished);
+    let skipped = (Outcome::Skipped(Skipped::Unreachable), 2);
+    assert_eq!(bench.results("a"), [skipped, (Outcome::Succeeded, 1)]);
+}
+
+#[test]
+fn on_lost_retry_starts_again_at_once_and_kills_the_task_that_returns() {
+    let mut bench = once(|job| job.on_lost = OnLost::Retry);
+    let first = bench.complete(Unreachable);
+    assert_eq!(bench.start(), id(0, 1, "a"));
+    bench.fail_over(1);
+    bench.update(&first, Running);
+    assert_eq!(bench.killed, [first]);
+}
+
+#[test]
+fn the_time_limit_ends_the_wait_for_an_unreachable_agent() {
+    let mut bench = once(|job| (job.time_limit, job.retries) = (Some(seconds(100)), 0));
+    bench.complete(Unreachable);
+    bench.wait(109);
+    assert_eq!(bench.results("a"), []);
+    bench.wait(1);
+    assert_eq!(endings(&bench), [(Ending::TimedOut, None)]);
+}
+
+#[test]
+fn a_task_that_outlives_its_time_limit_is_killed() {
+    let mut bench = once(|job| (job.time_limit, job.retries) = (Some(seconds(10)), 0));
+    let task_id = bench.start();
+    bench.wait(11);
+    assert_eq!(bench.killed, []);
+    bench.wait(1);
+    assert_eq!(bench.killed, [id(0, 0, "a")]);
+    bench.update(&task_id, Killed);
+    assert_eq!(endings(&bench), [(Ending::TimedOut, None)]);
+}
+
+#[test]
+fn a_kill_survives_a_failover_and_prevents_retries() {
+    let mut bench = once(|_| ());
+    let task_id = bench.start();
+    let answer = bench.request(Request::Kill { name: name("a") });
+    assert_eq!(answer, Ok(Done::Killed { runs: 1 }));
+    bench.fail_over(1);
+    assert_eq!(bench.killed.len(), 2);
+    bench.update(&task_id, Killed);
+    assert_eq!(bench.results("a"), [(Outcome::Failed, 1)]);
+}
+
+#[test]
+fn an_asynchronous_run_needs_both_its_report_and_the_end_of_its_task() {
+    for is_report_first in [false, true] {
+        let mut bench = once(|job| (job.is_async, job.retries) = (true, 0));
+        let task_id = bench.start();
+        for is_report in [is_report_first, !is_report_first] {
+            assert_eq!(bench.results("a"), []);
+            let (task_id, status) = (task_id.clone(), 7);
+            match is_report {
+                true => drop(bench.request(Request::Complete { task_id, status })),
+                false => bench.update(&task_id, Finished),
+            }
+            bench.fail_over(1);
+        }
+        assert_eq!(endings(&bench), [(Ending::Failed, Some(7))]);
+    }
+}
+
+#[test]
+fn failures_in_a_row_disable_a_job() {
+    let mut bench = Bench::with(Config {
+        disable_after_failures: 2,
+        ..Config::default()
+    });
+    let job = scheduled("a", "R//PT10S");
+    bench.post(Job { retries: 0, ..job });
+    for state in [Failed, Finished, Failed, Failed] {
+        bench.complete(state);
+        bench.wait(10);
+    }
+    bench.fail_over(0);
+    assert_eq!(bench.jobs.why_waiting("a"), [Waiting::Disabled]);
+}

@@ -1,0 +1,123 @@
+//! Posting, deleting and running by hand.
+
+use super::*;
+use TaskState::{Finished, Killed};
+
+fn delete(job: &str) -> Request {
+    let (name, orphans) = (name(job), Orphans::Refuse);
+    Request::Delete { name, orphans }
+}
+
+#[test]
+fn posting_a_shown_schedule_changes_nothing() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R5//PT10S"));
+    bench.complete(Finished);
+    let stale = bench.status("a").schedule_text().unwrap();
+    bench.wait(10);
+    bench.complete(Finished);
+    let shown = bench.status("a").schedule_text().unwrap();
+    assert_eq!(shown, "R3/2026-01-01T00:00:20.000Z/PT10S");
+    let writes = bench.steps_with_writes;
+    for text in ["R5//PT10S", &stale, &shown] {
+        bench.post(scheduled("a", text));
+    }
+    assert_eq!(bench.steps_with_writes, writes);
+
+    bench.post(scheduled("a", "R9/2026-01-01T00:00:20.000Z/PT10S"));
+    assert_eq!(bench.status("a").runs_left(), Some(9));
+    assert_eq!(bench.status("a").counters().success_count, 2);
+}
+
+#[test]
+fn a_new_schedule_does_not_repeat_a_due_time() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R/2026-01-01T00:00:00Z/PT1H"));
+    bench.complete(Finished);
+    bench.wait(1);
+    bench.post(scheduled("a", "R/2026-01-01T00:00:00Z/PT2H"));
+    assert_eq!(bench.offer(), []);
+}
+
+#[test]
+fn a_batch_with_one_bad_job_changes_nothing() {
+    let mut bench = Bench::with(Config {
+        jobs_max: 5,
+        ..Config::default()
+    });
+    bench.post(manual("a"));
+    bench.post(child("b", &["a"]));
+    let mut empty = manual("c");
+    empty.command.clear();
+    let cases = [
+        (vec![child("a", &["b"])], "its own ancestor"),
+        (vec![child("c", &["c"])], "its own ancestor"),
+        (vec![child("c", &["d"]), child("d", &["c"])], "own ancestor"),
+        (vec![child("c", &["x"])], "does not exist"),
+        (vec![child("c", &[])], "list of parents"),
+        (vec![manual("good")], "twice"),
+        (vec![empty], "invalid command"),
+        (vec![manual("c"), manual("d"), manual("e")], "limit of 5"),
+    ];
+    for (jobs, message) in cases {
+        let posts = [manual("good")].into_iter().chain(jobs).map(Post::from);
+        let error = bench.request(Request::Post(posts.collect())).unwrap_err();
+        assert!(error.to_string().contains(message), "{error}");
+        assert_eq!(bench.jobs.jobs().len(), 2);
+    }
+    for text in ["", " ", "..", "a/b", "a:b", &"x".repeat(161)] {
+        assert!(JobName::new(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_long_chain_of_parents_needs_no_stack() {
+    let link = |number: u32| child(&number.to_string(), &[&(number + 1).to_string()]);
+    let mut posts: Vec<Post> = (0..10_000).map(link).map(Post::from).collect();
+    posts.push(child("10000", &["0"]).into());
+    assert!(matches!(Jobs::check_posts(&posts), Err(Error::Cycle(_))));
+}
+
+#[test]
+fn a_manual_run_waits_its_turn_and_leaves_the_schedule_alone() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R2//PT1H"));
+    let first = bench.start();
+    bench.run_now("a");
+    assert_eq!(bench.offer(), []);
+    bench.update(&first, Finished);
+    assert_ne!(bench.complete(Finished), first);
+    assert_eq!(bench.status("a").runs_left(), Some(1));
+}
+
+#[test]
+fn a_deleted_job_leaves_nothing_behind() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R//PT10S"));
+    bench.complete(Finished);
+    bench.wait(10);
+    let task_id = bench.start();
+    bench.post(scheduled("queued", "R//PT10S"));
+    bench.request(delete("a")).unwrap();
+    bench.request(delete("queued")).unwrap();
+    assert_eq!(bench.offer(), []);
+    bench.fail_over(1);
+    assert_eq!(bench.killed, [task_id.clone(), task_id.clone()]);
+    bench.update(&task_id, Killed);
+    bench.wait(600);
+    assert_eq!(bench.entries, Entries::new());
+    assert_eq!(bench.jobs.deadline(), None);
+}
+
+#[test]
+fn a_job_that_is_created_again_waits_for_the_old_task_and_uses_new_ids() {
+    let mut bench = Bench::new();
+    let job = scheduled("a", "R1/2026-01-01T00:00:00Z/P1D");
+    bench.post(job.clone());
+    let old = bench.start();
+    bench.request(delete("a")).unwrap();
+    bench.post(job);
+    assert_eq!(bench.offer(), []);
+    bench.update(&old, Killed);
+    assert_eq!(bench.offer(), [id(0, 1, "a")]);
+}

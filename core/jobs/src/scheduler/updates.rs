@@ -1,0 +1,145 @@
+//! Handles status updates, dropped launches and time limits.
+
+use super::leftovers::Unwanted;
+use super::{Jobs, Step, spec};
+use crate::{AttemptEnd, Ending, Phase};
+use alloc::string::String;
+use tepui_core::frameworks::execute::exit_code;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::{Reason, TaskState, TaskStatus};
+
+/// How many characters of a status update's message are stored.
+const MESSAGE_MAX: usize = 240;
+
+impl Jobs {
+    pub(super) fn on_update(&mut self, status: &TaskStatus, step: &mut Step) {
+        use TaskState as S;
+        let task_id = &status.task_id;
+        let Some(task) = self.tasks.get(task_id).cloned() else {
+            return self.on_unwanted(task_id, status.agent_id.as_ref(), status.state, step);
+        };
+        // The end of this task was handled before.
+        if task.phase == Phase::AwaitingReport {
+            return;
+        }
+        let was_given_up = self.edit(&task.name, step, |edit| {
+            match status.state {
+                S::Staging => edit.on_alive(task_id, false, None),
+                S::Starting | S::Killing => edit.on_alive(task_id, true, None),
+                S::Running => edit.on_alive(task_id, true, Some(status.timestamp)),
+                S::Unreachable => return edit.on_unreachable(task_id),
+                _ if is_undelivered(status) => edit.on_not_delivered(task_id, &message(status)),
+                _ => edit.on_task_end(task_id, end_of(status, task.is_overdue)),
+            }
+            false
+        });
+        if was_given_up == Some(true) {
+            self.abandon(task_id, Some(&task.agent_id), false, step);
+        }
+    }
+
+    pub(super) fn on_dropped(&mut self, task_id: &TaskId, step: &mut Step) {
+        let Some(name) = self.tasks.get(task_id).map(|task| task.name.clone()) else {
+            return self.on_unwanted(task_id, None, TaskState::Dropped, step);
+        };
+        self.edit(&name, step, |edit| {
+            edit.on_not_delivered(task_id, "The launch was dropped");
+        });
+    }
+
+    /// The task's time limit has passed.
+    pub(super) fn on_overdue(&mut self, task_id: &TaskId, step: &mut Step) {
+        let Some(task) = self.tasks.get(task_id).cloned() else {
+            return;
+        };
+        let message = match task.phase {
+            Phase::Unreachable => "The time limit passed while the agent was unreachable",
+            Phase::AwaitingReport => "The time limit passed before the result was reported",
+            Phase::Queued { .. } | Phase::Launched | Phase::Running => {
+                return (self.kills).add(task_id.clone(), Some(task.agent_id), self.now.mono);
+            }
+        };
+        self.edit(&task.name, step, |edit| {
+            edit.end_attempt(task_id, edit.end_now(Ending::TimedOut, message));
+        });
+        if task.phase == Phase::Unreachable {
+            self.abandon(task_id, Some(&task.agent_id), false, step);
+        }
+    }
+
+    /// Records a task that belongs to no run, and kills it if its agent can be reached.
+    pub(super) fn abandon(
+        &mut self,
+        task_id: &TaskId,
+        agent_id: Option<&AgentId>,
+        is_reachable: bool,
+        step: &mut Step,
+    ) {
+        let known = self.leftovers.task(task_id);
+        let agent_id = (agent_id.cloned()).or_else(|| known?.agent_id.clone());
+        if is_reachable {
+            (self.kills).add(task_id.clone(), agent_id.clone(), self.now.mono);
+        }
+        let task = Unwanted {
+            agent_id,
+            is_reachable,
+        };
+        self.leftovers.put_task(task_id, task, step);
+    }
+
+    fn on_unwanted(
+        &mut self,
+        task_id: &TaskId,
+        agent_id: Option<&AgentId>,
+        state: TaskState,
+        step: &mut Step,
+    ) {
+        // The end of a task is often reported twice.
+        if state.is_over() && self.leftovers.task(task_id).is_none() {
+            return;
+        }
+        let name = spec::job_of(task_id);
+        // Due times that have waited for this task get their results while it still counts.
+        name.as_ref().map(|name| self.edit(name, step, |_| ()));
+        match state.is_over() {
+            true => self.leftovers.remove_task(task_id, step),
+            false => self.abandon(task_id, agent_id, state != TaskState::Unreachable, step),
+        }
+        name.map(|name| self.edit(&name, step, |_| ()));
+    }
+}
+
+/// Whether the status is the proof that the agent never received the task. Agents keep the updates
+/// of a task until they are acknowledged, so a task that ran would be known.
+///
+/// `UNKNOWN` is no such proof: it is the answer for an agent that no longer exists.
+fn is_undelivered(status: &TaskStatus) -> bool {
+    let is_not_on_agent = status.reason == Some(Reason::Reconciliation)
+        && status.message.ends_with("unknown to the agent");
+    status.state == TaskState::Dropped || (status.state == TaskState::Gone && is_not_on_agent)
+}
+
+fn end_of(status: &TaskStatus, is_overdue: bool) -> AttemptEnd {
+    use TaskState as S;
+    let how = match status.state {
+        S::Finished => Ending::Succeeded,
+        _ if status.reason == Some(Reason::MaxCompletionTimeReached) => Ending::TimedOut,
+        S::Killed if is_overdue => Ending::TimedOut,
+        S::Killed => Ending::Killed,
+        S::Failed | S::Error => Ending::Failed,
+        _ => Ending::Lost,
+    };
+    let has_exit = status.state == S::Finished
+        || status.message.contains("with status ")
+        || status.message.contains("with signal ");
+    AttemptEnd {
+        at: status.timestamp,
+        how,
+        exit: has_exit.then(|| exit_code(status).into()),
+        message: message(status),
+    }
+}
+
+fn message(status: &TaskStatus) -> String {
+    status.message.chars().take(MESSAGE_MAX).collect()
+}
