@@ -1,0 +1,53 @@
+//! The graph of parents and children. Names contain neither quotes nor commas.
+
+use super::{TEXT, list, status};
+use axum::response::Response;
+use std::iter::once;
+use std::sync::Arc;
+use tepui_jobs::{Activity, JobName, JobStatus};
+
+/// Formats all links from a parent to a child.
+fn links(
+    jobs: Vec<Arc<JobStatus>>,
+    format: fn(&JobName, &JobName) -> String,
+) -> impl Iterator<Item = String> {
+    jobs.into_iter().map(move |child| {
+        let parents = child.job().trigger.parents();
+        parents
+            .map(|parent| format(parent, &child.job().name))
+            .collect()
+    })
+}
+
+pub fn csv(jobs: Vec<Arc<JobStatus>>) -> Response {
+    let links = links(jobs.clone(), |parent, child| {
+        format!("link,{parent},{child}\n")
+    });
+    let nodes = jobs.into_iter().map(|one| {
+        let state = match one.activity() {
+            Activity::Idle => "idle",
+            Activity::Queued => "queued",
+            Activity::Running(_) => "running",
+        };
+        format!(
+            "node,{},{},{state}\n",
+            one.job().name,
+            status::last_result(&one)
+        )
+    });
+    list::joined(TEXT, nodes.chain(links))
+}
+
+/// For Graphviz.
+pub fn dot(jobs: Vec<Arc<JobStatus>>) -> Response {
+    let links = links(jobs.clone(), |parent, child| {
+        format!("  \"{parent}\" -> \"{child}\";\n")
+    });
+    let nodes = jobs
+        .into_iter()
+        .map(|one| format!("  \"{}\";\n", one.job().name));
+    let pieces = once(String::from("digraph G {\n"))
+        .chain(nodes)
+        .chain(links);
+    list::joined(TEXT, pieces.chain(once(String::from("}\n"))))
+}

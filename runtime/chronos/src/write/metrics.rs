@@ -1,0 +1,125 @@
+//! Metrics, in the JSON of Chronos and for Prometheus.
+
+use super::{JSON, list};
+use axum::response::Response;
+use serde_json::{Value, json};
+use std::iter::once;
+use std::sync::Arc;
+use tepui_jobs::{JobStatus, Metrics};
+
+/// Names, descriptions and values of the figures about all jobs. Counters end with `_total`, and
+/// start at zero with each leader.
+fn figures(all: &Metrics) -> [(&'static str, &'static str, f64); 13] {
+    let (results, sum, max) = (all.results, all.lateness_sum, all.lateness_max);
+    [
+        ("defined", "Jobs that exist.", all.jobs as f64),
+        ("queued", "Runs that wait for an offer.", all.queued as f64),
+        ("running", "Attempts that are going.", all.running as f64),
+        (
+            "succeeded_total",
+            "Runs that succeeded.",
+            results.succeeded as f64,
+        ),
+        ("failed_total", "Runs that failed.", results.failed as f64),
+        ("missed_total", "Missed due times.", results.missed as f64),
+        (
+            "skipped_total",
+            "Skipped due times.",
+            results.skipped as f64,
+        ),
+        ("launches_total", "Launched tasks.", all.launches as f64),
+        (
+            "dropped_launches_total",
+            "Launches that reached no agent.",
+            all.dropped_launches as f64,
+        ),
+        ("retries_total", "Retries.", all.retries as f64),
+        ("starts_total", "Started runs.", all.starts as f64),
+        (
+            "lateness_seconds_total",
+            "Time from due times to starts.",
+            sum.as_secs_f64(),
+        ),
+        (
+            "lateness_max_seconds",
+            "The longest time from a due time to a start.",
+            max.as_secs_f64(),
+        ),
+    ]
+}
+
+pub fn prometheus(all: &Metrics) -> String {
+    let lines = figures(all).map(|(name, help, value)| {
+        let kind = if name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
+        };
+        let name = format!("tepui_jobs_{name}");
+        format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+    });
+    lines.concat()
+}
+
+pub fn json(all: &Metrics, jobs: Vec<Arc<JobStatus>>) -> Response {
+    let gauges =
+        figures(all).map(|(name, _, value)| (format!("jobs.{name}"), json!({ "value": value })));
+    let gauges = Value::from_iter(gauges);
+    let open = format!(
+        r#"{{"version":"3.0.0","gauges":{gauges},"meters":{{}},"timers":{{}},"counters":{{"#
+    );
+    let pieces = once(open)
+        .chain(members(jobs.clone(), counters))
+        .chain(once(String::from(r#"},"histograms":{"#)))
+        .chain(members(jobs, times))
+        .chain(once(String::from("}}")));
+    list::joined(JSON, pieces)
+}
+
+/// The members of a JSON object, with commas between them.
+fn members(
+    jobs: Vec<Arc<JobStatus>>,
+    of: fn(&JobStatus) -> String,
+) -> impl Iterator<Item = String> {
+    let separated = move |(index, status): (usize, Arc<JobStatus>)| match index {
+        0 => of(&status),
+        _ => format!(",{}", of(&status)),
+    };
+    jobs.into_iter().enumerate().map(separated)
+}
+
+fn member(kind: &str, status: &JobStatus, value: &Value) -> String {
+    let key = json!(format!("jobs.run.{kind}.{}", status.job().name));
+    format!("{key}:{value}")
+}
+
+fn counters(status: &JobStatus) -> String {
+    let (counters, totals) = (status.counters(), status.totals());
+    let counts = [
+        ("success", counters.success_count),
+        ("failure", counters.error_count),
+        ("missed", totals.missed),
+        ("skipped", totals.skipped),
+    ];
+    let members = counts.map(|(kind, count)| member(kind, status, &json!({ "count": count })));
+    members.join(",")
+}
+
+/// In milliseconds, as in Chronos.
+fn times(status: &JobStatus) -> String {
+    let times = status.statistics();
+    let [mean, p50, p75, p95, p98, p99] = [
+        times.mean,
+        times.median,
+        times.p75,
+        times.p95,
+        times.p98,
+        times.p99,
+    ]
+    .map(|time| time.as_millis() as u64);
+    let value = json!({
+        "count": times.count, "mean": mean,
+        "p50": p50, "p75": p75, "p95": p95, "p98": p98, "p99": p99,
+    });
+    member("time", status, &value)
+}
