@@ -202,6 +202,8 @@ fn ordinary_tasks_gain_no_rights() {
     let failed = framework.until("greedy", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.contains("could delay other tasks"), "{why}");
+    // It would hold the offers that the next framework needs.
+    drop(framework);
     for (info, expected) in [
         (
             json!({ "effective_capabilities": { "capabilities": ["SYS_ADMIN"] } }),

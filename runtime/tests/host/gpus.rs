@@ -131,9 +131,9 @@ fn a_part_of_a_gpu_is_rejected() {
     let mut resources = little();
     resources.push(amount("gpus", 0.5));
     framework.launch(&[task("half", "true", &resources)]);
-    let ended = framework.until("half", "TASK_FAILED");
+    let ended = framework.until("half", "TASK_ERROR");
     assert!(
-        ended["message"].as_str().unwrap().contains("whole number"),
+        ended["message"].as_str().unwrap().contains("integer"),
         "{ended}"
     );
 }

@@ -43,6 +43,8 @@ fn unused_resources_are_lent_and_taken_back() {
     let gone = borrower.until("t", "TASK_GONE");
     assert_eq!(gone["reason"], "REASON_CONTAINER_PREEMPTED");
     assert_eq!(host.metric("slave/executors_preempted"), 1.0);
+    // It may hold the offer that the owner needs.
+    drop(borrower);
     // The owner's task is not touched.
     owner.launch(&[task("other", "true", &little())]);
     owner.until("other", "TASK_FINISHED");
