@@ -112,5 +112,6 @@ fn operators_find_and_do_everything_in_a_browser() {
         "routes": routes.map(|route| route.path).collect::<Vec<_>>(),
     });
     run("pages.mjs", &mut cluster, &about);
+    run("hostile.mjs", &mut cluster, &about);
     run("steer.mjs", &mut cluster, &about);
 }

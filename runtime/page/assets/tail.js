@@ -6,6 +6,8 @@ const EVERY_MS = 1000;
 /** What stays on the page, in characters: a page that is open for a day must not fill the memory. */
 const KEPT = 500_000;
 
+const SKIPPED = "\n[Output is left out here. The download has all of it.]\n";
+
 /** Shows control characters instead of obeying them. Colours are left out. @param {string} text */
 function clean(text) {
   return text
@@ -64,6 +66,11 @@ function follow(panel) {
       if (part.size < next) next = -1;
       else next = part.offset + part.length;
       if (part.length > 0) text = (text + clean(part.text)).slice(-KEPT);
+      // A task can write faster than the page reads. Then the page goes on at the file's end.
+      if (next >= 0 && part.size - next > KEPT) {
+        next = -1;
+        text += SKIPPED;
+      }
       state.textContent = part.size === 0 ? "Nothing written yet" : "";
       if (part.length > 0) draw();
     } catch {
