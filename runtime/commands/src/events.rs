@@ -152,8 +152,8 @@ fn write_event(session: &mut Session<'_, '_>, event: &Event) -> Result<(), Failu
         .as_ref()
         .filter(|_| event.kind == EventKind::Operator);
     let by = by
-        .map(|by: &Arc<str>| format!("{} ", short(by)))
+        .map(|by: &Arc<str>| format!(" (by {})", short(by)))
         .unwrap_or_default();
     let (kind, text) = (event.kind.word(), session.shown(&event.text));
-    session.say(format_args!("{at}  {kind:<9}  {by}{text}"))
+    session.say(format_args!("{at}  {kind:<9}  {text}{by}"))
 }

@@ -2,6 +2,7 @@
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
+use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::fmt::Display;
@@ -17,6 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of redirects that are followed.
 const REDIRECTS_MAX: usize = 10;
+
+/// Names the user who asks for a change, for the timeline.
+pub const USER: HeaderName = HeaderName::from_static("x-tepui-user");
 
 /// An answer.
 #[derive(Clone, Debug)]
@@ -174,10 +178,13 @@ async fn send_to(
     json: Option<&[u8]>,
 ) -> Result<Response<Incoming>, String> {
     let (host, path) = split(url);
-    let request = match json {
+    let mut request = match json {
         None => Request::get(path),
         Some(_) => Request::post(path).header("Content-Type", "application/json"),
     };
+    if let Some(user) = json.and(user()) {
+        request = request.header(USER, user);
+    }
     let body = Bytes::copy_from_slice(json.unwrap_or_default());
     let request = request
         .header("Host", host)
@@ -186,6 +193,13 @@ async fn send_to(
         .body(Full::new(body))
         .map_err(|error| format!("cannot ask {host}: {error}"))?;
     send(network, host, request).await
+}
+
+/// The person who runs this process, as the login has set it.
+fn user() -> Option<HeaderValue> {
+    let names = ["SUDO_USER", "USER"].into_iter();
+    let mut names = names.filter_map(|name| std::env::var(name).ok());
+    names.find_map(|name| HeaderValue::try_from(name).ok())
 }
 
 /// Sends a request on a new connection. The body of the response is still to be read.

@@ -31,6 +31,7 @@ pub mod version;
 
 use axum::Json;
 use axum::Router;
+use axum::extract::ConnectInfo;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -75,6 +76,7 @@ pub async fn serve(stream: TcpStream, served: Served) {
     let Some(connection) = connections.enter(hangup.clone()) else {
         return tracing::warn!("refused an HTTP connection: all places have requests");
     };
+    let client = stream.peer_addr().ok();
     let routed = TowerToHyperService::new(router);
     let here = connection.clone();
     let hanging_up = hangup.clone();
@@ -83,6 +85,9 @@ pub async fn serve(stream: TcpStream, served: Served) {
         let (mut head, body) = path::listed(request).into_parts();
         let passed = guard.pass(&head);
         head.extensions.insert(hanging_up.clone());
+        if let Some(client) = client {
+            head.extensions.insert(ConnectInfo(client));
+        }
         let wants_gzip = gzip::is_read(&head.headers);
         let answered = passed.map(|passed| {
             let request = gzip::decompress(Request::from_parts(head, body));

@@ -15,7 +15,7 @@ const QUESTIONS = [
   ["Do more fit?", ["Resources", "Try"], /\d+ of \d+ fit/],
   ["May I take this machine away?", ["127.0.0.1", "Drain…"], /\d+ tasks/],
   ["What happened?", ["Latest"], /mail\.1/],
-  ["Who did that?", ["Latest", "operator"], /by|No event matches/],
+  ["Who did that?", ["Latest", "operator"], /weight of role own[^]*by 127\.0\.0\.1/],
   ["Is it shared fairly?", ["Roles"], /web[^]*%/],
 ];
 

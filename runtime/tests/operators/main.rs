@@ -5,7 +5,6 @@ mod support;
 mod watching;
 
 use serde_json::{Value, json};
-use std::process::Command;
 use support::client::Exchange;
 use support::cluster::Cluster;
 use support::framework::{Framework, amount, task};
@@ -98,7 +97,23 @@ fn any_master_shows_the_cluster_and_steers_it() {
     });
     assert!(events.contains("bad.1"), "{events}");
     let masters = cluster.says(other, &["masters"]);
-    assert_eq!(masters.lines().count(), 4, "{masters}");
+    assert_eq!(masters.lines().count(), 5, "{masters}");
+    assert!(masters.ends_with("0 of 3 may fail\n"), "{masters}");
+}
+
+#[test]
+fn the_timeline_names_who_changed_what() {
+    let cluster = Cluster::start();
+    let leader = cluster.leader();
+    cluster.says((leader + 1) % 3, &["weights", "set", "web", "2", "--yes"]);
+    let weights = br#"[{"role":"db","weight":3}]"#;
+    let sent = Exchange::begin(&cluster.masters[leader], "PUT", "/weights", &[], weights);
+    assert_eq!(sent.status, 200);
+    until("both changes are shown", || {
+        let events = cluster.says(leader, &["events", "--kind", "operator"]);
+        let by_command = events.contains("role web to 2. (by ana@127.0.0.1)");
+        (by_command && events.contains("role db to 3. (by 127.0.0.1)")).then_some(())
+    });
 }
 
 #[test]

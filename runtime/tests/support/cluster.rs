@@ -83,6 +83,7 @@ impl Cluster {
         let mut command = tepui();
         command.args(arguments);
         command.env("TEPUI_MASTER", &self.masters[master]);
+        command.env("USER", "ana").env_remove("SUDO_USER");
         command.env("XDG_CONFIG_HOME", self.folder.path());
         command.output().unwrap()
     }

@@ -78,7 +78,7 @@ pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
 pub fn capacity(context: &Context<'_>) -> Result<Answer, Refusal> {
     let asked = Shape {
         shape: context.parameters.get("shape").trim().to_string(),
-        count: context.parameters.get("count").parse().unwrap_or(1),
+        count: context.parameters.get("count").parse().unwrap_or(10),
     };
     let view = match context.request.given {
         _ if asked.shape.is_empty() => None,

@@ -9,6 +9,7 @@ use crate::http::reply::{Parameters, json, method_not_allowed};
 use crate::http::{ending, leader::to_leader};
 use axum::extract::{Request as Asked, State};
 use axum::http::Method;
+use axum::http::request::Parts;
 use axum::response::Response;
 use std::time::Duration;
 use tepui_core::message::operator::Request;
@@ -25,6 +26,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request to an endpoint that only the leader serves.
 struct Form {
     method: Method,
+    head: Parts,
     /// The path and the query.
     whole: String,
     path: String,
@@ -45,11 +47,12 @@ async fn form(master: &MasterHttp, asked: Asked, allowed: &[&str]) -> Result<For
     }
     let body = master.bodies.read(body, BODY_TIMEOUT).await?;
     Ok(Form {
-        method: head.method,
+        method: head.method.clone(),
         whole,
         path: head.uri.path().to_owned(),
         asked: Parameters::read(head.uri.query().unwrap_or_default()),
         body: body.to_vec(),
+        head,
     })
 }
 
@@ -61,7 +64,7 @@ impl Form {
     /// Sends the converted request to the node and returns its answer.
     async fn ask(&self, master: &MasterHttp, meant: Result<Request, Refusal>) -> Response {
         match meant {
-            Ok(request) => master.ask(request, &self.whole).await,
+            Ok(request) => master.ask(request, &self.head).await,
             Err(refused) => refused.into_answer(),
         }
     }

@@ -21,6 +21,7 @@ use super::leader::to_leader;
 use super::master::MasterHttp;
 use super::refusal::{IntoAnswer, media_headers};
 use super::reply::{empty, text};
+use super::ui::audit;
 use super::{body, classic, ending, process};
 use axum::Router;
 use axum::body::Body;
@@ -104,7 +105,7 @@ async fn answer(
 ) -> Response {
     match calls::request(&call) {
         Err(refusal) => refusal.into_answer(),
-        Ok(Some(request)) => master.ask(request, path_and_query(head)).await,
+        Ok(Some(request)) => master.ask(request, head).await,
         Ok(None) => answer_here(master, head, call, kind, codec).await,
     }
 }
@@ -315,22 +316,27 @@ async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List)
 
 impl MasterHttp {
     /// Sends a change to the node and waits until it is durable or rejected.
-    pub async fn ask(&self, request: operator::Request, path_and_query: &str) -> Response {
+    pub async fn ask(&self, request: operator::Request, head: &Parts) -> Response {
         let Some(mut expected) = self.requests.expect_answer() else {
             let why = "Too many requests wait; try again";
             return text(StatusCode::SERVICE_UNAVAILABLE, why);
         };
         let id = expected.id;
+        let done = audit::describe(&request);
         if !self.node.input(Input::Operator { id, request }).await {
             return ending();
         }
-        match expected.answered().await {
+        let answer = expected.answered().await;
+        if let Some(Ok(_)) = answer {
+            audit::record(&self.mirror, &audit::caller(head), &done);
+        }
+        match answer {
             None => ending(),
             Some(Ok(operator::Answer::Done)) => empty(StatusCode::OK),
             // As in Mesos, which answers without waiting for the agent.
             Some(Ok(operator::Answer::Accepted)) => empty(StatusCode::ACCEPTED),
             Some(Err(operator::Refusal::NotLeading { leader })) => {
-                to_leader(leader.as_ref(), path_and_query)
+                to_leader(leader.as_ref(), path_and_query(head))
             }
             Some(Err(why)) => why.into_answer(),
         }

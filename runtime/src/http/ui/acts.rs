@@ -1,5 +1,6 @@
 //! Carries out what operators ask for on a page.
 
+use super::audit;
 use super::mirror::copy::host_alone;
 use crate::http::master::MasterHttp;
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use tepui_core::message::operator::{Amount, QuotaConfig, Request, WeightConfig};
 use tepui_core::model::{DrainConfig, MachineId, Unavailability, Window};
 use tepui_core::resources::Role;
 use tepui_page::act::{Act, MachineName, Planned};
-use tepui_page::model::{Amounts, Event, EventKind, Limit};
+use tepui_page::model::{Amounts, Limit};
 use tepui_page::rights::Caller;
 use tepui_page::time::Moment;
 
@@ -23,41 +24,29 @@ const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 
 /// Lets the leader do it. Returns what was done, in one sentence.
 pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Result<String, String> {
-    let (requests, done) = match act {
+    let requests = match act {
         Act::Rescind { offers } => rescind(master, offers)?,
         Act::Quota { role, .. } => {
-            let (mut requests, done) = requests(act)?;
+            let mut requests = requests(act)?;
             keep_others(master, role, &mut requests).await;
-            (requests, done)
+            requests
         }
         act => requests(act)?,
     };
     let count = requests.len();
+    let done = audit::summary(&requests);
     let mut failures = Vec::new();
     for request in requests {
         if let Err(why) = ask(master, request).await {
             failures.push(why);
         }
     }
-    let by = caller
-        .name
-        .clone()
-        .unwrap_or_else(|| caller.address.clone());
     let outcome = match failures.len() {
         0 => done,
         failed if failed == count => return Err(failures.join(" ")),
         failed => format!("{done} {failed} of {count} failed: {}", failures.join(" ")),
     };
-    master.mirror.timeline().add(Event {
-        id: Arc::from(""),
-        at: super::now(),
-        kind: EventKind::Operator,
-        text: Arc::from(outcome.as_str()),
-        agent_id: None,
-        framework_id: None,
-        task_id: None,
-        by: Some(Arc::from(by)).filter(|by: &Arc<str>| !by.is_empty()),
-    });
+    audit::record(&master.mirror, caller, &outcome);
     master.mirror.catch_up().await;
     Ok(outcome)
 }
@@ -104,19 +93,14 @@ async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
     }
 }
 
-/// What the leader is asked, and what is reported when all of it is done.
-fn requests(act: &Act) -> Result<(Vec<Request>, String), String> {
-    let agents = |ids: &[String], request: fn(AgentId) -> Request| {
-        let ids = ids.iter().map(|id| agent_id(id).map(request));
-        ids.collect::<Result<Vec<_>, _>>()
+/// What the leader is asked.
+fn requests(act: &Act) -> Result<Vec<Request>, String> {
+    let each = |ids: &[String], request: &dyn Fn(AgentId) -> Request| {
+        ids.iter().map(|id| agent_id(id).map(request)).collect()
     };
-    let names = |ids: &[String]| match ids {
-        [id] => format!("agent {id}"),
-        ids => format!("{} agents", ids.len()),
-    };
-    Ok(match act {
+    match act {
         Act::Drain {
-            agents: ids,
+            agents,
             grace,
             mark_gone,
         } => {
@@ -124,30 +108,18 @@ fn requests(act: &Act) -> Result<(Vec<Request>, String), String> {
                 max_grace_period: grace.map(Duration::from_secs),
                 mark_gone: *mark_gone,
             };
-            let ids_read = ids.iter().map(|id| {
-                let agent_id = agent_id(id)?;
-                Ok(Request::DrainAgent { agent_id, config })
-            });
-            let requests: Result<Vec<_>, String> = ids_read.collect();
-            (requests?, format!("Drains {}.", names(ids)))
+            each(agents, &|agent_id| Request::DrainAgent { agent_id, config })
         }
-        Act::Deactivate { agents: ids } => (
-            agents(ids, |agent_id| Request::DeactivateAgent { agent_id })?,
-            format!("Deactivated {}.", names(ids)),
-        ),
-        Act::Reactivate { agents: ids } => (
-            agents(ids, |agent_id| Request::ReactivateAgent { agent_id })?,
-            format!("Reactivated {}.", names(ids)),
-        ),
-        Act::MarkGone { agents: ids } => (
-            agents(ids, |agent_id| Request::MarkAgentGone { agent_id })?,
-            format!("Marked {} as gone.", names(ids)),
-        ),
-        Act::Teardown { framework } => {
-            let framework_id = framework_id(framework)?;
-            let request = Request::Teardown { framework_id };
-            (vec![request], format!("Ended framework {framework}."))
+        Act::Deactivate { agents } => {
+            each(agents, &|agent_id| Request::DeactivateAgent { agent_id })
         }
+        Act::Reactivate { agents } => {
+            each(agents, &|agent_id| Request::ReactivateAgent { agent_id })
+        }
+        Act::MarkGone { agents } => each(agents, &|agent_id| Request::MarkAgentGone { agent_id }),
+        Act::Teardown { framework } => Ok(vec![Request::Teardown {
+            framework_id: framework_id(framework)?,
+        }]),
         Act::Kill { tasks } => {
             let requests = tasks.iter().map(|name| {
                 let task_id = TaskId::new(&name.task);
@@ -157,26 +129,18 @@ fn requests(act: &Act) -> Result<(Vec<Request>, String), String> {
                     grace: None,
                 })
             });
-            let done = match &tasks[..] {
-                [one] => format!("Kills task {}.", one.task),
-                tasks => format!("Kills {} tasks.", tasks.len()),
-            };
-            (requests.collect::<Result<_, String>>()?, done)
+            requests.collect()
         }
-        Act::ForgetFilters { framework } => {
-            let request = Request::ForgetFilters {
-                framework_id: framework_id(framework)?,
-                role: None,
-            };
-            let done = format!("Removed the filters of framework {framework}.");
-            (vec![request], done)
-        }
-        _ => return of_settings(act),
-    })
+        Act::ForgetFilters { framework } => Ok(vec![Request::ForgetFilters {
+            framework_id: framework_id(framework)?,
+            role: None,
+        }]),
+        _ => Ok(vec![of_settings(act)?]),
+    }
 }
 
 /// Takes back offers. The leader does so for all offers of a framework at once.
-fn rescind(master: &MasterHttp, offers: &[String]) -> Result<(Vec<Request>, String), String> {
+fn rescind(master: &MasterHttp, offers: &[String]) -> Result<Vec<Request>, String> {
     let frameworks = master.mirror.read(|cluster| {
         let offers = offers
             .iter()
@@ -194,71 +158,40 @@ fn rescind(master: &MasterHttp, offers: &[String]) -> Result<(Vec<Request>, Stri
             refuse: OTHERS_FIRST,
         })
     });
-    let requests: Vec<Request> = requests.collect::<Result<_, String>>()?;
-    let done = format!("Took back the offers of {} frameworks.", requests.len());
-    Ok((requests, done))
+    requests.collect()
 }
 
-fn of_settings(act: &Act) -> Result<(Vec<Request>, String), String> {
-    let (request, done) = match act {
+fn of_settings(act: &Act) -> Result<Request, String> {
+    Ok(match act {
         Act::Quota {
             role,
             guarantee,
             limit,
-        } => {
-            let config = QuotaConfig {
+        } => Request::UpdateQuota {
+            configs: vec![QuotaConfig {
                 role: role.clone(),
                 guarantees: guarantees(guarantee),
                 limits: limits(limit),
-            };
-            let parts = [
-                ("at least", &config.guarantees),
-                ("at most", &config.limits),
-            ];
-            let parts = parts.into_iter().filter(|(_, amounts)| !amounts.is_empty());
-            let parts = parts.map(|(what, amounts)| {
-                let amounts = amounts.iter();
-                let amounts = amounts.map(|amount| format!("{}={}", amount.name, amount.value));
-                format!("{what} {}", amounts.collect::<Vec<_>>().join(","))
-            });
-            let parts: Vec<String> = parts.collect();
-            let done = match parts.is_empty() {
-                true => format!("Removed the quota of role {role}."),
-                false => format!("Set the quota of role {role}: {}.", parts.join(", ")),
-            };
-            let request = Request::UpdateQuota {
-                configs: vec![config],
-                force: false,
-            };
-            (request, done)
-        }
-        Act::Weight { role, weight } => {
-            let config = WeightConfig {
+            }],
+            force: false,
+        },
+        Act::Weight { role, weight } => Request::UpdateWeights {
+            weights: vec![WeightConfig {
                 role: role.clone(),
                 weight: *weight,
-            };
-            let weights = vec![config];
-            let done = format!("Changed the weight of role {role} to {weight}.");
-            (Request::UpdateWeights { weights }, done)
-        }
-        Act::Schedule { windows } => {
-            let windows = windows.iter().map(window).collect();
-            let done = String::from("Changed the maintenance schedule.");
-            (Request::UpdateMaintenanceSchedule { windows }, done)
-        }
-        Act::Down { machines } => {
-            let done = format!("Took down {}.", listed(machines));
-            let machines = machines.iter().map(machine).collect();
-            (Request::StartMaintenance { machines }, done)
-        }
-        Act::Up { machines } => {
-            let done = format!("Brought up {}.", listed(machines));
-            let machines = machines.iter().map(machine).collect();
-            (Request::StopMaintenance { machines }, done)
-        }
+            }],
+        },
+        Act::Schedule { windows } => Request::UpdateMaintenanceSchedule {
+            windows: windows.iter().map(window).collect(),
+        },
+        Act::Down { machines } => Request::StartMaintenance {
+            machines: machines.iter().map(machine).collect(),
+        },
+        Act::Up { machines } => Request::StopMaintenance {
+            machines: machines.iter().map(machine).collect(),
+        },
         _ => return Err(String::from("This cannot be changed here.")),
-    };
-    Ok((vec![request], done))
+    })
 }
 
 fn agent_id(id: &str) -> Result<AgentId, String> {
@@ -305,13 +238,6 @@ fn machine(name: &MachineName) -> MachineId {
     MachineId {
         hostname: host_alone(&name.hostname).to_owned(),
         ip: name.ip.clone(),
-    }
-}
-
-fn listed(machines: &[MachineName]) -> String {
-    match machines {
-        [one] => format!("machine {}", one.hostname),
-        machines => format!("{} machines", machines.len()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Passes requests on to the leader.
 
 use super::Asked;
+use super::audit::PASSED_ON;
 use crate::http::client;
 use crate::http::leader::{Leader, LeaderView};
 use axum::body::{Body, Bytes};
@@ -13,10 +14,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tepui_core::model::MasterInfo;
 
-/// Marks a request that was passed on. Two masters that take each other for the leader must not
-/// pass it on for ever.
-const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");
-
 /// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,7 +22,7 @@ const KEPT: [HeaderName; 4] = [
     header::ACCEPT,
     header::CONTENT_TYPE,
     header::RANGE,
-    HeaderName::from_static("x-tepui-user"),
+    client::USER,
 ];
 
 /// Answers with what the leader answers.
@@ -37,6 +34,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
         (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
     };
     let head = &asked.head;
+    // Two masters that take each other for the leader must not pass it on for ever.
     if head.headers.contains_key(PASSED_ON) {
         return unavailable(String::from("The leader is changing. Try again.\n"));
     }
@@ -44,7 +42,7 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
     let mut request = Request::builder().method(&head.method).uri(path);
     request = request
         .header(header::HOST, &leader.address)
-        .header(PASSED_ON, "1");
+        .header(PASSED_ON, &asked.caller.address);
     for name in KEPT {
         if let Some(value) = head.headers.get(&name) {
             request = request.header(name, value);

@@ -7,6 +7,7 @@
 //! something changed.
 
 mod acts;
+pub mod audit;
 mod disks;
 mod files;
 mod forward;
@@ -25,7 +26,7 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use std::borrow::Cow;
@@ -148,7 +149,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
         Err(refused) => return refused,
     };
     let asked = Asked {
-        caller: Arc::new(caller(&head.headers)),
+        caller: Arc::new(audit::caller(&head)),
         head: Arc::new(head),
         method,
         body,
@@ -174,17 +175,6 @@ async fn leader_soon(master: &MasterHttp) -> LeaderView {
     known.map_or(LeaderView::Unknown, |view| {
         view.map_or(LeaderView::Unknown, |view| view.clone())
     })
-}
-
-/// Who sent a request. There are no accounts yet: the name is what the client claims.
-fn caller(headers: &HeaderMap) -> Caller {
-    let claimed = headers
-        .get("x-tepui-user")
-        .and_then(|name| name.to_str().ok());
-    Caller {
-        name: claimed.map(str::to_owned),
-        address: String::new(),
-    }
 }
 
 impl Asked {
