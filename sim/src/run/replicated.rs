@@ -90,8 +90,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// If the node is an instance of a replicated scheduler, an operator tears down that scheduler's
-    /// framework. Returns whether it is one.
+    /// If the node is an instance of a replicated scheduler, an operator tears down its framework.
+    /// Returns whether it is one.
     pub(super) fn tear_down_group_of(&mut self, node: NodeIndex) -> bool {
         let Some(group) = self.world.group_of(node) else {
             return false;

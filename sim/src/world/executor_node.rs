@@ -54,10 +54,9 @@ impl World {
                 }
                 executor.processes.remove(&task_id);
                 let framework = executor.launch.framework_id.clone();
-                let exits = &mut self.observer.exits;
-                exits.on_exit(index, &framework, &task_id, status);
-                self.observer
-                    .on_process_end(self.now, index, &framework, &task_id);
+                let observer = &mut self.observer;
+                observer.exits.on_exit(index, &framework, &task_id, status);
+                observer.on_process_end(self.now, index, &framework, &task_id);
                 self.report_process_end(&framework, &task_id, Some(status));
                 Input::ProcessExited {
                     task_id,

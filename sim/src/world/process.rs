@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use tepui_core::agent::AgentNode;
 use tepui_core::master::MasterNode;
 use tepui_core::wire::Format;
-use tepui_core::{agent, log, master};
+use tepui_core::{agent, log, master, scheduler};
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,18 +145,14 @@ impl World {
                 node.machine = Some(SimNode::Agent(Box::new(agent)));
             }
             Spec::Framework(spec) => {
-                let Disk::Framework(storage) = &node.disk else {
-                    unreachable!("frameworks have frameworks' disks");
-                };
-                let writes = read(&node.format, storage.durable(0));
+                let writes = scheduler_writes(&node.disk, &node.format);
                 self.observer.on_scheduler_start(index);
                 self.recorder
                     .start(index, stream, now, || Start::Framework {
                         writes: writes.clone(),
                     });
-                let framework = spec
-                    .build(&rng, now, writes)
-                    .expect("a scheduler reads what it wrote");
+                let framework = spec.build(&rng, now, writes);
+                let framework = framework.expect("a scheduler reads what it wrote");
                 node.machine = Some(SimNode::Framework(framework));
             }
             Spec::Instance(spec) => {
@@ -321,6 +317,14 @@ impl World {
             }
         }
     }
+}
+
+/// What a starting scheduler reads from its disk.
+fn scheduler_writes(disk: &Disk, format: &Format) -> Vec<scheduler::Write> {
+    let Disk::Framework(storage) = disk else {
+        unreachable!("frameworks have frameworks' disks");
+    };
+    read(format, storage.durable(0))
 }
 
 /// What a starting master reads from its disk.

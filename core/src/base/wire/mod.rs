@@ -19,6 +19,8 @@
 //!    next release on. The same holds for fields of what the masters agree on, the registry and the
 //!    list of masters: they keep their defaults for one release, and these must be encoded as zeros
 //!    (a number, a text, a list, an option). The test rejects fields with other defaults there.
+//!    A feature that operators must start themselves may use its variants and fields at once, if
+//!    its documentation requires that all masters are upgraded first.
 //!
 //! Where this rule was broken, for example by skipping a release, nodes reject what they cannot
 //! represent with [`DecodeError::Newer`]. Connections ignore such a message. A master stops at such

@@ -103,7 +103,7 @@ impl Elections {
         }
     }
 
-    /// Rejects a subscription as the framework of a replicated scheduler, unless its leader sends it.
+    /// Rejects a subscription as a replicated scheduler's framework, unless its leader sends it.
     fn admit(&mut self, peer: Peer, call: &Call, cx: &mut Context<'_>) -> Result<(), Reject> {
         let Call::Subscribe { framework, .. } = call else {
             return Ok(());

@@ -6,6 +6,15 @@ use crate::scheduler::{self, SchedulerDriver};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+/// How far a step reaches beyond the logic's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    Nothing,
+    /// It has calls or outputs, and no writes.
+    Actions,
+    Writes,
+}
+
 /// A logic, and what its steps have produced that is not released yet.
 #[derive(Clone, Debug)]
 pub(super) struct Leader<L: Replicated> {
@@ -14,7 +23,7 @@ pub(super) struct Leader<L: Replicated> {
     /// Answers and outputs that wait for writes. The driver numbers the same writes for its calls.
     after_writes: Parked<EffectOf<L>>,
     /// Answers without writes, which first wait for the answer to the ping with this number.
-    after_ping: VecDeque<(u64, EffectOf<L>)>,
+    after_ping: VecDeque<(u64, Reach, EffectOf<L>)>,
     stored_bytes: u64,
 }
 
@@ -69,18 +78,22 @@ impl<L: Replicated> Leader<L> {
         Ok(())
     }
 
-    /// Runs one step of the logic. Returns its result, and whether it wrote anything.
+    /// Runs one step of the logic.
     pub(super) fn step<T>(
         &mut self,
         driver: &mut SchedulerDriver,
         driver_cx: &mut scheduler::Context<'_>,
         cx: &mut Context<'_, L>,
         run: impl FnOnce(&mut L, &mut Step<L::Output>) -> T,
-    ) -> (T, bool) {
+    ) -> (T, Reach) {
         let mut step = Step::default();
         let result = run(&mut self.logic, &mut step);
-        let writes = !step.writes.is_empty();
-        if writes {
+        let mut reach = Reach::Nothing;
+        if !step.calls.is_empty() || !step.outputs.is_empty() {
+            reach = Reach::Actions;
+        }
+        if !step.writes.is_empty() {
+            reach = Reach::Writes;
             let sequence = self.after_writes.issue();
             assert_eq!(sequence, driver.issue_write(), "both count the same steps");
             self.writer.add(sequence, step.writes);
@@ -91,7 +104,7 @@ impl<L: Replicated> Leader<L> {
         for output in step.outputs {
             self.release_after_writes(Effect::Output(output), cx);
         }
-        (result, writes)
+        (result, reach)
     }
 
     pub(super) fn release_after_writes(&mut self, effect: EffectOf<L>, cx: &mut Context<'_, L>) {
@@ -101,19 +114,21 @@ impl<L: Replicated> Leader<L> {
     }
 
     /// Holds an answer until the ping `number` is answered and all writes before that are stored.
-    pub(super) fn release_after_ping(&mut self, number: u64, effect: EffectOf<L>) {
-        self.after_ping.push_back((number, effect));
+    pub(super) fn release_after_ping(&mut self, number: u64, reach: Reach, effect: EffectOf<L>) {
+        self.after_ping.push_back((number, reach, effect));
     }
 
     pub(super) fn on_pong(&mut self, number: u64, cx: &mut Context<'_, L>) {
-        let answered = self.after_ping.partition_point(|(ping, _)| *ping <= number);
-        for (_, effect) in self.after_ping.drain(..answered).collect::<Vec<_>>() {
+        let answered = self
+            .after_ping
+            .partition_point(|(ping, ..)| *ping <= number);
+        for (.., effect) in self.after_ping.drain(..answered).collect::<Vec<_>>() {
             self.release_after_writes(effect, cx);
         }
     }
 
-    /// The parts up to `through` are stored, and the state has `bytes` if that is known. Returns the
-    /// last step that this completes.
+    /// The parts up to `through` are stored, and the state has `bytes` if that is known. Returns
+    /// the last step that this completes.
     pub(super) fn on_stored(
         &mut self,
         through: u64,
@@ -136,7 +151,10 @@ impl<L: Replicated> Leader<L> {
         let written = core::iter::from_fn(|| self.after_writes.pop());
         let written = written.map(|effect| (effect, Failure::UnknownOutcome));
         let unwritten = self.after_ping.into_iter();
-        let unwritten = unwritten.map(|(_, effect)| (effect, not_leading()));
+        let unwritten = unwritten.map(|(_, reach, effect)| match reach {
+            Reach::Nothing => (effect, not_leading()),
+            Reach::Actions | Reach::Writes => (effect, Failure::UnknownOutcome),
+        });
         for (effect, failure) in written.chain(unwritten) {
             match effect {
                 Effect::Answer { id, .. } => {

@@ -4,7 +4,7 @@
 //! writes and calls of all earlier terms. The other instances have no state, and none has a disk.
 //!
 //! - [`Replicated`] is what such a scheduler implements. Each of its calls fills a [`Step`].
-//! - [`ReplicatedNode`] is one instance: the state machine that the runtime and the simulator drive.
+//! - [`ReplicatedNode`] is one instance, as the runtime and the simulator drive it.
 //!
 //! # What an instance guarantees
 //! - The writes of a step are stored together or not at all, and steps are stored in order.

@@ -2,7 +2,7 @@
 
 mod election;
 
-use super::leader::Leader;
+use super::leader::{Leader, Reach};
 use super::session::Session;
 use super::{
     Config, Context, Effect, EffectOf, Entries, Failure, INVARIANTS, Input, Replicated, Step,
@@ -18,12 +18,13 @@ use crate::time::{Now, Time};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// How often an event may cause further events within one input. The rest waits for the next one.
 const SETTLE_ROUNDS_MAX: usize = 8;
 
 /// How long a leader that abdicates waits for its last writes.
-const LEAVE_WITHIN: core::time::Duration = core::time::Duration::from_secs(3);
+const LEAVE_WITHIN: Duration = Duration::from_secs(3);
 
 /// What an instance does now.
 #[derive(Clone, Debug)]
@@ -153,12 +154,12 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.leading().filter(|_| self.leave_at.is_none())
     }
 
-    /// Runs one step if the logic may take steps. Returns its result, and whether it wrote.
+    /// Runs one step if the logic may take steps.
     fn step<T>(
         &mut self,
         cx: &mut Context<'_, L>,
         run: impl FnOnce(&mut L, &mut Step<L::Output>) -> T,
-    ) -> Option<(T, bool)> {
+    ) -> Option<(T, Reach)> {
         let (Role::Leading(leader), None) = (&mut self.role, self.leave_at) else {
             return None;
         };
@@ -182,26 +183,26 @@ impl<L: Replicated> ReplicatedNode<L> {
         }
         let now = cx.now;
         let stepped = self.step(cx, |logic, step| logic.on_request(now, request, step));
-        let (answer, wrote) = stepped.expect("only a leader admits requests");
+        let (answer, reach) = stepped.expect("only a leader admits requests");
         let result = Ok(answer);
-        self.release(Effect::Answer { id, result }, wrote, cx);
+        self.release(Effect::Answer { id, result }, reach, cx);
     }
 
     fn on_barrier(&mut self, id: u64, cx: &mut Context<'_, L>) {
         match self.admit(None) {
-            Ok(()) => self.release(Effect::Barrier { id, result: Ok(()) }, false, cx),
+            Ok(()) => self.release(Effect::Barrier { id, result: Ok(()) }, Reach::Nothing, cx),
             result => cx.push(Effect::Barrier { id, result }),
         }
     }
 
     /// Releases an answer once the master has confirmed that this instance leads. A stored write
     /// shows that; without one, a ping is needed.
-    fn release(&mut self, answer: EffectOf<L>, wrote: bool, cx: &mut Context<'_, L>) {
+    fn release(&mut self, answer: EffectOf<L>, reach: Reach, cx: &mut Context<'_, L>) {
         if let Role::Leading(leader) = &mut self.role {
-            if wrote {
+            if reach == Reach::Writes {
                 leader.release_after_writes(answer, cx);
             } else {
-                leader.release_after_ping(self.session.request_ping(), answer);
+                leader.release_after_ping(self.session.request_ping(), reach, answer);
             }
         }
     }

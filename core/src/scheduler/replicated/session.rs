@@ -218,7 +218,8 @@ impl Session {
         driver.fail(message, &mut cx);
     }
 
-    /// Joins on a new connection, and passes the driver's effects on. `term` is the one to continue.
+    /// Joins on a new connection, and passes the driver's effects on. The instance requests to
+    /// continue `term`.
     pub(super) fn flush<A, O>(
         &mut self,
         config: &Config,

@@ -130,7 +130,7 @@ impl Writer {
     }
 
     /// Prepares to send the unconfirmed parts again, to a master that has the parts up to `stored`.
-    /// Returns false if this writer cannot have led to that state, as after a rescue of the masters.
+    /// Returns false if that does not fit the parts of this writer, as after a rescue.
     pub(super) fn resume(&mut self, stored: u64) -> bool {
         self.sent = 0;
         (self.stored..=self.stored + self.parts.len() as u64).contains(&stored)

@@ -80,9 +80,10 @@ fn a_barrier_waits_for_earlier_writes_and_for_the_master() {
     bench.input(0, Input::Barrier { id: 2 });
     bench.request(0, 2, Vec::new());
     bench.run_until(|bench| bench.instances[0].barriers.contains_key(&2));
-    let unknown = Failure::NotLeading { leader: None };
-    assert_eq!(bench.instances[0].barriers[&2], Err(unknown.clone()));
-    assert_eq!(bench.instances[0].answers[&2], Err(unknown));
+    let not_leading = Failure::NotLeading { leader: None };
+    assert_eq!(bench.instances[0].barriers[&2], Err(not_leading));
+    // The request wrote nothing, but its output has left.
+    assert_eq!(bench.instances[0].answers[&2], Err(Failure::UnknownOutcome));
 }
 
 #[test]
