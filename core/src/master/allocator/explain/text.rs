@@ -79,7 +79,7 @@ impl Explanation {
                 amounts(free),
                 amounts(most)
             ),
-            Cause::Ports => format!("The ports are taken on {agents}."),
+            Cause::Ports => format!("The ports are missing or taken on {agents}."),
             Cause::GpuModel => format!("{agents} have no GPU of an accepted model."),
             cause => of_framework(cause, &agents, now),
         }
