@@ -1,1 +1,10 @@
 //! Finding tasks: DNS names and HAProxy's configuration.
+//!
+//! `source` follows the event stream of the masters or of Marathon's API, and publishes a
+//! `catalog` of the running tasks. [`dns`] and [`haproxy`] each turn that catalog into their own
+//! form. While the source is away, both keep the last catalog.
+
+mod catalog;
+pub mod dns;
+pub mod haproxy;
+mod source;

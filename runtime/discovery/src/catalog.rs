@@ -1,0 +1,127 @@
+//! The running tasks of a cluster, in one form for all sources. No text in it is trusted.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A host name or an IP address, and a port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Endpoint {
+    pub host: String,
+    pub port: u16,
+}
+
+impl Endpoint {
+    /// Parses `host:port`, also within a URL or a process id such as `slave(1)@host:port`.
+    pub fn parse(text: &str) -> Option<Endpoint> {
+        let text = text.split_once("//").map_or(text, |(_, rest)| rest);
+        let authority = text.split('/').next()?.rsplit('@').next()?;
+        let (host, port) = authority.rsplit_once(':')?;
+        Some(Endpoint {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: port.parse().ok()?,
+        })
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Catalog {
+    pub leader: Option<Endpoint>,
+    pub masters: Vec<Endpoint>,
+    pub agents: Vec<Endpoint>,
+    /// The names of frameworks, and the addresses of their schedulers. The port may be 0.
+    pub schedulers: Vec<(String, Endpoint)>,
+    pub apps: Vec<Arc<App>>,
+}
+
+/// An application, or the tasks of one framework that have the same name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct App {
+    pub id: String,
+    pub framework: String,
+    /// The name from the discovery information, or else that of the tasks.
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+    /// Tasks list their ports in the same order.
+    pub ports: Vec<ServicePort>,
+    /// Only those in the state `TASK_RUNNING`. A task that is being killed is not among them.
+    pub tasks: Vec<Task>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ServicePort {
+    /// 0 if there is none.
+    pub number: u16,
+    /// Whether a health check uses HTTP on this port.
+    pub is_http: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Task {
+    pub id: String,
+    pub agent_id: String,
+    /// The name or address of the agent.
+    pub host: String,
+    /// The addresses of the container.
+    pub addresses: Vec<IpAddr>,
+    pub ports: Vec<Port>,
+    /// True if all health checks pass, or if there are none.
+    pub is_healthy: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Port {
+    pub number: u16,
+    /// Whether the number is a port of the container's own address, and not of the host.
+    pub is_in_container: bool,
+    pub name: Option<String>,
+    pub is_tcp: bool,
+    pub is_udp: bool,
+}
+
+impl Port {
+    /// A port of the host. `protocols` is a list with commas; if it is empty, both apply.
+    pub fn new(number: u16, name: Option<&str>, protocols: &str) -> Port {
+        let has = |name: &str| {
+            protocols
+                .split(',')
+                .any(|one| one.eq_ignore_ascii_case(name))
+        };
+        Port {
+            number,
+            is_in_container: false,
+            name: name.map(str::to_owned),
+            // Some frameworks name an application's protocol, such as `http`.
+            is_tcp: has("tcp") || !has("udp"),
+            is_udp: has("udp") || protocols.is_empty(),
+        }
+    }
+}
+
+impl Catalog {
+    /// All host names and addresses, with repetitions.
+    pub fn hosts(&self) -> impl Iterator<Item = &str> {
+        let schedulers = self.schedulers.iter().map(|(_, endpoint)| endpoint);
+        let nodes = self.leader.iter().chain(&self.masters).chain(&self.agents);
+        let tasks = self.apps.iter().flat_map(|app| &app.tasks);
+        let hosts = nodes.chain(schedulers).map(|endpoint| &*endpoint.host);
+        hosts.chain(tasks.map(|task| &*task.host))
+    }
+}
+
+/// A catalog, and the addresses of its host names.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot {
+    pub catalog: Arc<Catalog>,
+    pub hosts: Arc<BTreeMap<String, Vec<IpAddr>>>,
+}
+
+impl Snapshot {
+    /// The addresses of a host, those of IPv4 first. Empty if its name could not be resolved.
+    pub fn addresses(&self, host: &str) -> Vec<IpAddr> {
+        match host.parse() {
+            Ok(address) => vec![address],
+            Err(_) => self.hosts.get(host).cloned().unwrap_or_default(),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Answers a query for a name in the zone.
+
+use super::wire::{self, Code, Data, Query, Response, Section};
+use super::zone::{Records, Zone};
+use std::collections::BTreeSet;
+
+/// The types of queries that transfer a whole zone.
+const TRANSFERS: [u16; 2] = [251, 252];
+
+/// Fills in `response`. `turn` decides which record comes first, because many clients use only
+/// that one.
+pub fn answer(zone: &Zone, query: &Query, turn: usize, response: &mut Response<'_>) -> Code {
+    if !matches!(query.class, wire::INTERNET | wire::ANY) || TRANSFERS.contains(&query.kind) {
+        return Code::Refused;
+    }
+    // Clients would cache the answer that a name does not exist.
+    if !zone.is_loaded() {
+        return Code::ServerFailure;
+    }
+    response.flags |= wire::AUTHORITATIVE;
+    let domain = &zone.settings.domain;
+    let server = format!("ns1.{domain}");
+    let start = Data::Start(&server, zone.serial);
+    let Some(records) = zone.get(&query.name) else {
+        response.add(Section::Authority, Some(domain), &start);
+        return Code::NoSuchName;
+    };
+    let is_asked = |kind| query.kind == kind || query.kind == wire::ANY;
+    let apex = [
+        (wire::SOA, Data::Start(&server, zone.serial)),
+        (wire::NS, Data::NameServer(&server)),
+    ];
+    let apex = apex.into_iter().filter(|_| query.name == *domain);
+    let asked = apex
+        .chain(all(records, turn))
+        .filter(|(kind, _)| is_asked(*kind));
+    let mut asked = asked.peekable();
+    if asked.peek().is_none() {
+        response.add(Section::Authority, Some(domain), &start);
+    }
+    let mut targets = BTreeSet::new();
+    for (_, data) in asked {
+        if !response.add(Section::Answer, None, &data) {
+            response.flags |= wire::TRUNCATED;
+            return Code::NoError;
+        }
+        if let Data::Service(target, _) | Data::NameServer(target) = data {
+            targets.insert(target);
+        }
+    }
+    // The addresses of targets save the client further queries. They are optional.
+    for target in targets {
+        for address in zone.get(target).iter().flat_map(|found| &found.addresses) {
+            if !response.add(Section::Additional, Some(target), &Data::Address(*address)) {
+                return Code::NoError;
+            }
+        }
+    }
+    Code::NoError
+}
+
+/// The records of a name, with their types.
+fn all(records: &Records, turn: usize) -> impl Iterator<Item = (u16, Data<'_>)> {
+    let addresses = rotated(&records.addresses, turn).map(|address| {
+        let kind = if address.is_ipv4() {
+            wire::A
+        } else {
+            wire::AAAA
+        };
+        (kind, Data::Address(*address))
+    });
+    let services = rotated(&records.services, turn);
+    addresses.chain(services.map(|(target, port)| (wire::SRV, Data::Service(target, *port))))
+}
+
+fn rotated<T>(items: &[T], turn: usize) -> impl Iterator<Item = &T> {
+    let (first, second) = items.split_at(turn % items.len().max(1));
+    second.iter().chain(first)
+}

@@ -1,0 +1,144 @@
+//! Receives queries over UDP and TCP. Slow resolvers and idle clients do not delay other queries.
+
+use super::answer::answer;
+use super::forward::{forward, read_message, write_message};
+use super::wire::{Code, Query, RECURSION_AVAILABLE, Response, Transport};
+use super::zone::Zone;
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+/// Each of these uses a file descriptor, of which a process often has only 1,024.
+const FORWARDS_MAX: usize = 256;
+const CONNECTIONS_MAX: usize = 256;
+/// A connection is closed if one query and its answer take longer.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Server {
+    zones: watch::Receiver<Arc<Zone>>,
+    resolvers: Vec<SocketAddr>,
+}
+
+enum Outcome {
+    Reply(Vec<u8>),
+    Forward(Query),
+}
+
+pub async fn serve(
+    udp: UdpSocket,
+    tcp: TcpListener,
+    zones: watch::Receiver<Arc<Zone>>,
+    resolvers: Vec<SocketAddr>,
+) {
+    let server = Arc::new(Server { zones, resolvers });
+    tokio::join!(serve_udp(&server, Arc::new(udp)), serve_tcp(&server, tcp));
+}
+
+impl Server {
+    fn response<'a>(&self, query: &'a Query, transport: Transport, ttl: u32) -> Response<'a> {
+        let mut response = Response::new(query, transport, ttl);
+        if !self.resolvers.is_empty() {
+            response.flags |= RECURSION_AVAILABLE;
+        }
+        response
+    }
+
+    fn handle(&self, message: &[u8], transport: Transport) -> Option<Outcome> {
+        let query = Query::parse(message)?;
+        let zone = Arc::clone(&self.zones.borrow());
+        let mut response = self.response(&query, transport, zone.settings.ttl);
+        let code = match query.error {
+            Some(code) => code,
+            None if zone.covers(&query.name) => {
+                // With a counter, clients that send A and AAAA in pairs would always receive the
+                // same one of two addresses first.
+                let turn = RandomState::new().hash_one(()) as usize;
+                answer(&zone, &query, turn, &mut response)
+            }
+            None if self.resolvers.is_empty() => Code::Refused,
+            None => return Some(Outcome::Forward(query)),
+        };
+        Some(Outcome::Reply(response.finish(code)))
+    }
+
+    fn failure(&self, query: &Query) -> Vec<u8> {
+        let response = self.response(query, Transport::Udp, 0);
+        response.finish(Code::ServerFailure)
+    }
+
+    async fn forward(&self, query: &Query, message: &[u8], transport: Transport) -> Vec<u8> {
+        let response = forward(&self.resolvers, query, message, transport).await;
+        response.unwrap_or_else(|| self.failure(query))
+    }
+
+    /// Answers one query. Returns `None` if the connection must be closed.
+    async fn exchange(&self, stream: &mut TcpStream) -> Option<()> {
+        let message = read_message(stream).await.ok()?;
+        let reply = match self.handle(&message, Transport::Tcp)? {
+            Outcome::Reply(reply) => reply,
+            Outcome::Forward(query) => self.forward(&query, &message, Transport::Tcp).await,
+        };
+        write_message(stream, &reply).await.ok()
+    }
+}
+
+async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>) {
+    let mut forwards = JoinSet::new();
+    let mut buffer = vec![0; 4096];
+    loop {
+        // An error concerns one datagram, and its client asks again.
+        let Ok((length, client)) = socket.recv_from(&mut buffer).await else {
+            continue;
+        };
+        while forwards.try_join_next().is_some() {}
+        let reply = match server.handle(&buffer[..length], Transport::Udp) {
+            None => continue,
+            Some(Outcome::Reply(reply)) => reply,
+            Some(Outcome::Forward(query)) if forwards.len() >= FORWARDS_MAX => {
+                server.failure(&query)
+            }
+            Some(Outcome::Forward(query)) => {
+                let (server, socket) = (Arc::clone(server), Arc::clone(&socket));
+                let message = buffer[..length].to_vec();
+                forwards.spawn(async move {
+                    let reply = server.forward(&query, &message, Transport::Udp).await;
+                    let _ = socket.send_to(&reply, client).await;
+                });
+                continue;
+            }
+        };
+        let _ = socket.send_to(&reply, client).await;
+    }
+}
+
+async fn serve_tcp(server: &Arc<Server>, listener: TcpListener) {
+    let mut connections = JoinSet::new();
+    let mut oldest_first: VecDeque<AbortHandle> = VecDeque::new();
+    loop {
+        let Ok((mut stream, _)) = listener.accept().await else {
+            // The process has run out of file descriptors. Connections end within seconds.
+            sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        oldest_first.retain(|connection| !connection.is_finished());
+        // Closing the oldest connection keeps idle clients from locking out new ones.
+        if oldest_first.len() >= CONNECTIONS_MAX
+            && let Some(oldest) = oldest_first.pop_front()
+        {
+            oldest.abort();
+        }
+        let server = Arc::clone(server);
+        oldest_first.push_back(connections.spawn(async move {
+            while let Ok(Some(())) = timeout(CONNECTION_TIMEOUT, server.exchange(&mut stream)).await
+            {
+            }
+        }));
+    }
+}

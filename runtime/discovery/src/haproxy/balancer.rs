@@ -1,0 +1,119 @@
+//! Keeps the configuration file and the running HAProxy in line with the snapshots.
+
+use super::file;
+use super::model::{Model, Settings};
+use super::process::Process;
+use super::template::Template;
+use crate::catalog::Snapshot;
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use tokio::process::Command;
+
+/// How HAProxy is made to use a new file.
+pub enum Reload {
+    Own(Process),
+    /// A line for the shell.
+    Command(String),
+    Never,
+}
+
+pub struct Balancer {
+    settings: Settings,
+    template: Template,
+    haproxy: PathBuf,
+    path: PathBuf,
+    reload: Reload,
+    /// The configuration that HAProxy has loaded, as far as it is known.
+    loaded: Option<String>,
+    /// Each warning is logged once, for as long as it applies.
+    warnings: BTreeSet<String>,
+}
+
+impl Balancer {
+    pub fn new(
+        settings: Settings,
+        template: Template,
+        haproxy: PathBuf,
+        path: PathBuf,
+        reload: Reload,
+    ) -> Balancer {
+        Balancer {
+            settings,
+            template,
+            haproxy,
+            path,
+            reload,
+            loaded: None,
+            warnings: BTreeSet::new(),
+        }
+    }
+
+    /// Starts HAProxy with the existing file if it does not run, or takes over one that does.
+    /// Returns false if it does not run afterwards.
+    pub async fn keep_running(&mut self) -> bool {
+        let Reload::Own(process) = &mut self.reload else {
+            return true;
+        };
+        if self.loaded.is_some() && process.is_running().await {
+            return true;
+        }
+        let text = std::fs::read_to_string(&self.path).ok();
+        let is_loaded = text.is_some() && process.load().await.is_ok();
+        self.loaded = text.filter(|_| is_loaded);
+        is_loaded
+    }
+
+    /// After an error, HAProxy goes on with its last configuration.
+    pub async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
+        let text = self.render(snapshot)?;
+        if self.loaded.as_ref() == Some(&text) {
+            return Ok(());
+        }
+        file::replace(&self.haproxy, &self.path, &text).await?;
+        match &mut self.reload {
+            Reload::Own(process) => process.load().await?,
+            Reload::Command(line) => file::run(Command::new("/bin/sh").args(["-c", line])).await?,
+            Reload::Never => {}
+        }
+        tracing::info!("updated {}", self.path.display());
+        self.loaded = Some(text);
+        Ok(())
+    }
+
+    pub fn has_warnings(&self) -> bool {
+        !self.warnings.is_empty()
+    }
+
+    fn render(&mut self, snapshot: &Snapshot) -> Result<String, String> {
+        // One port that cannot be bound would make every reload fail. The ports of another
+        // program's HAProxy are unknown, so they are not tested.
+        let is_own = matches!(self.reload, Reload::Own(_));
+        let bound: BTreeSet<u16> = self
+            .loaded
+            .iter()
+            .flat_map(|text| bound_ports(text))
+            .collect();
+        let can_listen = |address: SocketAddr| match is_own && !bound.contains(&address.port()) {
+            true => TcpListener::bind(address)
+                .map(drop)
+                .map_err(|error| error.to_string()),
+            false => Ok(()),
+        };
+        let model = Model::new(&self.settings, snapshot, &can_listen);
+        for warning in model.warnings.difference(&self.warnings) {
+            tracing::warn!("{warning}");
+        }
+        self.warnings.clone_from(&model.warnings);
+        self.template.render(&model)
+    }
+}
+
+/// The ports in the `bind` lines of a configuration.
+fn bound_ports(text: &str) -> impl Iterator<Item = u16> {
+    text.lines().filter_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next().filter(|word| *word == "bind")?;
+        words.next()?.rsplit(':').next()?.parse().ok()
+    })
+}

@@ -1,0 +1,53 @@
+//! Replaces the configuration file, after HAProxy has checked the new one.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::Command;
+
+/// The time for a check or for a reload.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// `path` with another ending appended.
+pub fn beside(path: &Path, ending: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(ending);
+    PathBuf::from(name)
+}
+
+/// Runs a command, and returns its output as the error if it fails.
+pub async fn run(command: &mut Command) -> Result<(), String> {
+    let program = command.as_std().get_program().display().to_string();
+    let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, output).await;
+    let output = output.map_err(|_| format!("{program} did not end within {COMMAND_TIMEOUT:?}"))?;
+    let output = output.map_err(|error| format!("cannot run {program}: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text);
+    let lines: Vec<&str> = text.lines().take(20).collect();
+    Err(format!(
+        "{program} has failed ({}): {}",
+        output.status,
+        lines.join("\n")
+    ))
+}
+
+/// The file at `path` is complete and valid at all times. A rejected configuration stays beside it,
+/// because HAProxy's messages refer to its lines.
+pub async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
+    let new = beside(path, ".new");
+    let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());
+    let mut file = File::create(&new).map_err(failed)?;
+    if let Ok(old) = fs::metadata(path) {
+        file.set_permissions(old.permissions()).map_err(failed)?;
+    }
+    file.write_all(text.as_bytes()).map_err(failed)?;
+    file.sync_all().map_err(failed)?;
+    run(Command::new(haproxy).args(["-c", "-f"]).arg(&new)).await?;
+    fs::rename(&new, path).map_err(failed)
+}

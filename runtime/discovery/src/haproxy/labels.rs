@@ -1,0 +1,128 @@
+//! Reads marathon-lb's labels of one port.
+//!
+//! Any user who can create an application can set them. So every value is checked against a list
+//! of allowed words or characters before it reaches the configuration.
+
+use std::collections::BTreeMap;
+
+const BALANCES: [&str; 6] = [
+    "roundrobin",
+    "static-rr",
+    "leastconn",
+    "first",
+    "source",
+    "random",
+];
+const SUFFIXES: [&str; 8] = [
+    "GROUP", "ENABLED", "PORT", "MODE", "BALANCE", "STICKY", "VHOST", "PATH",
+];
+/// HAProxy rejects very long lines, and that would stop the updates of all applications.
+const VALUE_BYTES_MAX: usize = 253;
+
+/// The settings of one port. `None` stands for a label that is not set.
+#[derive(Debug, Default)]
+pub struct PortLabels<'a> {
+    pub is_enabled: bool,
+    pub port: Option<u16>,
+    pub mode: Option<&'static str>,
+    pub balance: Option<&'static str>,
+    pub is_sticky: bool,
+    pub hosts: Vec<&'a str>,
+    pub paths: Vec<&'a str>,
+}
+
+/// Whether a text is one word for HAProxy, without quotes, comments, variables or an option's dash.
+pub fn is_word(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.,:/=@+*~-".contains(&byte);
+    (1..=VALUE_BYTES_MAX).contains(&text.len())
+        && !text.starts_with('-')
+        && text.bytes().all(is_plain)
+}
+
+/// Whether a label is meant for marathon-lb, but has no effect here.
+pub fn is_unsupported(key: &str) -> bool {
+    let Some(rest) = key.strip_prefix("HAPROXY_") else {
+        return false;
+    };
+    let suffix = rest
+        .split_once('_')
+        .filter(|(index, _)| index.parse::<u16>().is_ok());
+    rest != "GROUP" && !suffix.is_some_and(|(_, suffix)| SUFFIXES.contains(&suffix))
+}
+
+struct Reader<'a> {
+    labels: &'a BTreeMap<String, String>,
+    index: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn get<T>(
+        &self,
+        suffix: &str,
+        expected: &str,
+        parse: impl Fn(&'a str) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let key = format!("HAPROXY_{}_{suffix}", self.index);
+        let invalid = || format!("{key} must be {expected}");
+        let value = self.labels.get(&key);
+        value
+            .map(|text| parse(text).ok_or_else(invalid))
+            .transpose()
+    }
+
+    fn one_of(&self, suffix: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
+        let find = |text: &str| {
+            words
+                .iter()
+                .copied()
+                .find(|word| word.eq_ignore_ascii_case(text))
+        };
+        self.get(suffix, &format!("one of {}", words.join(", ")), find)
+    }
+
+    fn list(
+        &self,
+        suffix: &str,
+        expected: &str,
+        is_valid: impl Fn(&str) -> bool,
+    ) -> Result<Vec<&'a str>, String> {
+        let parse = |text: &'a str| {
+            let items: Vec<&str> = items(text).collect();
+            let are_valid = items.iter().all(|item| is_word(item) && is_valid(item));
+            (are_valid && items.len() <= 64).then_some(items)
+        };
+        Ok(self.get(suffix, expected, parse)?.unwrap_or_default())
+    }
+}
+
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split([',', ' ']).filter(|item| !item.is_empty())
+}
+
+/// The groups of load balancers that serve the port with this index.
+pub fn groups(labels: &BTreeMap<String, String>, index: usize) -> impl Iterator<Item = &str> {
+    let own = labels.get(&format!("HAPROXY_{index}_GROUP"));
+    items(
+        own.or(labels.get("HAPROXY_GROUP"))
+            .map_or("", String::as_str),
+    )
+}
+
+impl<'a> PortLabels<'a> {
+    /// Returns an error that names the first invalid label.
+    pub fn read(labels: &'a BTreeMap<String, String>, index: usize) -> Result<Self, String> {
+        let reader = Reader { labels, index };
+        let is_host = |host: &str| !host.contains([':', '/', '=', '@', '+', '*', '~']);
+        let is_path = |path: &str| path.starts_with('/');
+        let number = |text: &str| text.parse().ok().filter(|port| *port != 0);
+        Ok(PortLabels {
+            is_enabled: reader.one_of("ENABLED", &["true", "false"])? != Some("false"),
+            port: reader.get("PORT", "a number from 1 to 65535", number)?,
+            mode: reader.one_of("MODE", &["http", "tcp"])?,
+            balance: reader.one_of("BALANCE", &BALANCES)?,
+            is_sticky: reader.one_of("STICKY", &["true", "false"])? == Some("true"),
+            hosts: reader.list("VHOST", "up to 64 host names with commas", is_host)?,
+            paths: reader.list("PATH", "up to 64 plain paths such as /shop", is_path)?,
+        })
+    }
+}

@@ -1,0 +1,173 @@
+//! `tepui haproxy`: writes HAProxy's configuration from a template, and reloads it as tasks come
+//! and go.
+
+mod balancer;
+mod file;
+mod labels;
+mod model;
+mod process;
+mod template;
+
+use crate::source::{self, Source};
+use balancer::{Balancer, Reload};
+use model::{Model, Settings};
+use process::Process;
+use std::io::Write;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use template::Template;
+use tokio::time::{sleep, timeout};
+
+/// How long `--once` waits for the source.
+const ONCE_PATIENCE: Duration = Duration::from_secs(10);
+/// The least time between two reloads. Each leaves a process behind until its connections end.
+const RELOAD_GAP: Duration = Duration::from_millis(100);
+/// How often a failed update is tried again, and HAProxy is checked to be running.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Flags of `tepui haproxy`.
+#[derive(Clone, Debug, clap::Args)]
+#[group(id = "balancer")]
+#[command(rename_all = "snake_case")]
+pub struct Flags {
+    #[command(flatten)]
+    source: source::Flags,
+    /// The configuration file to write. HAProxy is started with it, unless there is a
+    /// --reload_command.
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["once", "print_template"])]
+    output: Option<PathBuf>,
+    /// A line for the shell that runs after each change, such as 'systemctl reload haproxy'.
+    #[arg(long, value_name = "COMMAND", requires = "output")]
+    reload_command: Option<String>,
+    /// Write the configuration once and end. Without --output, print it.
+    #[arg(long)]
+    once: bool,
+    /// A template in Jinja's language, in place of the default one.
+    #[arg(long, value_name = "FILE")]
+    template: Option<PathBuf>,
+    /// Print the default template and end.
+    #[arg(long, group = "source")]
+    print_template: bool,
+    /// Serve only applications whose label HAPROXY_GROUP has this value. Without it: all.
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// The address on which HAProxy listens.
+    #[arg(long, default_value = "0.0.0.0")]
+    ip: IpAddr,
+    /// The port for host names and paths (HAPROXY_0_VHOST, HAPROXY_0_PATH).
+    #[arg(long, value_name = "PORT", default_value_t = 80)]
+    http_port: u16,
+    /// The port on which HAProxy answers /_haproxy_health_check.
+    #[arg(long, value_name = "PORT", default_value_t = 9090)]
+    health_port: u16,
+    /// The program of HAProxy, version 2.6 or later.
+    #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
+    haproxy: PathBuf,
+}
+
+/// Follows the source until the future is dropped, or writes the configuration once.
+///
+/// # Errors
+/// If a flag or the template is invalid, or if the first configuration cannot be used.
+pub async fn run(flags: Flags) -> Result<(), String> {
+    if flags.print_template {
+        return print(template::DEFAULT);
+    }
+    let template = Template::new(match &flags.template {
+        Some(path) => std::fs::read_to_string(path)
+            .map_err(|error| format!("cannot read --template={}: {error}", path.display()))?,
+        None => template::DEFAULT.to_owned(),
+    })?;
+    let settings = Settings {
+        ip: flags.ip,
+        http_port: flags.http_port,
+        health_port: flags.health_port,
+        group: flags.group,
+    };
+    let mut source = Source::start(&flags.source)?;
+    let Some(path) = flags.output else {
+        let model = Model::new(
+            &settings,
+            &source.next_within(ONCE_PATIENCE).await?,
+            &|_| Ok(()),
+        );
+        model
+            .warnings
+            .iter()
+            .for_each(|text| tracing::warn!("{text}"));
+        return print(&template.render(&model)?);
+    };
+    // HAProxy may change its directory before it reads the file again.
+    let path = std::path::absolute(path).map_err(|error| format!("invalid --output: {error}"))?;
+    let haproxy = find(flags.haproxy);
+    let reload = match flags.reload_command {
+        Some(line) => Reload::Command(line),
+        None if flags.once => Reload::Never,
+        None => Reload::Own(Process::new(&haproxy, &path)),
+    };
+    let mut balancer = Balancer::new(settings, template, haproxy, path, reload);
+    match flags.once {
+        true => {
+            balancer
+                .apply(&source.next_within(ONCE_PATIENCE).await?)
+                .await
+        }
+        false => follow(source, balancer).await,
+    }
+}
+
+fn print(text: &str) -> Result<(), String> {
+    let written = std::io::stdout().write_all(text.as_bytes());
+    written.map_err(|error| format!("cannot print: {error}"))
+}
+
+/// Distributions install HAProxy in a folder that is only in root's `PATH`.
+fn find(program: PathBuf) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    let mut places = folders.map(|folder| folder.join(&program));
+    let found = places.find(|place| place.is_file());
+    found
+        .filter(|_| program.components().count() == 1)
+        .unwrap_or(program)
+}
+
+async fn follow(mut source: Source, mut balancer: Balancer) -> Result<(), String> {
+    // The file of an earlier run is served even if the source is away.
+    let is_serving = balancer.keep_running().await;
+    let mut snapshot = source.next().await?;
+    let mut result = balancer.apply(&snapshot).await;
+    // Without anything to serve, a mistake in the flags should end the command.
+    if !is_serving {
+        result.clone()?;
+    }
+    let mut logged = None;
+    loop {
+        if let Err(why) = &result
+            && logged.as_ref() != Some(why)
+        {
+            tracing::error!("the configuration was not updated: {why}");
+        }
+        logged = result.err();
+        sleep(RELOAD_GAP).await;
+        let is_changed = match timeout(RETRY, source.next()).await {
+            Ok(next) => {
+                snapshot = next?;
+                true
+            }
+            Err(_) => false,
+        };
+        let is_running = balancer.keep_running().await;
+        // A port that was in use may be free now.
+        let is_due = is_changed || !is_running || logged.is_some() || balancer.has_warnings();
+        result = if is_due {
+            balancer.apply(&snapshot).await
+        } else {
+            Ok(())
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests;

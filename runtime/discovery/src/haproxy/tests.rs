@@ -1,0 +1,214 @@
+//! Renders configurations, and runs HAProxy with them if it is installed.
+
+use super::*;
+use crate::catalog::{App, Catalog, Port, ServicePort, Snapshot, Task};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+fn app(id: &str, service_port: u16, labels: &[(&str, &str)], ports: &[u16]) -> App {
+    let task = |port: &u16| Task {
+        host: String::from("127.0.0.1"),
+        ports: vec![Port::new(*port, None, "tcp")],
+        is_healthy: true,
+        ..Task::default()
+    };
+    let label = |(key, value): &(&str, &str)| (format!("HAPROXY_{key}"), (*value).to_owned());
+    App {
+        id: id.into(),
+        labels: labels.iter().map(label).collect(),
+        ports: vec![ServicePort {
+            number: service_port,
+            is_http: true,
+        }],
+        tasks: ports.iter().map(task).collect(),
+        ..App::default()
+    }
+}
+
+fn snapshot(apps: &[App]) -> Snapshot {
+    let catalog = Catalog {
+        apps: apps.iter().cloned().map(Arc::new).collect(),
+        ..Catalog::default()
+    };
+    Snapshot {
+        catalog: Arc::new(catalog),
+        ..Snapshot::default()
+    }
+}
+
+fn settings(http_port: u16, health_port: u16) -> Settings {
+    Settings {
+        ip: Ipv4Addr::LOCALHOST.into(),
+        http_port,
+        health_port,
+        group: None,
+    }
+}
+
+fn default_template() -> Template {
+    Template::new(template::DEFAULT.to_owned()).unwrap()
+}
+
+/// The lines that begin with `word`, without it, and the number of warnings.
+fn lines(settings: &Settings, apps: &[App], word: &str) -> (Vec<String>, usize) {
+    let model = Model::new(settings, &snapshot(apps), &|_| Ok(()));
+    let text = default_template().render(&model).unwrap();
+    let found = text
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix(word));
+    (found.map(str::to_owned).collect(), model.warnings.len())
+}
+
+#[test]
+fn only_healthy_instances_of_the_group_are_served() {
+    let mut web = app("/web", 10_000, &[("GROUP", "inner,outer")], &[1, 2, 3]);
+    web.tasks[1].is_healthy = false;
+    web.tasks[2].host = String::from("unknown\n  server evil");
+    let disabled = [("GROUP", "outer"), ("0_ENABLED", "False")];
+    let apps = [
+        web,
+        app("/db", 10_001, &[], &[4]),
+        app("/off", 10_002, &disabled, &[5]),
+    ];
+    let settings = Settings {
+        group: Some(String::from("outer")),
+        ..settings(80, 9090)
+    };
+    assert_eq!(
+        lines(&settings, &apps, "server ").0,
+        ["127.0.0.1_1 127.0.0.1:1"]
+    );
+}
+
+#[test]
+fn hostile_labels_reach_no_configuration() {
+    let values = [
+        "a\nevil",
+        "a } evil {",
+        "a#evil",
+        "\"$evil\"",
+        "-f evil",
+        "/a\\ evil",
+        "/a\revil",
+    ];
+    let template = "{% for s in services %}{{ s.app }} {{ s.labels }}{% endfor %}";
+    let template = Template::new(format!("{}{template}", template::DEFAULT)).unwrap();
+    for key in [
+        "0_VHOST",
+        "0_PATH",
+        "0_MODE",
+        "0_BALANCE",
+        "0_PORT",
+        "0_BACKEND_HEAD",
+    ] {
+        for value in values {
+            let apps = [
+                app("/bad", 10_000, &[(key, value)], &[1]),
+                app("/good", 10_001, &[], &[2]),
+            ];
+            let model = Model::new(&settings(80, 9090), &snapshot(&apps), &|_| Ok(()));
+            let text = template.render(&model).unwrap();
+            assert!(
+                !text.contains("evil") && text.contains("127.0.0.1:2"),
+                "{text}"
+            );
+            assert_eq!(model.warnings.len(), 1, "{key}={value}");
+        }
+    }
+}
+
+#[test]
+fn ports_names_and_routes_are_not_used_twice() {
+    let host = ("0_VHOST", "Shop.example");
+    let apps = [
+        app("/a\nb", 10_000, &[("0_PORT", "10001"), host], &[]),
+        app("/a/b", 10_001, &[host], &[]),
+        app("/api", 80, &[host, ("0_PATH", "/api")], &[]),
+    ];
+    let found = |word| lines(&settings(80, 9090), &apps, word);
+    assert_eq!(
+        found("backend "),
+        (["a_b_0", "api_0", "a_b_0:2"].map(String::from).into(), 3)
+    );
+    assert_eq!(found("bind 127.0.0.1:").0, ["9090", "80", "10001"]);
+    let routes = [
+        "api_0 if { req.hdr(host),field(1,:) -i shop.example } { path_beg /api }",
+        "a_b_0 if { req.hdr(host),field(1,:) -i shop.example }",
+    ];
+    assert_eq!(found("use_backend ").0, routes);
+}
+
+async fn listener() -> (TcpListener, u16) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, port)
+}
+
+/// An HTTP server that answers with `text`.
+async fn instance(text: &'static str) -> u16 {
+    let (listener, port) = listener().await;
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let _ = stream.read(&mut [0; 4096]).await;
+            let _ = stream
+                .write_all(format!("HTTP/1.0 200 OK\r\n\r\n{text}").as_bytes())
+                .await;
+        }
+    });
+    port
+}
+
+async fn get(port: u16) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    let request = b"GET / HTTP/1.0\r\nHost: SHOP.example:80\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.rsplit("\r\n").next().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
+    let haproxy = find(PathBuf::from("haproxy"));
+    if !haproxy.is_absolute() {
+        return println!("skipped: haproxy is not installed");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("haproxy.cfg");
+    let (old, new) = (instance("old").await, instance("new").await);
+    let (_occupied, occupied_port) = listener().await;
+    let free = [listener().await, listener().await, listener().await];
+    let [http_port, health_port, service_port] = free.map(|(_, port)| port);
+    let balancer = |template| {
+        let reload = Reload::Own(Process::new(&haproxy, &path));
+        let settings = settings(http_port, health_port);
+        Balancer::new(settings, template, haproxy.clone(), path.clone(), reload)
+    };
+    let labels = [("0_VHOST", "shop.example"), ("0_STICKY", "true")];
+    let state = |ports: &[u16]| {
+        let other = app("/other", occupied_port, &[], &[old]);
+        snapshot(&[other, app("/web", service_port, &labels, ports)])
+    };
+    let mut first = balancer(default_template());
+    // Nothing listens on the ports 1 and 2.
+    first.apply(&state(&[1, 2, old])).await.unwrap();
+    for port in [service_port, service_port, http_port] {
+        assert_eq!(get(port).await, "old");
+    }
+    // A process that is killed does not stop HAProxy.
+    std::mem::forget(first);
+    let mut second = balancer(default_template());
+    assert!(second.keep_running().await);
+    second.apply(&state(&[new])).await.unwrap();
+    // The old worker accepts connections until it has received its signal.
+    let switched = async { while get(service_port).await != "new" {} };
+    timeout(Duration::from_secs(60), switched).await.unwrap();
+
+    let good = std::fs::read_to_string(&path).unwrap();
+    let mut broken = balancer(Template::new(String::from("nonsense\n")).unwrap());
+    let error = broken.apply(&state(&[old])).await.unwrap_err();
+    assert!(error.contains("nonsense"), "{error}");
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), good);
+}

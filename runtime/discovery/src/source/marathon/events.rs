@@ -1,0 +1,83 @@
+//! Finds out from server-sent events which applications have changed.
+
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// The events that concern tasks, their health, or labels and ports.
+const TYPES: [&str; 6] = [
+    "status_update_event",
+    "health_status_changed_event",
+    "instance_health_changed_event",
+    "api_post_event",
+    "app_terminated_event",
+    "group_change_success",
+];
+/// If more applications have changed, one request for all of them is used.
+const APPS_MAX: usize = 16;
+/// The rest of a longer line is skipped, and all applications are read.
+const LINE_BYTES_MAX: usize = 1 << 20;
+
+pub fn path() -> String {
+    let filters = TYPES.map(|name| format!("&event_type={name}"));
+    format!("/v2/events?plan-format=light{}", filters.concat())
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Changes {
+    Apps(BTreeSet<String>),
+    All,
+}
+
+impl Default for Changes {
+    fn default() -> Changes {
+        Changes::Apps(BTreeSet::new())
+    }
+}
+
+impl Changes {
+    /// Returns whether the event is of interest.
+    fn add(&mut self, data: &[u8]) -> bool {
+        let event: Value = serde_json::from_slice(data).unwrap_or_default();
+        // Older servers ignore the filter.
+        if (event["eventType"].as_str()).is_some_and(|name| !TYPES.contains(&name)) {
+            return false;
+        }
+        let places = [
+            &event["appId"],
+            &event["runSpecId"],
+            &event["appDefinition"]["id"],
+        ];
+        let id = places.into_iter().find_map(Value::as_str);
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.-_".contains(&byte);
+        let id = id.filter(|id| id.starts_with('/') && id.bytes().all(is_plain));
+        match (&mut *self, id) {
+            (Changes::Apps(ids), Some(id)) if ids.len() < APPS_MAX => {
+                ids.insert(id.to_owned());
+            }
+            _ => *self = Changes::All,
+        }
+        true
+    }
+}
+
+/// Splits a stream into lines.
+#[derive(Default)]
+pub struct Lines(Vec<u8>);
+
+impl Lines {
+    /// Returns whether `bytes` completed an event of interest.
+    pub fn read(&mut self, bytes: &[u8], changes: &mut Changes) -> bool {
+        let mut is_changed = false;
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.0
+                .extend(piece.iter().take(LINE_BYTES_MAX - self.0.len()));
+            if piece.ends_with(b"\n") {
+                if let Some(data) = self.0.strip_prefix(b"data:") {
+                    is_changed |= changes.add(data);
+                }
+                self.0.clear();
+            }
+        }
+        is_changed
+    }
+}

@@ -1,0 +1,117 @@
+//! Reads Marathon's event stream. An event only names an application, which is then read again. So
+//! the order of events does not matter, and events that were missed do no harm.
+
+mod apps;
+mod events;
+
+pub use apps::Apps;
+
+use super::client::{Client, Server, chunk, promptly, successful};
+use super::watch_leader;
+use crate::catalog::{Catalog, Endpoint};
+use apps::{AppList, OneApp};
+use events::Changes;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::convert::Infallible;
+use std::time::Duration;
+use tepui_http::Response;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// All applications are read this often, in case a change has no event.
+const REREAD: Duration = Duration::from_secs(30);
+/// The least time between two readings.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// Follows `server` until the connection fails or the leader changes.
+pub async fn read(
+    client: &Client,
+    server: &Server,
+    apps: &mut Apps,
+    publish: &mut impl FnMut(Catalog),
+) -> Result<(), String> {
+    let first = leader(client, server).await?;
+    tokio::select! {
+        Err(reason) = subscribe(client, server, &first, apps, publish) => Err(reason),
+        reason = watch_leader(&first, || leader(client, server)) => Err(reason),
+    }
+}
+
+async fn leader(client: &Client, server: &Server) -> Result<Endpoint, String> {
+    let answer: Option<Value> = promptly(client.json(server, "/v2/leader")).await?;
+    let leader = answer.and_then(|answer| Endpoint::parse(answer["leader"].as_str()?));
+    leader.ok_or_else(|| String::from("it names no leader"))
+}
+
+async fn subscribe(
+    client: &Client,
+    server: &Server,
+    leader: &Endpoint,
+    apps: &mut Apps,
+    publish: &mut impl FnMut(Catalog),
+) -> Result<Infallible, String> {
+    // The stream is opened before the first reading, so that no change lies between the two.
+    let path = events::path();
+    let stream = client.send(server, &path, "text/event-stream", None);
+    let stream = successful(stream.await?)?;
+    let info: Option<Value> = client.json(server, "/v2/info").await?;
+    let name = info.as_ref().and_then(|info| info["name"].as_str());
+    apps.set_scheduler(name.unwrap_or("marathon"), leader);
+    let (changes, notify) = (Mutex::new(Changes::All), Notify::new());
+    let reread = async {
+        let mut all_at = Instant::now() + REREAD;
+        loop {
+            let start = Instant::now();
+            let mut changed = std::mem::take(&mut *changes.lock());
+            if start >= all_at {
+                (changed, all_at) = (Changes::All, start + REREAD);
+            }
+            update(client, server, apps, changed).await?;
+            publish(apps.catalog());
+            // The server spends at most half of its time on this client.
+            sleep(PAUSE.max(start.elapsed())).await;
+            let _ = timeout_at(all_at, notify.notified()).await;
+        }
+    };
+    tokio::select! {
+        result = listen(stream, &changes, &notify) => result,
+        result = reread => result,
+    }
+}
+
+async fn listen(
+    mut stream: Response,
+    changes: &Mutex<Changes>,
+    notify: &Notify,
+) -> Result<Infallible, String> {
+    let mut lines = events::Lines::default();
+    loop {
+        let bytes = chunk(&mut stream).await?;
+        if lines.read(&bytes, &mut changes.lock()) {
+            notify.notify_one();
+        }
+    }
+}
+
+async fn update(
+    client: &Client,
+    server: &Server,
+    apps: &mut Apps,
+    changes: Changes,
+) -> Result<(), String> {
+    let Changes::Apps(ids) = changes else {
+        let list: Option<AppList> = client.json(server, "/v2/apps?embed=apps.tasks").await?;
+        apps.replace(list.ok_or("/v2/apps does not exist")?);
+        return Ok(());
+    };
+    for id in ids {
+        let path = format!("/v2/apps{id}?embed=app.tasks");
+        let app: Option<OneApp> = client.json(server, &path).await?;
+        apps.update(&id, app);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,86 @@
+use super::*;
+use crate::catalog::App;
+use serde_json::json;
+use std::sync::Arc;
+
+fn read(apps: &mut Apps, app: &Value) -> Arc<App> {
+    apps.replace(serde_json::from_value(json!({ "apps": [app] })).unwrap());
+    apps.catalog().apps.remove(0)
+}
+
+fn healthy(apps: &mut Apps, tasks: &[(&str, &str, &str, Value)]) -> Vec<String> {
+    let task = |(id, state, version, results): &(_, _, _, Value)| json!({ "id": id, "state": state, "version": version, "healthCheckResults": results });
+    let app = json!({
+        "id": "/web", "container": null, "healthChecks": [{ "protocol": "HTTP" }],
+        "versionInfo": { "lastConfigChangeAt": "2" },
+        "tasks": tasks.iter().map(task).collect::<Vec<_>>(),
+    });
+    let tasks = read(apps, &app).tasks.clone().into_iter();
+    tasks
+        .filter(|task| task.is_healthy)
+        .map(|task| task.id)
+        .collect()
+}
+
+#[test]
+fn only_running_tasks_that_passed_their_checks_serve() {
+    let alive = json!([{ "alive": true }]);
+    let failed = json!([{ "alive": false, "lastFailure": "3" }]);
+    let apps = &mut Apps::default();
+    let tasks = [
+        ("draining", "TASK_KILLING", "2", alive.clone()),
+        ("failed", "TASK_RUNNING", "1", failed.clone()),
+        ("good", "TASK_RUNNING", "2", alive),
+        ("new", "TASK_RUNNING", "2", json!([])),
+        ("without-checks", "TASK_RUNNING", "1", json!(null)),
+    ];
+    assert_eq!(healthy(apps, &tasks), ["good", "without-checks"]);
+    // A new leader has no results yet.
+    assert_eq!(
+        healthy(apps, &[("good", "TASK_RUNNING", "2", json!([]))]),
+        ["good"]
+    );
+    assert_eq!(
+        healthy(apps, &[("good", "TASK_RUNNING", "2", failed)]),
+        [""; 0]
+    );
+}
+
+#[test]
+fn mappings_without_a_host_port_use_the_container() {
+    let mappings = json!([
+        { "containerPort": 53, "servicePort": 10001, "protocol": "udp" },
+        { "containerPort": 80, "hostPort": 0, "servicePort": 10002, "name": "http" },
+    ]);
+    for container in [
+        json!({ "portMappings": mappings }),
+        json!({ "docker": { "portMappings": mappings }, "portMappings": null }),
+    ] {
+        let task = json!({ "id": "t", "startedAt": "1", "ports": [31000] });
+        let app = json!({ "id": "/shop/web", "container": container, "tasks": [task] });
+        let app = read(&mut Apps::default(), &app);
+        assert_eq!((&*app.name, app.ports[1].number), ("web.shop", 10002));
+        let ports = app.tasks[0].ports.iter();
+        let ports = ports.map(|port| (port.number, port.is_in_container, port.is_tcp));
+        assert_eq!(
+            ports.collect::<Vec<_>>(),
+            [(53, true, false), (31000, false, true)]
+        );
+    }
+}
+
+#[test]
+fn events_name_their_applications_however_the_stream_is_cut() {
+    let stream = "event: x\r\ndata: {\"eventType\":\"status_update_event\",\"appId\":\"/a\"}\r\n\r\n\
+        data: {\"eventType\":\"deployment_info\"}\n\n\
+        data: {\"eventType\":\"api_post_event\",\"appDefinition\":{\"id\":\"/b\"}}\n\n";
+    for size in [1, 7, 999] {
+        let (mut lines, mut changes) = (events::Lines::default(), Changes::default());
+        for piece in stream.as_bytes().chunks(size) {
+            lines.read(piece, &mut changes);
+        }
+        assert_eq!(changes, Changes::Apps(["/a".into(), "/b".into()].into()));
+        assert!(lines.read(b"data: {\"appId\":\"/a?x\"}\n", &mut changes));
+        assert_eq!(changes, Changes::All);
+    }
+}

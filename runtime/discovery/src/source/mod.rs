@@ -1,0 +1,153 @@
+//! Follows an event stream, and publishes a catalog after each change.
+
+mod client;
+mod hosts;
+mod marathon;
+mod masters;
+
+use crate::catalog::{Catalog, Snapshot};
+use client::{Client, Server};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// The pause before the next server is tried. It is short, because a new leader may continue an
+/// upgrade at once.
+const RETRY: Duration = Duration::from_millis(50);
+/// The pause after [`QUICK_RETRIES`] failures in a row.
+const RETRY_SLOW: Duration = Duration::from_millis(500);
+const QUICK_RETRIES: u32 = 200;
+/// How often the leader is checked. A host that falls silent does not close its connections.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Where tasks are read from.
+#[derive(Clone, Debug, clap::Args)]
+#[group(id = "source", required = true, multiple = false)]
+pub struct Flags {
+    /// Follow the masters, which report the tasks of all frameworks: host:port[,host:port..].
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    master: Vec<String>,
+    /// Follow `tepui service` or Marathon, which also report their own health checks and the
+    /// instances that are about to be killed: [http://[user:password@]]host:port[,..].
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    marathon: Vec<String>,
+}
+
+type Publisher = watch::Sender<Option<Arc<Catalog>>>;
+
+/// The snapshots of a source. Dropping it ends the connection.
+pub struct Source {
+    snapshots: watch::Receiver<Option<Snapshot>>,
+    /// The reason of the last failure.
+    failure: watch::Receiver<String>,
+    _tasks: JoinSet<()>,
+}
+
+impl Source {
+    /// Connects in the background. Fails only if a flag is invalid.
+    pub fn start(flags: &Flags) -> Result<Source, String> {
+        let parse = |addresses: &[String], port| -> Result<Vec<Server>, String> {
+            let servers = addresses.iter();
+            servers.map(|text| Server::parse(text, port)).collect()
+        };
+        let (servers, state) = if flags.master.is_empty() {
+            let state = State::Marathon(marathon::Apps::default());
+            (parse(&flags.marathon, 8080)?, state)
+        } else {
+            let servers = parse(&flags.master, 5050)?;
+            let cluster = masters::Cluster::new(servers.iter().map(Server::endpoint).collect());
+            (servers, State::Masters(cluster))
+        };
+        let (publisher, catalogs) = watch::channel(None);
+        let (resolved, snapshots) = watch::channel(None);
+        let (failed, failure) = watch::channel(String::from("no answer"));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(follow(Client::new()?, servers, state, publisher, failed));
+        tasks.spawn(hosts::resolve(catalogs, resolved));
+        Ok(Source {
+            snapshots,
+            failure,
+            _tasks: tasks,
+        })
+    }
+
+    /// Waits for a snapshot that was not returned yet. Snapshots in between are skipped.
+    pub async fn next(&mut self) -> Result<Snapshot, String> {
+        let ended = || String::from("the connection to the source has ended unexpectedly");
+        self.snapshots.changed().await.map_err(|_| ended())?;
+        self.snapshots.borrow_and_update().clone().ok_or_else(ended)
+    }
+
+    /// Like [`Self::next`], but fails if the source does not answer within `patience`.
+    pub async fn next_within(&mut self, patience: Duration) -> Result<Snapshot, String> {
+        match timeout(patience, self.next()).await {
+            Ok(result) => result,
+            Err(_) => Err(format!("cannot read the tasks: {}", *self.failure.borrow())),
+        }
+    }
+}
+
+/// What was read so far. It outlives connections, because a new leader may lack some of it.
+enum State {
+    Masters(masters::Cluster),
+    Marathon(marathon::Apps),
+}
+
+async fn follow(
+    client: Client,
+    servers: Vec<Server>,
+    mut state: State,
+    publisher: Publisher,
+    failed: watch::Sender<String>,
+) {
+    let mut failures = 0_u32;
+    for server in servers.iter().cycle() {
+        let mut was_connected = false;
+        let mut publish = |catalog: Catalog| {
+            if !std::mem::replace(&mut was_connected, true) && failures > 0 {
+                tracing::info!("reading tasks from {server}");
+            }
+            publisher.send_if_modified(|current| {
+                let is_new = current.as_deref() != Some(&catalog);
+                *current = Some(Arc::new(catalog));
+                is_new
+            });
+        };
+        let result = match &mut state {
+            State::Masters(cluster) => masters::read(&client, server, cluster, &mut publish).await,
+            State::Marathon(apps) => marathon::read(&client, server, apps, &mut publish).await,
+        };
+        if was_connected {
+            failures = 0;
+        }
+        let Err(reason) = result else { continue };
+        if (failures as usize) < servers.len() {
+            tracing::warn!("cannot read tasks from {server}, keeping the last ones: {reason}");
+        }
+        failed.send_replace(format!("{server}: {reason}"));
+        failures = failures.saturating_add(1);
+        sleep(if failures < QUICK_RETRIES {
+            RETRY
+        } else {
+            RETRY_SLOW
+        })
+        .await;
+    }
+}
+
+/// Returns when `probe` fails, or names another leader than `leader`.
+async fn watch_leader<T: PartialEq, F>(leader: &T, probe: impl Fn() -> F) -> String
+where
+    F: Future<Output = Result<T, String>>,
+{
+    loop {
+        sleep(PROBE_INTERVAL).await;
+        match probe().await {
+            Ok(current) if current == *leader => {}
+            Ok(_) => return String::from("the leader has changed"),
+            Err(reason) => return reason,
+        }
+    }
+}
