@@ -1,0 +1,102 @@
+//! Deployments as users see them.
+
+use super::ReadinessResult;
+use crate::definition::{Definition, PathId, Version};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// The UUID of a deployment, as text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DeploymentId(Arc<str>);
+
+impl DeploymentId {
+    /// Any text is accepted, to look a deployment up.
+    #[must_use]
+    pub fn new(text: &str) -> DeploymentId {
+        DeploymentId(Arc::from(text))
+    }
+
+    /// The text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for DeploymentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The plan that leads from one wanted state to the next. It never changes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Deployment {
+    /// The id.
+    pub id: DeploymentId,
+    /// The version that it deploys.
+    pub version: Version,
+    /// The steps in order. The actions of one step run side by side. No step is empty.
+    pub steps: Vec<Vec<Action>>,
+    /// The apps that it changes and locks, ordered by id.
+    pub apps: Vec<AppDifference>,
+}
+
+/// One app before and after a change.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AppDifference {
+    /// The app.
+    pub id: PathId,
+    /// `None` if the app is new.
+    pub before: Option<Arc<Definition>>,
+    /// `None` if the app is removed.
+    pub after: Option<Arc<Definition>>,
+}
+
+/// What a step does to one app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Action {
+    /// The type of the action.
+    pub kind: ActionKind,
+    /// The app.
+    pub app: PathId,
+}
+
+/// The types of actions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ActionKind {
+    /// Creates the app, without tasks.
+    Start,
+    /// Kills all tasks of a removed app.
+    Stop,
+    /// Starts or kills tasks until the wanted number is healthy and ready.
+    Scale,
+    /// Also replaces outdated tasks, by the upgrade strategy.
+    Restart,
+}
+
+impl ActionKind {
+    /// Marathon's name, such as `ScaleApplication`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            ActionKind::Start => "StartApplication",
+            ActionKind::Stop => "StopApplication",
+            ActionKind::Scale => "ScaleApplication",
+            ActionKind::Restart => "RestartApplication",
+        }
+    }
+}
+
+/// A deployment that has not ended.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeploymentView {
+    /// The plan.
+    pub deployment: Arc<Deployment>,
+    /// The index of the current step, from 0.
+    pub step: usize,
+    /// The latest results of readiness checks in the current step, with their apps.
+    pub readiness: Vec<(PathId, ReadinessResult)>,
+}

@@ -1,0 +1,88 @@
+//! Why requests are rejected.
+
+use super::DeploymentId;
+use crate::definition::{PathId, Version};
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
+use thiserror::Error;
+
+/// One broken rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// The place in Marathon's JSON, such as `/healthChecks(0)/portIndex`; `/` for the whole.
+    pub path: String,
+    /// What is wrong.
+    pub message: String,
+}
+
+impl Problem {
+    /// A problem at `path`.
+    pub fn new(path: impl Into<String>, message: impl Into<String>) -> Problem {
+        Problem {
+            path: path.into(),
+            message: message.into(),
+        }
+    }
+
+    /// The same problem, seen from an object that has this one at `prefix`.
+    #[must_use]
+    pub fn under(mut self, prefix: &str) -> Problem {
+        if self.path == "/" && !prefix.is_empty() {
+            self.path.clear();
+        }
+        self.path.insert_str(0, prefix);
+        self
+    }
+}
+
+/// Why a request was rejected. The texts are the `message` that Marathon's clients expect.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Error {
+    /// 422.
+    #[error("Object is not valid")]
+    Invalid(Vec<Problem>),
+    /// 404.
+    #[error("App '{0}' does not exist")]
+    NoApp(PathId),
+    /// 404.
+    #[error("App '{0}' does not exist in version {1}")]
+    NoAppVersion(PathId, Version),
+    /// 404.
+    #[error("Group '{0}' does not exist")]
+    NoGroup(PathId),
+    /// 404.
+    #[error("Group '{0}' does not exist in version {1}")]
+    NoGroupVersion(PathId, Version),
+    /// 404.
+    #[error("Task '{0}' does not exist")]
+    NoTask(TaskId),
+    /// 404.
+    #[error("DeploymentPlan {0} does not exist")]
+    NoDeployment(DeploymentId),
+    /// 409.
+    #[error("An app with id [{0}] already exists.")]
+    AppExists(PathId),
+    /// 409.
+    #[error("Group {0} is already created. Use PUT to change this group.")]
+    GroupExists(PathId),
+    /// 409, with the ids of the deployments.
+    #[error(
+        "App is locked by one or more deployments. Override with the option '?force=true'. \
+         View details at '/v2/deployments/<DEPLOYMENT_ID>'."
+    )]
+    Locked(Vec<DeploymentId>),
+    /// 403.
+    #[error(
+        "Max number ({0}) of running deployments is achieved. Wait for existing deployments to \
+         complete or cancel one using force=true parameter."
+    )]
+    TooManyDeployments(usize),
+}
+
+impl Error {
+    /// One broken rule.
+    pub fn invalid(path: impl Into<String>, message: impl Into<String>) -> Error {
+        Error::Invalid(alloc::vec![Problem::new(path, message)])
+    }
+}

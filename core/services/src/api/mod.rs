@@ -1,0 +1,21 @@
+//! What the scheduler exchanges with its driver, and what can be read.
+
+mod deployment;
+mod error;
+mod output;
+mod probe;
+mod request;
+mod task;
+mod views;
+
+pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
+pub use error::{Error, Problem};
+pub use output::{Event, Output};
+pub use probe::{
+    CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,
+};
+pub use request::{
+    Answer, AppChange, Change, Changed, GroupUpdate, Mode, Patch, Reply, Request, Selection,
+};
+pub use task::{Health, KillCause, Task, Tasks};
+pub use views::{AppView, Counts, Failure, QueueEntry, Statistics};

@@ -1,0 +1,91 @@
+//! Events for subscribers, and work for the driver.
+
+use super::{Deployment, Probe, Task};
+use crate::definition::{Definition, PathId, Version};
+use alloc::string::String;
+use alloc::sync::Arc;
+use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
+use tepui_core::model::{MasterInfo, TaskState};
+use tepui_core::time::Wall;
+
+/// What the scheduler passes to its driver.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Output {
+    /// Something happened at this time.
+    Event(Wall, Event),
+    /// A check to make.
+    Probe(Probe),
+}
+
+/// What happened. The names in the descriptions are Marathon's event types.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// `status_update_event` and `instance_changed_event`: [`Task::state`] has changed.
+    Status {
+        /// The task after the change.
+        task: Arc<Task>,
+        /// The message of the status.
+        message: String,
+    },
+    /// `health_status_changed_event` and `instance_health_changed_event`.
+    HealthChanged {
+        /// The task after the change.
+        task: Arc<Task>,
+        /// Whether all of its checks pass.
+        alive: bool,
+    },
+    /// `failed_health_check_event`.
+    HealthCheckFailed {
+        /// The task.
+        task: Arc<Task>,
+        /// The index among the health checks of [`Task::definition`].
+        check: usize,
+    },
+    /// `unhealthy_instance_kill_event`.
+    UnhealthyKill {
+        /// The task.
+        task: Arc<Task>,
+        /// The cause of the last failure.
+        reason: String,
+    },
+    /// `add_health_check_event`, for each health check of this definition.
+    HealthChecksAdded(Arc<Definition>),
+    /// `remove_health_check_event`, for each health check of this definition.
+    HealthChecksRemoved(Arc<Definition>),
+    /// `group_change_success`.
+    GroupChanged(PathId, Version),
+    /// `deployment_info`: the step with this index begins.
+    StepStarted(Arc<Deployment>, usize),
+    /// `deployment_step_success`.
+    StepSucceeded(Arc<Deployment>, usize),
+    /// `deployment_step_failure`: the deployment was cancelled in this step.
+    StepFailed(Arc<Deployment>, usize),
+    /// `deployment_success`.
+    DeploymentSucceeded(Arc<Deployment>),
+    /// `deployment_failed`, with the reason.
+    DeploymentFailed(Arc<Deployment>, String),
+    /// `app_terminated_event`: the last task of a removed app has ended.
+    AppTerminated(PathId),
+    /// `unknown_instance_terminated_event`: a task without an owner has ended in this state.
+    UnknownTaskEnded(TaskId, TaskState),
+    /// `scheduler_registered_event`, or `scheduler_reregistered_event`.
+    Registered {
+        /// The framework.
+        framework_id: FrameworkId,
+        /// The leading master.
+        master: MasterInfo,
+        /// Whether this leader was subscribed before.
+        again: bool,
+    },
+    /// `scheduler_disconnected_event`.
+    Disconnected,
+    /// `framework_message_event`.
+    Message {
+        /// The executor's agent.
+        agent_id: AgentId,
+        /// The sender.
+        executor_id: ExecutorId,
+        /// The payload.
+        data: Arc<[u8]>,
+    },
+}

@@ -1,0 +1,100 @@
+//! Checks that the leader makes over the network.
+
+use alloc::string::String;
+use core::time::Duration;
+use tepui_core::ids::TaskId;
+
+/// Asks the driver to connect to a task, and to answer with [`super::Request::Probed`]. A driver
+/// that is overloaded may drop a probe: this is not a failure, and the probe is repeated later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// Must be returned with the result.
+    pub id: ProbeId,
+    /// How to check.
+    pub protocol: ProbeProtocol,
+    /// A host name or an IP address.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+    /// The path of the `GET` request; empty for TCP.
+    pub path: String,
+    /// The probe fails if it takes longer.
+    pub timeout: Duration,
+    /// Whether the body of the response is needed.
+    pub wants_body: bool,
+}
+
+/// Identifies a probe. Only the result of the latest probe of a check is used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbeId {
+    /// The task.
+    pub task_id: TaskId,
+    /// The check.
+    pub check: CheckId,
+    pub(crate) term: u64,
+    pub(crate) serial: u64,
+}
+
+/// One of the checks of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CheckId {
+    /// The health check with this index.
+    Health(usize),
+    /// The readiness check.
+    Readiness,
+}
+
+/// How a probe is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeProtocol {
+    /// Connect.
+    Tcp,
+    /// `GET`, without following redirects.
+    Http,
+    /// The same over TLS. The certificate is not verified.
+    Https,
+}
+
+/// The result of a [`Probe`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbeResult {
+    /// The probe.
+    pub id: ProbeId,
+    /// What happened. The scheduler decides whether the check has passed.
+    pub outcome: ProbeOutcome,
+}
+
+/// What happened to a probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProbeOutcome {
+    /// The TCP connection was accepted.
+    Connected,
+    /// An HTTP response was received, with any status.
+    Response(Response),
+    /// No connection or no response, with the reason.
+    Failed(String),
+}
+
+/// An HTTP response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Response {
+    /// The status code.
+    pub status: u16,
+    /// May be empty unless [`Probe::wants_body`].
+    pub content_type: String,
+    /// The start of the body, at most a few kilobytes. May be empty unless [`Probe::wants_body`].
+    pub body: String,
+}
+
+/// The latest result of a task's readiness check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadinessResult {
+    /// The name of the check.
+    pub name: String,
+    /// The task.
+    pub task_id: TaskId,
+    /// Whether the check has passed.
+    pub ready: bool,
+    /// Kept only if the check asks for it.
+    pub last_response: Option<Response>,
+}

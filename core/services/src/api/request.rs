@@ -1,0 +1,176 @@
+//! What users request, and the answers.
+
+use super::{Deployment, DeploymentId, Error, ProbeResult, Problem, Task};
+use crate::definition::{App, Definition, PathId, Ratio, Version};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use tepui_core::ids::TaskId;
+
+/// A request. One that is rejected changes nothing.
+#[derive(Clone, Debug)]
+pub enum Request {
+    /// Changes apps or groups, and starts a deployment. The answer is [`Reply::Changed`].
+    Change {
+        /// The change.
+        change: Change,
+        /// Cancels the deployments that lock the affected apps.
+        force: bool,
+        /// Validates and plans, but changes nothing. Locks are ignored.
+        dry_run: bool,
+    },
+    /// Kills tasks, which are then replaced. The answer is [`Reply::Killed`].
+    Kill {
+        /// The tasks.
+        tasks: Selection,
+        /// Also destroys their persistent volumes. With [`Selection::App`] this includes the
+        /// volumes that no task uses.
+        wipe: bool,
+    },
+    /// Ends a deployment where it is, and undoes nothing.
+    Cancel(DeploymentId),
+    /// Ends the back-off of an app.
+    ResetDelay(PathId),
+    /// Stores a URL that receives all events.
+    Subscribe(String),
+    /// Removes such a URL, if it is stored.
+    Unsubscribe(String),
+    /// The result of a [`super::Probe`].
+    Probed(ProbeResult),
+}
+
+/// A change of the wanted state. All of it is applied, or none.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Creates or updates apps.
+    Apps {
+        /// The apps, each at most once.
+        apps: Vec<(PathId, AppChange)>,
+        /// Whether the apps must exist.
+        mode: Mode,
+    },
+    /// Removes an app and kills its tasks.
+    DeleteApp(PathId),
+    /// Replaces all tasks of an app, by its upgrade strategy.
+    Restart(PathId),
+    /// Kills tasks, and lowers the instances of their apps by their number.
+    KillAndScale(Selection),
+    /// Creates or updates a group.
+    Group {
+        /// The wanted state.
+        group: GroupUpdate,
+        /// Whether the group must exist.
+        mode: Mode,
+    },
+    /// Multiplies the instances of all apps in a group, rounded up.
+    ScaleGroup(PathId, Ratio),
+    /// Returns a group to an earlier version.
+    RevertGroup(PathId, Version),
+    /// Removes a group with everything in it. The root group is emptied.
+    DeleteGroup(PathId),
+    /// Cancels a deployment and undoes its changes. Always forced.
+    Rollback(DeploymentId),
+}
+
+/// Whether the target of a change must exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It must not exist (`POST`).
+    Create,
+    /// It is created if necessary (`PUT`).
+    Put,
+    /// It must exist (`PATCH`).
+    Update,
+}
+
+/// The new definition of one app. The id beside it overrides the id in it.
+#[derive(Clone, Debug)]
+pub enum AppChange {
+    /// The whole definition.
+    Replace(Arc<App>),
+    /// A function of the current definition.
+    Patch(Patch),
+    /// The current definition with this number of instances.
+    Scale(u32),
+    /// The definition of an earlier version.
+    Revert(Version),
+}
+
+type PatchFunction = dyn Fn(Option<&App>) -> Result<App, Vec<Problem>> + Send + Sync;
+
+/// A partial update. The scheduler calls it within the request's step, so concurrent updates of
+/// different fields do not overwrite each other.
+#[derive(Clone)]
+pub struct Patch(pub(crate) Arc<PatchFunction>);
+
+impl Patch {
+    /// `function` receives the current definition, or `None` if the app does not exist. It must be
+    /// pure and fast. Its result is validated.
+    pub fn new(
+        function: impl Fn(Option<&App>) -> Result<App, Vec<Problem>> + Send + Sync + 'static,
+    ) -> Patch {
+        Patch(Arc::new(function))
+    }
+}
+
+impl fmt::Debug for Patch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Patch")
+    }
+}
+
+/// The wanted state of a group. A field that is `None` is left as it is.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupUpdate {
+    /// The group.
+    pub id: PathId,
+    /// All apps directly in the group: others are removed. An app may also lie deeper.
+    pub apps: Option<Vec<App>>,
+    /// All groups directly in the group: others are removed. A group may also lie deeper.
+    pub groups: Option<Vec<GroupUpdate>>,
+    /// Apps and groups that are deployed before everything in this group.
+    pub dependencies: Option<Vec<PathId>>,
+}
+
+/// Tasks to kill.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// One task, which must exist and belong to the app.
+    Task(PathId, TaskId),
+    /// Tasks of any apps. Unknown ids are skipped.
+    Tasks(Vec<TaskId>),
+    /// The tasks of an app.
+    App {
+        /// The app.
+        id: PathId,
+        /// Only those on this host.
+        host: Option<String>,
+    },
+}
+
+/// The answer to a [`Request`].
+pub type Answer = Result<Reply, Error>;
+
+/// The answer to a request that was accepted.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reply {
+    /// The change was stored.
+    Changed(Changed),
+    /// These tasks are being killed.
+    Killed(Vec<Arc<Task>>),
+    /// The request has no other result.
+    Done,
+}
+
+/// The result of a [`Change`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Changed {
+    /// The deployment. If nothing differed, it has no steps, has ended already, and has the
+    /// version that was current before.
+    pub deployment: Arc<Deployment>,
+    /// For [`Change::Apps`]: the definitions as they are stored now, in the order of the request.
+    pub apps: Vec<Arc<Definition>>,
+    /// Whether the group, or one of the apps of [`Change::Apps`], did not exist before.
+    pub created: bool,
+}

@@ -1,0 +1,140 @@
+//! All stored definitions. One is kept while anything refers to it: its app's list of versions, a
+//! revision, a deployment or a task. Tasks therefore store a version and not a definition.
+
+use crate::definition::{Definition, PathId, Version};
+use crate::keys::{self, DEFINITION};
+use crate::{Writes, corrupt};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Wall;
+use tepui_core::wire::{self, DecodeError};
+
+#[derive(Debug, Default)]
+pub struct Archive {
+    apps: BTreeMap<PathId, BTreeMap<Version, Stored>>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Stored {
+    value: Value,
+    bytes: usize,
+    references: u32,
+}
+
+/// Most old versions are never read again, so a new leader decodes only those in use.
+#[derive(Debug)]
+enum Value {
+    Encoded(Arc<[u8]>),
+    Decoded(Arc<Definition>),
+}
+
+fn key(id: &PathId, version: Version) -> String {
+    format!("{DEFINITION}{id}@{}", version.0.0)
+}
+
+impl Archive {
+    /// No definition has a reference yet. The caller restores them.
+    pub fn restore(entries: &Entries) -> Result<Archive, DecodeError> {
+        let mut apps: BTreeMap<PathId, BTreeMap<Version, Stored>> = BTreeMap::new();
+        for (name, bytes) in keys::with_prefix(entries, DEFINITION) {
+            let (id, millis) = name.rsplit_once('@').ok_or_else(|| corrupt(name))?;
+            let version = Version(Wall(millis.parse().map_err(|_| corrupt(name))?));
+            let stored = Stored {
+                value: Value::Encoded(Arc::clone(bytes)),
+                bytes: bytes.len(),
+                references: 0,
+            };
+            if let Some(versions) = apps.get_mut(id) {
+                versions.insert(version, stored);
+            } else {
+                let id = PathId::parse(id).map_err(|_| corrupt(name))?;
+                apps.insert(id, BTreeMap::from([(version, stored)]));
+            }
+        }
+        let all = apps.values().flat_map(BTreeMap::values);
+        let bytes = all.map(|stored| stored.bytes).sum();
+        Ok(Archive { apps, bytes })
+    }
+
+    /// The size of all stored definitions.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Stores a new definition, with one reference.
+    pub fn insert(&mut self, definition: &Arc<Definition>, writes: &mut Writes) {
+        let (id, version) = (&definition.app.id, definition.version);
+        let encoded = wire::encode(definition);
+        let bytes = encoded.len();
+        self.bytes += bytes;
+        writes.put(key(id, version), encoded);
+        let stored = Stored {
+            value: Value::Decoded(Arc::clone(definition)),
+            bytes,
+            references: 1,
+        };
+        let versions = self.apps.entry(id.clone()).or_default();
+        versions.insert(version, stored);
+    }
+
+    pub fn get(&self, id: &PathId, version: Version) -> Option<Arc<Definition>> {
+        match &self.apps.get(id)?.get(&version)?.value {
+            Value::Encoded(bytes) => wire::decode(bytes).ok(),
+            Value::Decoded(definition) => Some(Arc::clone(definition)),
+        }
+    }
+
+    fn stored(&mut self, id: &PathId, version: Version) -> Option<&mut Stored> {
+        self.apps.get_mut(id)?.get_mut(&version)
+    }
+
+    /// Decodes a definition once, so that all its users share it. Adds no reference.
+    pub fn load(&mut self, id: &PathId, version: Version) -> Result<Arc<Definition>, DecodeError> {
+        let stored = self.stored(id, version);
+        let stored = stored.ok_or_else(|| corrupt(&key(id, version)))?;
+        let definition = match &stored.value {
+            Value::Encoded(bytes) => wire::decode(bytes)?,
+            Value::Decoded(definition) => return Ok(Arc::clone(definition)),
+        };
+        stored.value = Value::Decoded(Arc::clone(&definition));
+        Ok(definition)
+    }
+
+    /// Adds a reference.
+    pub fn retain(&mut self, id: &PathId, version: Version) {
+        if let Some(stored) = self.stored(id, version) {
+            stored.references += 1;
+        }
+    }
+
+    /// Removes a reference, and deletes the definition if this was the last one.
+    pub fn release(&mut self, id: &PathId, version: Version, writes: &mut Writes) {
+        let Some(versions) = self.apps.get_mut(id) else {
+            return;
+        };
+        let Some(stored) = versions.get_mut(&version) else {
+            return;
+        };
+        stored.references -= 1;
+        if stored.references == 0 {
+            self.bytes -= stored.bytes;
+            versions.remove(&version);
+            writes.delete(key(id, version));
+        }
+        if versions.is_empty() {
+            self.apps.remove(id);
+        }
+    }
+
+    /// The number of references of each definition.
+    pub fn references(&self) -> impl Iterator<Item = ((&PathId, Version), u32)> {
+        self.apps.iter().flat_map(|(id, versions)| {
+            let versions = versions.iter();
+            versions.map(move |(version, stored)| ((id, *version), stored.references))
+        })
+    }
+}

@@ -1,0 +1,269 @@
+//! Collects what a request asks for, and validates each app of it.
+
+use super::Catalog;
+use crate::Config;
+use crate::api::{AppChange, AppDifference, Error, GroupUpdate, Mode, Problem};
+use crate::definition::{App, DEPENDENCIES_MAX, Definition, Group, PathId, Ratio, Version};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The most problems in one answer.
+const PROBLEMS_MAX: usize = 1_000;
+
+/// Changes on top of the catalog. `None` removes an app or a group.
+pub struct Draft<'a> {
+    pub(super) catalog: &'a Catalog,
+    config: &'a Config,
+    pub(super) version: Version,
+    pub(super) apps: BTreeMap<PathId, Option<Wanted>>,
+    /// The dependencies of groups.
+    pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
+    pub(super) problems: Vec<Problem>,
+}
+
+pub(super) struct Wanted {
+    pub app: App,
+    /// Overrides [`Definition::restarted_at`].
+    pub restarted_at: Option<Version>,
+    /// The app's place in the request, for errors.
+    pub place: String,
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(catalog: &'a Catalog, config: &'a Config, version: Version) -> Draft<'a> {
+        Draft {
+            catalog,
+            config,
+            version,
+            apps: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            problems: Vec::new(),
+        }
+    }
+
+    fn existing(&self, id: &PathId) -> Result<&'a Arc<Definition>, Error> {
+        self.catalog.app(id).ok_or_else(|| Error::NoApp(id.clone()))
+    }
+
+    pub(super) fn report(&mut self, problem: Problem, place: &str) {
+        if self.problems.len() < PROBLEMS_MAX {
+            self.problems.push(problem.under(place));
+        }
+    }
+
+    fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
+        app.normalise();
+        let before = self.catalog.app(&app.id).map(|before| &*before.app);
+        for problem in app.problems(before, self.config) {
+            self.report(problem, place);
+        }
+        let id = app.id.clone();
+        let wanted = Wanted {
+            app,
+            restarted_at,
+            place: place.into(),
+        };
+        if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
+            let message = format!("'{id}' occurs more than once");
+            self.report(Problem::new("/id", message), place);
+        }
+    }
+
+    pub fn change_app(
+        &mut self,
+        id: &PathId,
+        change: &AppChange,
+        mode: Mode,
+        place: &str,
+    ) -> Result<(), Error> {
+        let before = self.catalog.app(id).map(|before| &*before.app);
+        match (mode, before) {
+            (Mode::Create, Some(_)) => return Err(Error::AppExists(id.clone())),
+            (Mode::Update, None) => return Err(Error::NoApp(id.clone())),
+            _ => {}
+        }
+        let result = match change {
+            AppChange::Replace(app) => Ok(App::clone(app)),
+            AppChange::Patch(patch) => patch.0(before),
+            AppChange::Scale(instances) => Ok(scaled(&self.existing(id)?.app, *instances)),
+            AppChange::Revert(version) => {
+                self.existing(id)?;
+                let earlier = self.catalog.archive.get(id, *version);
+                let earlier = earlier.ok_or_else(|| Error::NoAppVersion(id.clone(), *version))?;
+                Ok(App::clone(&earlier.app))
+            }
+        };
+        match result {
+            Ok(mut app) => {
+                app.id = id.clone();
+                self.put(app, None, place);
+            }
+            Err(problems) => problems.into_iter().for_each(|p| self.report(p, place)),
+        }
+        Ok(())
+    }
+
+    pub fn delete_app(&mut self, id: &PathId) -> Result<(), Error> {
+        self.existing(id)?;
+        self.apps.insert(id.clone(), None);
+        Ok(())
+    }
+
+    pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
+        let app = &self.existing(id)?.app;
+        if app.instances > 0 {
+            self.put(App::clone(app), Some(self.version), "");
+        }
+        Ok(())
+    }
+
+    fn existing_group(&self, id: &PathId) -> Result<(), Error> {
+        let exists = self.catalog.has_group(id).then_some(());
+        exists.ok_or_else(|| Error::NoGroup(id.clone()))
+    }
+
+    pub fn scale_group(&mut self, id: &PathId, factor: Ratio) -> Result<(), Error> {
+        self.existing_group(id)?;
+        for definition in self.catalog.apps(id) {
+            let instances = factor.ceil(u64::from(definition.app.instances));
+            let instances = u32::try_from(instances).unwrap_or(u32::MAX);
+            self.put(scaled(&definition.app, instances), None, "");
+        }
+        Ok(())
+    }
+
+    pub fn delete_group(&mut self, id: &PathId) -> Result<(), Error> {
+        self.existing_group(id)?;
+        self.clear(id);
+        Ok(())
+    }
+
+    /// Removes a group with its members, except for those that the draft has already.
+    fn clear(&mut self, id: &PathId) {
+        for (app, _) in id.within(&self.catalog.apps) {
+            self.apps.entry(app.clone()).or_insert(None);
+        }
+        for (group, _) in id.within(&self.catalog.groups) {
+            let emptied = group.is_root().then(Vec::new);
+            self.groups.entry(group.clone()).or_insert(emptied);
+        }
+    }
+
+    pub fn change_group(&mut self, group: &GroupUpdate, mode: Mode) -> Result<(), Error> {
+        let id = &group.id;
+        // The root always exists, so it counts as new while it is empty.
+        let is_new_root = id.is_root() && self.catalog.apps.len() + self.catalog.groups.len() == 1;
+        match mode {
+            Mode::Create if self.catalog.has_group(id) && !is_new_root => {
+                return Err(Error::GroupExists(id.clone()));
+            }
+            Mode::Create if self.catalog.app(id).is_some() => {
+                return Err(Error::AppExists(id.clone()));
+            }
+            Mode::Update => self.existing_group(id)?,
+            _ => {}
+        }
+        self.put_group(group, "");
+        Ok(())
+    }
+
+    /// Each level of the recursion has a longer id, which limits its depth.
+    fn put_group(&mut self, group: &GroupUpdate, place: &str) {
+        let id = &group.id;
+        let before = self.catalog.groups.get(id).map(|info| &info.dependencies);
+        let dependencies = group.dependencies.as_ref().or(before);
+        let dependencies: BTreeSet<PathId> = dependencies.into_iter().flatten().cloned().collect();
+        if dependencies.len() > DEPENDENCIES_MAX {
+            let message = format!("must not have more than {DEPENDENCIES_MAX} entries");
+            self.report(Problem::new("/dependencies", message), place);
+        }
+        let dependencies = Some(dependencies.into_iter().collect());
+        if let Some(Some(_)) = self.groups.insert(id.clone(), dependencies) {
+            let message = format!("'{id}' occurs more than once");
+            self.report(Problem::new("/id", message), place);
+        }
+        for (index, app) in group.apps.iter().flatten().enumerate() {
+            let place = format!("{place}/apps({index})");
+            if self.is_member(id, &app.id, &place) {
+                self.put(app.clone(), None, &place);
+            }
+        }
+        for (index, inner) in group.groups.iter().flatten().enumerate() {
+            let place = format!("{place}/groups({index})");
+            if self.is_member(id, &inner.id, &place) {
+                self.put_group(inner, &place);
+            }
+        }
+        self.remove_unlisted(group);
+    }
+
+    fn is_member(&mut self, group: &PathId, id: &PathId, place: &str) -> bool {
+        let is_member = group != id && group.contains(id);
+        if !is_member {
+            let message = format!("Identifier {id} is not child of {group}. Use a relative path.");
+            self.report(Problem::new("/id", message), place);
+        }
+        is_member
+    }
+
+    fn remove_unlisted(&mut self, group: &GroupUpdate) {
+        let id = &group.id;
+        let is_child = |other: &PathId| other.ancestors().next() == Some(id.as_str());
+        if group.apps.is_some() {
+            for (app, _) in id.within(&self.catalog.apps).filter(|(a, _)| is_child(a)) {
+                self.apps.entry(app.clone()).or_insert(None);
+            }
+        }
+        let Some(listed) = &group.groups else { return };
+        let listed: BTreeSet<&PathId> = listed.iter().map(|inner| &inner.id).collect();
+        for (inner, _) in id.within(&self.catalog.groups) {
+            if is_child(inner) && !listed.contains(inner) {
+                self.clear(inner);
+            }
+        }
+    }
+
+    pub fn revert_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
+        let earlier = self.catalog.group_at(id, version)?;
+        self.put_group(&as_update(&earlier), "");
+        Ok(())
+    }
+
+    /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
+    pub fn undo(&mut self, apps: &[AppDifference], groups: &[(PathId, Option<Vec<PathId>>)]) {
+        for difference in apps {
+            match &difference.before {
+                Some(before) => self.put(App::clone(&before.app), Some(before.restarted_at), ""),
+                None => drop(self.apps.insert(difference.id.clone(), None)),
+            }
+        }
+        // Inner groups come first. A new group stays if later changes have added members to it.
+        for (id, before) in groups.iter().rev() {
+            let mut apps = id.within(&self.catalog.apps);
+            let mut inner = id.within(&self.catalog.groups).skip(1);
+            let is_empty = apps.all(|(app, _)| matches!(self.apps.get(app), Some(None)))
+                && inner.all(|(group, _)| matches!(self.groups.get(group), Some(None)));
+            let emptied = (!is_empty).then(Vec::new);
+            self.groups.insert(id.clone(), before.clone().or(emptied));
+        }
+    }
+}
+
+fn scaled(app: &App, instances: u32) -> App {
+    App {
+        instances,
+        ..app.clone()
+    }
+}
+
+fn as_update(group: &Group) -> GroupUpdate {
+    GroupUpdate {
+        id: group.id.clone(),
+        apps: Some(group.apps.iter().map(|app| App::clone(&app.app)).collect()),
+        groups: Some(group.groups.iter().map(as_update).collect()),
+        dependencies: Some(group.dependencies.clone()),
+    }
+}

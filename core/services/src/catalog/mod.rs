@@ -1,0 +1,206 @@
+//! The wanted state: apps and groups, and their earlier versions.
+//!
+//! A change has three stages. A [`Draft`] collects and validates what the request asks for. It
+//! becomes a [`Proposal`], which has only the differences. [`Catalog::commit`] applies it and cannot
+//! fail, so a change is never applied in part.
+
+mod archive;
+mod dependencies;
+mod draft;
+mod groups;
+mod ports;
+mod proposal;
+
+pub use archive::Archive;
+pub use draft::Draft;
+pub use proposal::Proposal;
+
+use crate::definition::{Definition, GroupInfo, PathId, Version};
+use crate::keys::{self, APP, GROUP, REVISION, key};
+use crate::{Config, Writes, corrupt};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use ports::ServicePorts;
+use serde::{Deserialize, Serialize};
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Wall;
+use tepui_core::wire::{self, DecodeError};
+
+#[derive(Debug)]
+pub struct Catalog {
+    apps: BTreeMap<PathId, Listed>,
+    /// Includes the root, and the parent of every app and group.
+    groups: BTreeMap<PathId, GroupInfo>,
+    /// The last changes, oldest first.
+    revisions: VecDeque<Revision>,
+    ports: ServicePorts,
+    versions_max: usize,
+    pub archive: Archive,
+}
+
+#[derive(Debug)]
+struct Listed {
+    definition: Arc<Definition>,
+    /// Oldest first. The last one is that of `definition`.
+    versions: Vec<Version>,
+}
+
+/// What one change replaced. Earlier versions of groups are computed by undoing revisions, so a
+/// change stores only what it touches.
+#[derive(Debug, Serialize, Deserialize)]
+struct Revision {
+    version: Version,
+    apps: Vec<(PathId, Option<Version>)>,
+    groups: Vec<(PathId, Option<GroupInfo>)>,
+}
+
+impl Revision {
+    fn definitions(&self) -> impl Iterator<Item = (&PathId, Version)> {
+        let apps = self.apps.iter();
+        apps.filter_map(|(id, version)| Some((id, (*version)?)))
+    }
+}
+
+impl Catalog {
+    pub fn restore(config: &Config, entries: &Entries) -> Result<Catalog, DecodeError> {
+        let mut catalog = Catalog {
+            apps: BTreeMap::new(),
+            groups: BTreeMap::from([(PathId::root(), GroupInfo::default())]),
+            revisions: VecDeque::new(),
+            ports: ServicePorts::new(config.service_ports.clone()),
+            versions_max: config.versions_max.max(1),
+            archive: Archive::restore(entries)?,
+        };
+        for (name, bytes) in keys::with_prefix(entries, APP) {
+            let id = PathId::parse(name).map_err(|_| corrupt(name))?;
+            let versions: Vec<Version> = wire::decode(bytes)?;
+            let last = versions.last().ok_or_else(|| corrupt(name))?;
+            let definition = catalog.archive.load(&id, *last)?;
+            for version in &versions {
+                catalog.archive.retain(&id, *version);
+            }
+            catalog.ports.add(&definition.app);
+            let listed = Listed {
+                definition,
+                versions,
+            };
+            catalog.apps.insert(id, listed);
+        }
+        for (name, bytes) in keys::with_prefix(entries, GROUP) {
+            let id = PathId::parse(name).map_err(|_| corrupt(name))?;
+            catalog.groups.insert(id, wire::decode(bytes)?);
+        }
+        for (_, bytes) in keys::with_prefix(entries, REVISION) {
+            let revision: Revision = wire::decode(bytes)?;
+            for (id, version) in revision.definitions() {
+                catalog.archive.retain(id, version);
+            }
+            catalog.revisions.push_back(revision);
+        }
+        let revisions = catalog.revisions.make_contiguous();
+        revisions.sort_by_key(|revision| revision.version);
+        Ok(catalog)
+    }
+
+    /// The version of the last change.
+    pub fn version(&self) -> Version {
+        let root = self.groups.get("/");
+        root.map_or_else(Version::default, |root| root.version)
+    }
+
+    /// The version of a change at this time.
+    pub fn next_version(&self, now: Wall) -> Version {
+        Version(now.max(Wall(self.version().0.0 + 1)))
+    }
+
+    pub fn app(&self, id: &PathId) -> Option<&Arc<Definition>> {
+        self.apps.get(id).map(|listed| &listed.definition)
+    }
+
+    /// The apps at or below `path`, ordered by id.
+    pub fn apps(&self, path: &PathId) -> impl Iterator<Item = &Arc<Definition>> + use<'_> {
+        let apps = path.within(&self.apps);
+        apps.map(|(_, listed)| &listed.definition)
+    }
+
+    pub fn app_count(&self) -> usize {
+        self.apps.len()
+    }
+
+    /// Oldest first.
+    pub fn app_versions(&self, id: &PathId) -> Option<&[Version]> {
+        self.apps.get(id).map(|listed| &*listed.versions)
+    }
+
+    /// Every reference that the catalog has to a definition in the archive.
+    pub fn references(&self) -> impl Iterator<Item = (&PathId, Version)> {
+        let apps = self.apps.iter();
+        let listed = apps.flat_map(|(id, app)| app.versions.iter().map(move |v| (id, *v)));
+        listed.chain(self.revisions.iter().flat_map(Revision::definitions))
+    }
+
+    /// Applies a proposal that was made from the current state, and is not empty.
+    pub fn commit(&mut self, proposal: &Proposal, writes: &mut Writes) {
+        let mut revision = Revision {
+            version: proposal.version,
+            apps: Vec::new(),
+            groups: Vec::new(),
+        };
+        for difference in &proposal.apps {
+            let before = difference.before.as_ref().map(|before| before.version);
+            revision.apps.push((difference.id.clone(), before));
+        }
+        // The references come first: the old definitions may lose their last other ones below.
+        for (id, version) in revision.definitions() {
+            self.archive.retain(id, version);
+        }
+        for difference in &proposal.apps {
+            self.set_app(&difference.id, difference.after.as_ref(), writes);
+        }
+        for (id, info) in &proposal.groups {
+            let before = if let Some(info) = info {
+                writes.put(key(GROUP, id), wire::encode(info));
+                self.groups.insert(id.clone(), info.clone())
+            } else {
+                writes.delete(key(GROUP, id));
+                self.groups.remove(id)
+            };
+            revision.groups.push((id.clone(), before));
+        }
+        writes.put(key(REVISION, revision.version), wire::encode(&revision));
+        self.revisions.push_back(revision);
+        let excess = self.revisions.len().saturating_sub(self.versions_max);
+        for oldest in self.revisions.drain(..excess) {
+            writes.delete(key(REVISION, oldest.version));
+            for (id, version) in oldest.definitions() {
+                self.archive.release(id, version, writes);
+            }
+        }
+    }
+
+    fn set_app(&mut self, id: &PathId, after: Option<&Arc<Definition>>, writes: &mut Writes) {
+        let mut versions = Vec::new();
+        if let Some(before) = self.apps.remove(id) {
+            self.ports.remove(&before.definition.app);
+            versions = before.versions;
+        }
+        let kept = after.map_or(0, |_| self.versions_max - 1);
+        for version in versions.drain(..versions.len().saturating_sub(kept)) {
+            self.archive.release(id, version, writes);
+        }
+        let Some(definition) = after.cloned() else {
+            writes.delete(key(APP, id));
+            return;
+        };
+        versions.push(definition.version);
+        self.archive.insert(&definition, writes);
+        self.ports.add(&definition.app);
+        writes.put(key(APP, id), wire::encode(&versions));
+        let listed = Listed {
+            definition,
+            versions,
+        };
+        self.apps.insert(id.clone(), listed);
+    }
+}

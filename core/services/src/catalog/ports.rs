@@ -1,0 +1,76 @@
+//! Service ports: the ports on which load balancers offer the apps.
+
+use crate::definition::{App, Definition};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+
+/// Assigned ports are unique. Users may give one port to several apps, as blue-green deployments
+/// do, so ports are counted.
+#[derive(Debug)]
+pub struct ServicePorts {
+    range: RangeInclusive<u16>,
+    used: BTreeMap<u16, u32>,
+    free: BTreeSet<u16>,
+}
+
+impl ServicePorts {
+    pub fn new(range: RangeInclusive<u16>) -> ServicePorts {
+        ServicePorts {
+            used: BTreeMap::new(),
+            free: range.clone().filter(|port| *port != 0).collect(),
+            range,
+        }
+    }
+
+    pub fn add(&mut self, app: &App) {
+        for port in app.service_ports() {
+            *self.used.entry(port).or_default() += 1;
+            self.free.remove(&port);
+        }
+    }
+
+    pub fn remove(&mut self, app: &App) {
+        for port in app.service_ports() {
+            let count = self.used.entry(port).or_insert(1);
+            *count -= 1;
+            if *count == 0 {
+                self.used.remove(&port);
+                self.free
+                    .extend(Some(port).filter(|port| self.range.contains(port)));
+            }
+        }
+    }
+
+    /// The free ports, lowest first.
+    pub fn free(&self) -> impl Iterator<Item = u16> {
+        self.free.iter().copied()
+    }
+}
+
+/// Replaces each service port 0 of `app`: by the port that `before` had at the same index, by
+/// another one that was assigned to it, or by the next of `free`. Returns all assigned ports of the
+/// app, or `None` if too few are free.
+pub fn assign(
+    app: &mut App,
+    before: Option<&Definition>,
+    free: &mut impl Iterator<Item = u16>,
+) -> Option<Vec<u16>> {
+    let former: Vec<u16> = before.map_or_else(Vec::new, |b| b.app.service_ports().collect());
+    let was_assigned = |port: &u16| before.is_some_and(|b| b.assigned_ports.contains(port));
+    let mut ports: Vec<u16> = app.service_ports().collect();
+    let mut assigned: Vec<u16> = ports.iter().copied().filter(was_assigned).collect();
+    for index in 0..ports.len() {
+        if ports[index] != 0 {
+            continue;
+        }
+        let unused = |port: &u16| !ports.contains(port);
+        let same_place = former.get(index).copied().filter(unused);
+        let moved = || former.iter().copied().filter(was_assigned).find(unused);
+        ports[index] = same_place.or_else(moved).or_else(|| free.next())?;
+        assigned.push(ports[index]);
+    }
+    app.set_service_ports(&ports);
+    assigned.sort_unstable();
+    Some(assigned)
+}

@@ -1,0 +1,201 @@
+//! Turns a draft into the differences from the catalog, and checks the rules that concern several
+//! apps.
+
+use super::draft::Wanted;
+use super::{Catalog, Draft, dependencies, ports};
+use crate::api::{AppDifference, Error, Problem};
+use crate::definition::{Definition, GroupInfo, PathId, Version};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::wire;
+
+const CHANGE_BYTES_MAX: usize = 32 << 20;
+const CATALOG_BYTES_MAX: usize = 160 << 20;
+/// About what is stored for an app or a group besides its definition.
+const ENTRY_BYTES: usize = 600;
+
+/// A valid change that is not applied yet.
+#[derive(Debug)]
+pub struct Proposal {
+    pub version: Version,
+    /// The apps that differ, ordered by id.
+    pub apps: Vec<AppDifference>,
+    /// For each of `apps`: greater than the ranks of all apps on which it depends.
+    pub ranks: Vec<u32>,
+    /// The earlier dependencies of the groups that differ; `None` for new groups.
+    pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
+    /// Those groups, and all groups whose version changes because a member differs.
+    pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
+}
+
+impl Proposal {
+    /// Whether the request asked for what is stored already.
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+}
+
+impl Draft<'_> {
+    pub fn propose(mut self) -> Result<Proposal, Error> {
+        self.add_parents();
+        self.check_collisions();
+        if !self.problems.is_empty() {
+            return Err(Error::Invalid(self.problems));
+        }
+        let (catalog, version) = (self.catalog, self.version);
+        let mut proposal = Proposal {
+            version,
+            apps: differences(catalog, self.apps, version)?,
+            ranks: Vec::new(),
+            groups_before: Vec::new(),
+            groups: BTreeMap::new(),
+        };
+        for (id, after) in self.groups {
+            let before = catalog.groups.get(&id).map(|info| &info.dependencies);
+            if before != after.as_ref() {
+                proposal.groups_before.push((id.clone(), before.cloned()));
+                let info = after.map(|dependencies| GroupInfo {
+                    dependencies,
+                    version,
+                });
+                proposal.groups.insert(id, info);
+            }
+        }
+        let apps = proposal.apps.iter().map(|difference| &difference.id);
+        let changed = apps.chain(proposal.groups_before.iter().map(|(id, _)| id));
+        for path in changed.flat_map(PathId::ancestors) {
+            if let Some((id, info)) = catalog.groups.get_key_value(path) {
+                let touched = || {
+                    Some(GroupInfo {
+                        version,
+                        ..info.clone()
+                    })
+                };
+                proposal.groups.entry(id.clone()).or_insert_with(touched);
+            }
+        }
+        check_size(catalog, &proposal)?;
+        proposal.ranks = dependencies::ranks(catalog, &proposal)?;
+        Ok(proposal)
+    }
+
+    fn has_group(&self, id: &PathId) -> bool {
+        let drafted = self.groups.get(id).map(Option::is_some);
+        drafted.unwrap_or_else(|| self.catalog.has_group(id))
+    }
+
+    fn has_app(&self, id: &PathId) -> bool {
+        let drafted = self.apps.get(id).map(Option::is_some);
+        drafted.unwrap_or_else(|| self.catalog.app(id).is_some())
+    }
+
+    fn add_parents(&mut self) {
+        let members = present(&self.apps).chain(present(&self.groups));
+        let mut parents: BTreeSet<PathId> = members.filter_map(PathId::parent).collect();
+        while let Some(id) = parents.pop_last() {
+            if !self.has_group(&id) {
+                parents.extend(id.parent());
+                self.groups.insert(id, Some(Vec::new()));
+            }
+        }
+    }
+
+    fn check_collisions(&mut self) {
+        let members = present(&self.apps).chain(present(&self.groups));
+        let both = members.filter(|id| !id.is_root() && self.has_app(id) && self.has_group(id));
+        for id in both.cloned().collect::<BTreeSet<_>>() {
+            let wanted = self.apps.get(&id).and_then(Option::as_ref);
+            let place = wanted.map(|wanted| wanted.place.clone());
+            let message = format!("Groups and Applications may not have the same identifier: {id}");
+            self.report(Problem::new("/id", message), &place.unwrap_or_default());
+        }
+    }
+}
+
+/// The masters limit the size of a step and of the state. A write above a limit would end the term.
+fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
+    let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+    let definitions: usize = apps.map(|app| wire::encoded_len(app) + ENTRY_BYTES).sum();
+    let groups = proposal.groups.values().flatten();
+    let groups: usize = groups
+        .map(|group| wire::encoded_len(group) + ENTRY_BYTES)
+        .sum();
+    if definitions + groups > CHANGE_BYTES_MAX {
+        let message = "The change is too large to be stored at once. Send it in several parts.";
+        return Err(Error::invalid("/", message));
+    }
+    // Removals are always possible.
+    let adds = definitions > 0 || proposal.groups_before.iter().any(|(_, old)| old.is_none());
+    let entries = (catalog.apps.len() + catalog.groups.len()) * ENTRY_BYTES;
+    if adds && catalog.archive.bytes() + entries + definitions + groups > CATALOG_BYTES_MAX {
+        let message = "The store is full. Remove apps, or keep fewer versions (--zk_max_versions).";
+        return Err(Error::invalid("/", message));
+    }
+    Ok(())
+}
+
+fn present<V>(map: &BTreeMap<PathId, Option<V>>) -> impl Iterator<Item = &PathId> {
+    let present = map.iter().filter(|(_, value)| value.is_some());
+    present.map(|(id, _)| id)
+}
+
+fn differences(
+    catalog: &Catalog,
+    apps: BTreeMap<PathId, Option<Wanted>>,
+    version: Version,
+) -> Result<Vec<AppDifference>, Error> {
+    let all = apps.values().flatten();
+    let named: BTreeSet<u16> = all.flat_map(|wanted| wanted.app.service_ports()).collect();
+    let mut free = catalog.ports.free().filter(|port| !named.contains(port));
+    let mut differences = Vec::new();
+    for (id, wanted) in apps {
+        let before = catalog.app(&id);
+        let after = match wanted {
+            Some(wanted) => Some(define(wanted, before, version, &mut free)?),
+            None => None,
+        };
+        if before.map(|before| before.version) != after.as_ref().map(|after| after.version) {
+            let before = before.cloned();
+            differences.push(AppDifference { id, before, after });
+        }
+    }
+    Ok(differences)
+}
+
+/// The app's next version, or `before` if nothing differs.
+fn define(
+    wanted: Wanted,
+    before: Option<&Arc<Definition>>,
+    version: Version,
+    free: &mut impl Iterator<Item = u16>,
+) -> Result<Arc<Definition>, Error> {
+    let mut app = wanted.app;
+    let Some(assigned_ports) = ports::assign(&mut app, before.map(|b| &**b), free) else {
+        let message = "All service ports are in use. Name a port, or widen the range with \
+                       --local_port_min and --local_port_max.";
+        let problem = Problem::new("/ports", message).under(&wanted.place);
+        return Err(Error::Invalid(alloc::vec![problem]));
+    };
+    let restarted_at = wanted.restarted_at.or(before.map(|b| b.restarted_at));
+    let mut definition = Definition {
+        app: Arc::new(app),
+        version,
+        last_scaling_at: version,
+        last_config_change_at: version,
+        restarted_at: restarted_at.unwrap_or(version),
+        assigned_ports,
+    };
+    let before = before.filter(|before| before.restarted_at == definition.restarted_at);
+    if let Some(before) = before.filter(|before| before.app.same_tasks(&definition.app)) {
+        if before.app == definition.app {
+            return Ok(Arc::clone(before));
+        }
+        definition.last_config_change_at = before.last_config_change_at;
+        if before.app.instances == definition.app.instances {
+            definition.last_scaling_at = before.last_scaling_at;
+        }
+    }
+    Ok(Arc::new(definition))
+}

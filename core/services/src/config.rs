@@ -1,0 +1,50 @@
+//! The settings of the scheduler.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::RangeInclusive;
+use core::time::Duration;
+use tepui_core::resources::Role;
+
+/// The settings. Marathon's names for them are given in brackets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// The framework's role (`mesos_role`). Persistent volumes need another one than `*`.
+    pub role: Role,
+    /// The framework's principal, which owns its reservations.
+    pub principal: Option<String>,
+    /// For apps that name none (`default_accepted_resource_roles`). Empty accepts all.
+    pub accepted_roles: Vec<Role>,
+    /// From where service ports are assigned (`local_port_min`, `local_port_max`).
+    pub service_ports: RangeInclusive<u16>,
+    /// Put before the names of `HOST` and the `PORT` variables (`env_vars_prefix`).
+    pub env_prefix: String,
+    /// For how long a running task with ports is shown as `TASK_KILLING` before it receives a
+    /// signal, so that load balancers stop sending requests to it.
+    pub drain: Duration,
+    /// A task that is not running after this time is replaced (`task_launch_timeout`).
+    pub launch_timeout: Duration,
+    /// A reservation that was never seen is given up after this time (`task_reservation_timeout`).
+    pub reservation_timeout: Duration,
+    /// How many versions of each app, and of the groups, are kept (`zk_max_versions`).
+    pub versions_max: usize,
+    /// How many deployments may run at once (`max_running_deployments`).
+    pub deployments_max: usize,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        Config {
+            role: Role::any(),
+            principal: None,
+            accepted_roles: Vec::new(),
+            service_ports: 10_000..=20_000,
+            env_prefix: String::new(),
+            drain: Duration::from_secs(1),
+            launch_timeout: Duration::from_secs(300),
+            reservation_timeout: Duration::from_secs(20),
+            versions_max: 50,
+            deployments_max: 20_000,
+        }
+    }
+}

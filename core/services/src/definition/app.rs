@@ -1,0 +1,239 @@
+//! The definition of an app.
+
+use super::{
+    Backoff, HealthCheck, KillSelection, PathId, ReadinessCheck, UnreachableStrategy,
+    UpgradeStrategy,
+};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::resources::{Role, Scalar};
+use tepui_workload::{Constraint, Container, Fetch, Network, Port, VolumeSource};
+
+/// With the value `true`, a task of the app starts only after the previous one has ended.
+pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
+
+/// An app. A change of a field up to `every_agent` replaces the tasks; the later ones do not.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct App {
+    /// The id.
+    pub id: PathId,
+    /// A line for `/bin/sh -c`.
+    pub cmd: Option<String>,
+    /// A program and its arguments, or the arguments of the image's entry point. Not with `cmd`.
+    pub args: Vec<String>,
+    /// The user that runs the tasks; the framework's if missing.
+    pub user: Option<String>,
+    /// Overrides the variables that the scheduler sets.
+    pub env: BTreeMap<String, String>,
+    /// For each task; at least 0.001.
+    pub cpus: Scalar,
+    /// For each task, in MiB.
+    pub mem: Scalar,
+    /// For each sandbox, in MiB.
+    pub disk: Scalar,
+    /// For each task.
+    pub gpus: u32,
+    /// The path of a custom executor; empty or `//cmd` for the agent's own.
+    pub executor: String,
+    /// The container, with its volumes.
+    pub container: Option<Container>,
+    /// The networks that the tasks join.
+    pub network: Network,
+    /// `portDefinitions` on the host's network, where only `service_port` (their `port`),
+    /// `protocol`, `name` and `labels` count. `portMappings` on other networks. A `service_port` of
+    /// 0 is assigned by the scheduler.
+    pub ports: Vec<Port>,
+    /// On the host's network, the service ports are also the host ports.
+    pub require_ports: bool,
+    /// Files for the sandbox.
+    pub fetch: Vec<Fetch>,
+    /// All must hold.
+    pub constraints: Vec<Constraint>,
+    /// Only resources of these roles are used. Empty for the scheduler's default.
+    pub accepted_roles: Vec<Role>,
+    /// A task is healthy if all pass.
+    pub health_checks: Vec<HealthCheck>,
+    /// Runs one task on every agent that satisfies the constraints, unless `instances` is 0.
+    pub every_agent: bool,
+    /// The wanted number of tasks.
+    pub instances: u32,
+    /// If given, it must be the scheduler's role.
+    pub role: Option<Role>,
+    /// At most one.
+    pub readiness_checks: Vec<ReadinessCheck>,
+    /// Apps and groups that are deployed first.
+    pub dependencies: Vec<PathId>,
+    /// For load balancers and other tools. A task has those of the time of its launch.
+    pub labels: BTreeMap<String, String>,
+    /// The delay after failures.
+    pub backoff: Backoff,
+    /// With persistent volumes the caller's default is [`UpgradeStrategy::RESIDENT`].
+    pub upgrade: UpgradeStrategy,
+    /// Which tasks are killed first.
+    pub kill_selection: KillSelection,
+    /// With persistent volumes it must be [`UnreachableStrategy::Disabled`].
+    pub unreachable: UnreachableStrategy,
+    /// The time between SIGTERM and SIGKILL; the agent's default if missing.
+    pub kill_grace: Option<Duration>,
+}
+
+impl App {
+    /// An app with Marathon's defaults. It is invalid until it has a command or an image.
+    #[must_use]
+    pub fn new(id: PathId) -> App {
+        App {
+            id,
+            cmd: None,
+            args: Vec::new(),
+            user: None,
+            env: BTreeMap::new(),
+            cpus: Scalar::from_units(1),
+            mem: Scalar::from_units(128),
+            disk: Scalar::from_units(0),
+            gpus: 0,
+            executor: String::new(),
+            container: None,
+            network: Network::Host,
+            ports: vec![Port::default()],
+            require_ports: false,
+            fetch: Vec::new(),
+            constraints: Vec::new(),
+            accepted_roles: Vec::new(),
+            health_checks: Vec::new(),
+            every_agent: false,
+            instances: 1,
+            role: None,
+            readiness_checks: Vec::new(),
+            dependencies: Vec::new(),
+            labels: BTreeMap::new(),
+            backoff: Backoff::DEFAULT,
+            upgrade: UpgradeStrategy::DEFAULT,
+            kill_selection: KillSelection::default(),
+            unreachable: UnreachableStrategy::DEFAULT,
+            kill_grace: None,
+        }
+    }
+
+    /// The service port of each port.
+    pub fn service_ports(&self) -> impl Iterator<Item = u16> + use<'_> {
+        self.ports.iter().map(|port| port.service_port)
+    }
+
+    pub(crate) fn set_service_ports(&mut self, numbers: &[u16]) {
+        for (port, number) in self.ports.iter_mut().zip(numbers) {
+            port.service_port = *number;
+        }
+    }
+
+    /// Whether the app has persistent volumes.
+    #[must_use]
+    pub fn is_resident(&self) -> bool {
+        let mut volumes = self.container.iter().flat_map(|own| &own.volumes);
+        volumes.any(|volume| matches!(volume.source, VolumeSource::Persistent(_)))
+    }
+
+    /// Whether the app has the [`SINGLE_INSTANCE_LABEL`].
+    #[must_use]
+    pub fn is_single_instance(&self) -> bool {
+        let label = self.labels.get(SINGLE_INSTANCE_LABEL);
+        label.is_some_and(|value| value == "true")
+    }
+
+    /// The name of the container's image.
+    #[must_use]
+    pub fn image(&self) -> Option<&str> {
+        self.container.as_ref()?.image.as_deref()
+    }
+
+    /// The path of the custom executor.
+    pub(crate) fn custom_executor(&self) -> Option<&str> {
+        Some(&*self.executor).filter(|path| !matches!(*path, "" | "//cmd"))
+    }
+
+    /// Gives equal meanings equal values.
+    pub(crate) fn normalise(&mut self) {
+        // Forms send empty texts for fields that were not filled in.
+        self.user.take_if(|user| user.is_empty());
+        for port in &mut self.ports {
+            port.name.take_if(|name| name.is_empty());
+            match self.network {
+                Network::Host => (port.container_port, port.host_port) = (0, Some(0)),
+                Network::Bridge => port.host_port = port.host_port.or(Some(0)),
+                Network::Named(_) | Network::None => {}
+            }
+        }
+        for check in &mut self.health_checks {
+            check.normalise(self.ports.len());
+        }
+        self.dependencies.sort();
+        self.dependencies.dedup();
+        self.accepted_roles.sort();
+        self.accepted_roles.dedup();
+    }
+
+    /// Whether a task of `other` is as good as one of this app.
+    #[must_use]
+    pub fn same_tasks(&self, other: &App) -> bool {
+        // No `..` here: a new field must be put on one of the two sides.
+        let App {
+            id,
+            cmd,
+            args,
+            user,
+            env,
+            cpus,
+            mem,
+            disk,
+            gpus,
+            executor: _,
+            container,
+            network,
+            ports: _,
+            require_ports: _,
+            fetch,
+            constraints,
+            accepted_roles,
+            health_checks,
+            every_agent,
+            instances: _,
+            role: _,
+            readiness_checks: _,
+            dependencies: _,
+            labels: _,
+            backoff: _,
+            upgrade: _,
+            kill_selection: _,
+            unreachable: _,
+            kill_grace: _,
+        } = other;
+        (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
+            && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
+            && (container, network, fetch) == (&self.container, &self.network, &self.fetch)
+            && (accepted_roles, *every_agent) == (&self.accepted_roles, self.every_agent)
+            && same_members(constraints, &self.constraints)
+            && *health_checks == self.health_checks
+            && other.custom_executor() == self.custom_executor()
+            && self.same_ports(other)
+    }
+
+    /// Only a task on the host's network sees its service ports, in variables such as `PORT_8080`.
+    fn same_ports(&self, other: &App) -> bool {
+        if self.network == Network::Host {
+            return self.ports == other.ports && self.require_ports == other.require_ports;
+        }
+        let visible = |port: &Port| Port {
+            service_port: 0,
+            ..port.clone()
+        };
+        let own = self.ports.iter().map(visible);
+        own.eq(other.ports.iter().map(visible))
+    }
+}
+
+fn same_members<T: PartialEq>(one: &[T], other: &[T]) -> bool {
+    one.iter().all(|item| other.contains(item)) && other.iter().all(|item| one.contains(item))
+}

@@ -1,0 +1,143 @@
+//! Health checks and readiness checks.
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// How a task's health is checked, and by which component.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HealthProtocol {
+    /// By the leader; passes with a status from 200 to 399.
+    Http,
+    /// The same over TLS.
+    Https,
+    /// By the leader; passes if the connection is accepted.
+    Tcp,
+    /// By the agent; passes if the command exits with 0.
+    Command,
+    /// Like `Http`, by the agent.
+    MesosHttp,
+    /// Like `Https`, by the agent.
+    MesosHttps,
+    /// Like `Tcp`, by the agent.
+    MesosTcp,
+}
+
+impl HealthProtocol {
+    /// Whether the agent makes the check.
+    #[must_use]
+    pub const fn is_by_agent(self) -> bool {
+        !matches!(self, Self::Http | Self::Https | Self::Tcp)
+    }
+
+    /// Whether the check has a path.
+    #[must_use]
+    pub const fn has_path(self) -> bool {
+        !matches!(self, Self::Tcp | Self::MesosTcp | Self::Command)
+    }
+}
+
+/// A check that runs for the whole life of a task. The default has Marathon's values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCheck {
+    /// The protocol.
+    pub protocol: HealthProtocol,
+    /// Normalised to `/` if missing, and to `None` for protocols without a path.
+    pub path: Option<String>,
+    /// The shell line of a `Command` check.
+    pub command: Option<String>,
+    /// The index among the app's ports. Normalised to 0 if `port` is missing too, and the app has
+    /// exactly one port.
+    pub port_index: Option<u32>,
+    /// A fixed port, in place of `port_index`.
+    pub port: Option<u16>,
+    /// Failures are ignored for this long after the start, until the first success.
+    pub grace_period: Duration,
+    /// The time between two checks.
+    pub interval: Duration,
+    /// A check fails if it takes longer.
+    pub timeout: Duration,
+    /// The task is killed after this many failures in a row; never if 0.
+    pub max_consecutive_failures: u32,
+    /// The wait before an agent's first check.
+    pub delay: Duration,
+    /// Whether a status from 100 to 199 is neither a success nor a failure.
+    pub ignore_http_1xx: bool,
+}
+
+impl Default for HealthCheck {
+    fn default() -> HealthCheck {
+        HealthCheck {
+            protocol: HealthProtocol::Http,
+            path: None,
+            command: None,
+            port_index: None,
+            port: None,
+            grace_period: Duration::from_secs(300),
+            interval: Duration::from_secs(60),
+            timeout: Duration::from_secs(20),
+            max_consecutive_failures: 3,
+            delay: Duration::from_secs(15),
+            ignore_http_1xx: false,
+        }
+    }
+}
+
+impl HealthCheck {
+    /// Resets the fields that the protocol does not use, so that they cannot cause a restart.
+    pub(super) fn normalise(&mut self, ports: usize) {
+        let path = self.path.take().unwrap_or_else(|| "/".into());
+        self.path = self.protocol.has_path().then_some(path);
+        self.ignore_http_1xx &= self.protocol.has_path() && !self.protocol.is_by_agent();
+        if !self.protocol.is_by_agent() {
+            self.delay = HealthCheck::default().delay;
+        }
+        if self.protocol == HealthProtocol::Command {
+            (self.port, self.port_index) = (None, None);
+            return;
+        }
+        self.command = None;
+        if self.port.is_none() && ports == 1 {
+            self.port_index.get_or_insert(0);
+        }
+    }
+}
+
+/// A check that a new task must pass once before a deployment continues. The default has
+/// Marathon's values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadinessCheck {
+    /// For display only.
+    pub name: String,
+    /// HTTPS in place of HTTP.
+    pub https: bool,
+    /// The path.
+    pub path: String,
+    /// The name of one of the app's ports.
+    pub port_name: String,
+    /// The time between two checks.
+    pub interval: Duration,
+    /// A check fails if it takes longer.
+    pub timeout: Duration,
+    /// The status codes that pass.
+    pub statuses: Vec<u16>,
+    /// Whether the last response is kept for display.
+    pub preserve_last_response: bool,
+}
+
+impl Default for ReadinessCheck {
+    fn default() -> ReadinessCheck {
+        ReadinessCheck {
+            name: "readinessCheck".into(),
+            https: false,
+            path: "/".into(),
+            port_name: "http-api".into(),
+            interval: Duration::from_secs(30),
+            timeout: Duration::from_secs(10),
+            statuses: vec![200],
+            preserve_last_response: false,
+        }
+    }
+}

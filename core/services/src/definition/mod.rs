@@ -1,0 +1,18 @@
+//! What users define: apps and groups.
+
+mod app;
+mod checks;
+mod path;
+mod policies;
+mod ratio;
+mod validate;
+mod version;
+
+pub use app::{App, SINGLE_INSTANCE_LABEL};
+pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
+pub use path::{PATH_BYTES_MAX, PathError, PathId};
+pub use policies::{Backoff, KillSelection, UnreachableStrategy, UpgradeStrategy};
+pub use ratio::Ratio;
+pub(crate) use validate::DEPENDENCIES_MAX;
+pub(crate) use version::GroupInfo;
+pub use version::{Definition, Group, Version};

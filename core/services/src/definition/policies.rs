@@ -1,0 +1,118 @@
+//! Rules for the scheduler. Tasks cannot see them, so a change replaces no task.
+
+use super::Ratio;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// How many tasks an app has while its tasks are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeStrategy {
+    /// The share of `instances` that stays healthy, from 0 to 1.
+    pub minimum_health_capacity: Ratio,
+    /// The share of `instances` that may run in addition, from 0 to 1.
+    pub maximum_over_capacity: Ratio,
+}
+
+impl UpgradeStrategy {
+    /// Starts all new tasks before it kills old ones.
+    pub const DEFAULT: UpgradeStrategy = UpgradeStrategy {
+        minimum_health_capacity: Ratio::ONE,
+        maximum_over_capacity: Ratio::ONE,
+    };
+
+    /// The default of apps with persistent volumes.
+    pub const RESIDENT: UpgradeStrategy = UpgradeStrategy {
+        minimum_health_capacity: Ratio::percent(50),
+        maximum_over_capacity: Ratio::ZERO,
+    };
+
+    /// How many of `instances` stay healthy.
+    #[must_use]
+    pub fn min_healthy(self, instances: usize) -> usize {
+        self.minimum_health_capacity.ceil(instances as u64) as usize
+    }
+
+    /// How many tasks may exist at once. If this is not more than [`Self::min_healthy`], an upgrade
+    /// needs one more.
+    #[must_use]
+    pub fn capacity(self, instances: usize) -> usize {
+        instances + self.maximum_over_capacity.floor(instances as u64) as usize
+    }
+}
+
+/// How long launches are delayed after tasks have failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backoff {
+    /// The delay after the first failure.
+    pub first: Duration,
+    /// Each further failure multiplies the delay by this factor, which is at least 1.
+    pub factor: Ratio,
+    /// The longest delay.
+    pub max: Duration,
+}
+
+impl Backoff {
+    /// Marathon's values.
+    pub const DEFAULT: Backoff = Backoff {
+        first: Duration::from_secs(1),
+        factor: Ratio::percent(115),
+        max: Duration::from_secs(300),
+    };
+
+    /// The delay that follows `previous`.
+    #[must_use]
+    pub fn next(self, previous: Option<Duration>) -> Duration {
+        let grown = |delay: Duration| {
+            let nanos = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
+            Duration::from_nanos(self.factor.floor(nanos))
+        };
+        previous.map_or(self.first, grown).min(self.max)
+    }
+}
+
+/// Which of several equal tasks is killed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KillSelection {
+    /// The one that was launched last.
+    #[default]
+    YoungestFirst,
+    /// The one that was launched first.
+    OldestFirst,
+}
+
+/// What happens to a task whose agent is unreachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnreachableStrategy {
+    /// It is never replaced. The default of apps with persistent volumes.
+    Disabled,
+    /// It is replaced.
+    Enabled {
+        /// After this time a replacement is started.
+        inactive_after: Duration,
+        /// After this time the task is forgotten, and killed if it returns.
+        expunge_after: Duration,
+    },
+}
+
+impl UnreachableStrategy {
+    /// Replaces the task at once.
+    pub const DEFAULT: UnreachableStrategy = UnreachableStrategy::Enabled {
+        inactive_after: Duration::ZERO,
+        expunge_after: Duration::ZERO,
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_delay_reaches_its_limit_at_the_42nd_failure() {
+        let next = |delay: &Duration| Some(Backoff::DEFAULT.next(Some(*delay)));
+        let delays = core::iter::successors(Some(Backoff::DEFAULT.next(None)), next);
+        let millis: alloc::vec::Vec<_> = delays.take(43).map(|d| d.as_millis()).collect();
+        assert_eq!(millis[..4], [1000, 1150, 1322, 1520]);
+        assert!(millis[40] < 300_000);
+        assert_eq!(millis[41..], [300_000; 2]);
+    }
+}

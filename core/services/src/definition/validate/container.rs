@@ -1,0 +1,160 @@
+//! The rules for containers and volumes.
+
+use super::Rules;
+use crate::definition::{App, Ratio, UnreachableStrategy};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_core::resources::Role;
+use tepui_workload::{
+    Container, ContainerKind, DiskKind, Network, PersistentVolume, Port, Volume, VolumeSource,
+};
+
+const VOLUMES_MAX: usize = 100;
+/// One pebibyte.
+const VOLUME_MIB_MAX: u64 = 1 << 30;
+
+impl Rules<'_> {
+    pub(super) fn container(&mut self) {
+        let Some(container) = &self.app.container else {
+            return;
+        };
+        let is_docker = container.kind == ContainerKind::Docker;
+        let image = container.image.as_deref();
+        let message = "must be given if the type is DOCKER";
+        self.require(image.is_some() || !is_docker, "/container/docker", message);
+        let is_name = |image: &str| !image.is_empty() && !image.contains(char::is_whitespace);
+        let message = "must not be empty or contain spaces";
+        self.require(
+            image.is_none_or(is_name),
+            "/container/docker/image",
+            message,
+        );
+        if is_docker {
+            let message = "GPUs need a container of type MESOS";
+            self.require(self.app.gpus == 0, "/gpus", message);
+        } else {
+            let message = "is only supported if the type is DOCKER";
+            let path = "/container/docker/parameters";
+            self.require(container.parameters.is_empty(), path, message);
+            self.require(
+                !container.privileged,
+                "/container/docker/privileged",
+                message,
+            );
+        }
+        for (index, (key, _)) in container.parameters.iter().enumerate() {
+            let path = format!("/container/docker/parameters({index})/key");
+            self.require(!key.is_empty(), &path, "must not be empty");
+        }
+        if !self.at_most(container.volumes.len(), VOLUMES_MAX, "/container/volumes") {
+            return;
+        }
+        let mut paths = BTreeSet::new();
+        for (index, volume) in container.volumes.iter().enumerate() {
+            let place = format!("/container/volumes({index})");
+            let path = format!("{place}/containerPath");
+            self.require(
+                !volume.container_path.is_empty(),
+                &path,
+                "must not be empty",
+            );
+            let is_new = paths.insert(&volume.container_path);
+            self.require(is_new, &path, "must differ from those of the other volumes");
+            match &volume.source {
+                VolumeSource::Host(host) => {
+                    let path = format!("{place}/hostPath");
+                    self.require(!host.is_empty(), &path, "must not be empty");
+                }
+                VolumeSource::Persistent(space) => self.persistent(volume, space, &place),
+            }
+        }
+    }
+
+    fn persistent(&mut self, volume: &Volume, space: &PersistentVolume, place: &str) {
+        let name = &volume.container_path;
+        self.require(
+            !name.contains('/') && name != "." && name != "..",
+            &format!("{place}/containerPath"),
+            "must be one name without a slash, and not '.' or '..'",
+        );
+        self.require(!volume.read_only, &format!("{place}/mode"), "must be RW");
+        self.require(
+            (1..=VOLUME_MIB_MAX).contains(&space.size_mib),
+            &format!("{place}/persistent/size"),
+            &format!("must be above 0 and at most {VOLUME_MIB_MAX}"),
+        );
+        let fits = |most| space.disk == DiskKind::Mount && most >= space.size_mib;
+        self.require(
+            space.size_max_mib.is_none_or(fits),
+            &format!("{place}/persistent/maxSize"),
+            "is only allowed for the type mount, and must not be less than size",
+        );
+    }
+
+    pub(super) fn residency(&mut self, before: Option<&App>) {
+        let app = self.app;
+        if let Some(before) = before.filter(|before| before.is_resident() || app.is_resident()) {
+            self.same_reservation(before);
+        }
+        if !app.is_resident() {
+            return;
+        }
+        self.require(
+            !self.config.role.is_any(),
+            "/container/volumes",
+            "Persistent volumes need a role: start the scheduler with --mesos_role.",
+        );
+        self.require(
+            app.unreachable == UnreachableStrategy::Disabled,
+            "/unreachableStrategy",
+            "unreachableStrategy must be disabled for resident tasks",
+        );
+        self.require(
+            app.upgrade.maximum_over_capacity == Ratio::ZERO,
+            "/upgradeStrategy/maximumOverCapacity",
+            "must be 0 with persistent volumes",
+        );
+        self.require(
+            app.accepted_roles.is_empty() || app.accepted_roles.iter().any(Role::is_any),
+            "/acceptedResourceRoles",
+            "must contain * with persistent volumes, which are made from unreserved resources",
+        );
+        self.require(
+            !app.every_agent,
+            "/container/volumes",
+            "An app on every agent cannot have persistent volumes: use a hostPath.",
+        );
+    }
+
+    /// Each instance has reserved exactly its resources, so they cannot change.
+    fn same_reservation(&mut self, before: &App) {
+        let app = self.app;
+        self.require(
+            volumes(app) == volumes(before),
+            "/container/volumes",
+            "Persistent volumes can not be changed!",
+        );
+        let amounts = |app: &App| (app.cpus, app.mem, app.disk, app.gpus);
+        self.require(
+            amounts(app) == amounts(before) && same_host_ports(app, before),
+            "/",
+            "Resident Tasks may not change resource requirements!",
+        );
+    }
+}
+
+fn volumes(app: &App) -> Vec<(String, PersistentVolume)> {
+    let container = app.container.as_ref();
+    container.map_or_else(Vec::new, Container::persistent_volumes)
+}
+
+fn same_host_ports(app: &App, before: &App) -> bool {
+    let are_required = |app: &App| app.require_ports && app.network == Network::Host;
+    let mut numbers = app.service_ports().zip(before.service_ports());
+    Port::needed(&app.ports) == Port::needed(&before.ports)
+        && are_required(app) == are_required(before)
+        // A port 0 keeps its number.
+        && (!are_required(app) || numbers.all(|(new, old)| new == 0 || new == old))
+}

@@ -1,0 +1,184 @@
+//! The rules for one app. The paths are those of Marathon's JSON.
+
+mod checks;
+mod container;
+mod network;
+
+use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
+use crate::Config;
+use crate::api::Problem;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use tepui_core::wire;
+
+/// The most dependencies of one app or group.
+pub const DEPENDENCIES_MAX: usize = 1_000;
+const INSTANCES_MAX: u32 = 1_000_000;
+const CONSTRAINTS_MAX: usize = 100;
+/// The size of one stored definition.
+const APP_BYTES_MAX: usize = 512 << 10;
+/// The API's paths would be ambiguous with these.
+const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
+
+struct Rules<'a> {
+    app: &'a App,
+    config: &'a Config,
+    problems: Vec<Problem>,
+}
+
+impl App {
+    /// All rules that the normalised app breaks. `before` is the definition that it would replace.
+    pub(crate) fn problems(&self, before: Option<&App>, config: &Config) -> Vec<Problem> {
+        let mut rules = Rules {
+            app: self,
+            config,
+            problems: Vec::new(),
+        };
+        // The other rules may take long for a huge definition.
+        if wire::encoded_len(self) > APP_BYTES_MAX {
+            let message = format!("The app must not be larger than {APP_BYTES_MAX} bytes.");
+            return alloc::vec![Problem::new("/", message)];
+        }
+        rules.identity();
+        rules.command();
+        rules.resources();
+        rules.constraints();
+        rules.policies();
+        rules.networks();
+        rules.ports();
+        rules.container();
+        rules.residency(before);
+        rules.health_checks();
+        rules.readiness_checks();
+        rules.problems
+    }
+}
+
+impl Rules<'_> {
+    fn require(&mut self, holds: bool, path: &str, message: &str) {
+        if !holds {
+            self.problems.push(Problem::new(path, message));
+        }
+    }
+
+    fn at_most(&mut self, count: usize, most: usize, path: &str) -> bool {
+        if count > most {
+            let message = format!("must not have more than {most} entries");
+            self.problems.push(Problem::new(path, message));
+        }
+        count <= most
+    }
+
+    fn identity(&mut self) {
+        let app = self.app;
+        let name = app.id.parts().next_back();
+        self.require(name.is_some(), "/id", "must not be empty or the root group");
+        self.require(
+            !name.is_some_and(|name| RESERVED_NAMES.contains(&name)),
+            "/id",
+            "must not end with any of the following reserved keywords: restart, tasks, versions",
+        );
+        self.at_most(app.dependencies.len(), DEPENDENCIES_MAX, "/dependencies");
+        let role = &self.config.role;
+        if let Some(other) = app.role.as_ref().filter(|other| *other != role) {
+            let message = format!("got {other}, expected the scheduler's role {role}");
+            self.problems.push(Problem::new("/role", message));
+        }
+        let accepted = &app.accepted_roles;
+        if !accepted.is_empty() && !accepted.iter().any(|one| one.is_any() || one.covers(role)) {
+            let message = format!("must contain * or the scheduler's role, which is {role}");
+            (self.problems).push(Problem::new("/acceptedResourceRoles", message));
+        }
+    }
+
+    fn command(&mut self) {
+        let app = self.app;
+        let (has_cmd, has_args) = (app.cmd.is_some(), !app.args.is_empty());
+        self.require(
+            !(has_cmd && has_args) && (has_cmd || has_args || app.image().is_some()),
+            "/",
+            "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'.",
+        );
+        let is_blank = app.cmd.as_ref().is_some_and(|cmd| cmd.trim().is_empty());
+        self.require(!is_blank, "/cmd", "must not be empty");
+        // The operating system cannot pass such texts to a process.
+        let no_nul = |text: &String| !text.contains('\0');
+        let message = "must not contain the character NUL";
+        self.require(app.cmd.iter().all(no_nul), "/cmd", message);
+        self.require(app.args.iter().all(no_nul), "/args", message);
+        self.require(app.env.values().all(no_nul), "/env", message);
+        self.require(app.user.iter().all(no_nul), "/user", message);
+        let is_name = |name: &String| !name.is_empty() && !name.contains(['=', '\0']);
+        let message = "names of variables must not be empty or contain '='";
+        self.require(app.env.keys().all(is_name), "/env", message);
+        if let Some(path) = app.custom_executor() {
+            let is_path = !path.contains("//") && !path.contains('\0') && !path.ends_with('/');
+            self.require(is_path, "/executor", "must be empty, '//cmd' or a path");
+        }
+        for (index, file) in app.fetch.iter().enumerate() {
+            let forbidden = |c: char| c.is_control() || " \"<>\\^`{|}".contains(c);
+            let is_uri = !file.uri.is_empty() && !file.uri.contains(forbidden);
+            let path = format!("/fetch({index})/uri");
+            self.require(is_uri, &path, "URI has invalid syntax.");
+            let leaves = |to: &String| to.starts_with('/') || to.split('/').any(|p| p == "..");
+            let path = format!("/fetch({index})/destPath");
+            let message = "must be a relative path within the sandbox";
+            self.require(!file.output_file.iter().any(leaves), &path, message);
+        }
+    }
+
+    fn resources(&mut self) {
+        let app = self.app;
+        self.require(app.cpus.milli() > 0, "/cpus", "must be at least 0.001");
+        if app.instances > INSTANCES_MAX {
+            let message = format!("got {}, expected at most {INSTANCES_MAX}", app.instances);
+            self.problems.push(Problem::new("/instances", message));
+        }
+    }
+
+    fn constraints(&mut self) {
+        let constraints = &self.app.constraints;
+        if !self.at_most(constraints.len(), CONSTRAINTS_MAX, "/constraints") {
+            return;
+        }
+        for (index, constraint) in constraints.iter().enumerate() {
+            if let Err(error) = constraint.validate() {
+                let path = format!("/constraints({index})");
+                self.problems.push(Problem::new(path, error.to_string()));
+            }
+        }
+    }
+
+    fn policies(&mut self) {
+        let app = self.app;
+        let (minimum, over) = (
+            app.upgrade.minimum_health_capacity,
+            app.upgrade.maximum_over_capacity,
+        );
+        let message = "must be between 0 and 1";
+        let path = "/upgradeStrategy/minimumHealthCapacity";
+        self.require(minimum <= Ratio::ONE, path, message);
+        let path = "/upgradeStrategy/maximumOverCapacity";
+        self.require(over <= Ratio::ONE, path, message);
+        let grows = app.backoff.factor >= Ratio::ONE;
+        self.require(grows, "/backoffFactor", "must be at least 1");
+        if let UnreachableStrategy::Enabled {
+            inactive_after,
+            expunge_after,
+        } = app.unreachable
+        {
+            let message = "inactiveAfterSeconds must be less or equal to expungeAfterSeconds";
+            let is_ordered = inactive_after <= expunge_after;
+            self.require(is_ordered, "/unreachableStrategy", message);
+        }
+        if app.is_single_instance() {
+            let with = format!("with the label {SINGLE_INSTANCE_LABEL}");
+            let is_one = app.instances <= 1 && !app.every_agent;
+            self.require(is_one, "/instances", &format!("must be 0 or 1 {with}"));
+            let message = format!("both capacities must be 0 {with}");
+            let is_zero = minimum == Ratio::ZERO && over == Ratio::ZERO;
+            self.require(is_zero, "/upgradeStrategy", &message);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The rules for networks and ports.
+
+use super::Rules;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use tepui_workload::{ContainerKind, Network, Port, Protocol};
+
+const PORTS_MAX: usize = 1_000;
+
+fn are_unique<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
+    let mut seen = BTreeSet::new();
+    items.all(|item| seen.insert(item))
+}
+
+/// A number may occur once for TCP and once for UDP.
+fn are_distinct(ports: &[Port], number: impl Fn(&Port) -> u16) -> bool {
+    [Protocol::Udp, Protocol::Tcp].into_iter().all(|without| {
+        let others = ports.iter().filter(|port| port.protocol != without);
+        are_unique(others.map(&number).filter(|number| *number != 0))
+    })
+}
+
+impl Rules<'_> {
+    pub(super) fn networks(&mut self) {
+        let app = self.app;
+        let kind = app.container.as_ref().map(|container| container.kind);
+        let is_docker = kind == Some(ContainerKind::Docker);
+        match &app.network {
+            Network::Host | Network::Bridge => {}
+            Network::None => {
+                let message = "only a container of type DOCKER can run without a network";
+                self.require(is_docker, "/networks", message);
+                let message = "must be empty if the container has no network";
+                self.require(app.ports.is_empty(), "/container/portMappings", message);
+            }
+            Network::Named(networks) => {
+                let names = || networks.iter().map(|network| &network.name);
+                let are_named = !networks.is_empty() && names().all(|name| !name.is_empty());
+                let message = "networks of mode 'container' must have a name";
+                self.require(are_named, "/networks", message);
+                let message = "Duplicate networks are not allowed";
+                self.require(are_unique(names()), "/networks", message);
+                let message = "a container of type DOCKER may only join one network";
+                self.require(!is_docker || networks.len() <= 1, "/networks", message);
+            }
+        }
+    }
+
+    pub(super) fn ports(&mut self) {
+        let app = self.app;
+        let is_host = app.network == Network::Host;
+        let path = match is_host {
+            true => "/portDefinitions",
+            false => "/container/portMappings",
+        };
+        if !self.at_most(app.ports.len(), PORTS_MAX, path) {
+            return;
+        }
+        let names = app.ports.iter().filter_map(|port| port.name.as_ref());
+        self.require(are_unique(names), path, "Port names must be unique.");
+        if is_host {
+            let numbers = app.service_ports().filter(|port| *port != 0);
+            self.require(are_unique(numbers), path, "Ports must be unique.");
+        } else {
+            let distinct = are_distinct(&app.ports, |port| port.service_port);
+            self.require(distinct, path, "Service ports must be unique.");
+            let host_ports = Port::needed(&app.ports).into_iter();
+            let message = "Host ports must be unique. Use the protocol 'udp,tcp' for both.";
+            self.require(are_unique(host_ports.filter(|p| *p != 0)), path, message);
+        }
+        for (index, port) in app.ports.iter().enumerate() {
+            let allowed = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_');
+            let is_name = port.name.iter().all(|name| name.chars().all(allowed));
+            let message = "must consist of lower-case letters, digits, hyphens and underscores";
+            self.require(is_name, &format!("{path}({index})/name"), message);
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The deployments that have not ended, and the locks on their apps.
+
+mod plan;
+
+pub use plan::plan;
+
+use crate::Writes;
+use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
+use crate::catalog::Archive;
+use crate::definition::{PathId, Version};
+use crate::keys::{self, DEPLOYMENT, STEP, key};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::wire::{self, DecodeError};
+
+/// The earlier dependencies of groups; `None` for a group that did not exist.
+type GroupsBefore = Vec<(PathId, Option<Vec<PathId>>)>;
+
+#[derive(Debug, Default)]
+pub struct Deployments {
+    running: BTreeMap<DeploymentId, Running>,
+    /// Each app's deployment, and whether it replaces the app's tasks.
+    locks: BTreeMap<PathId, (DeploymentId, bool)>,
+}
+
+#[derive(Debug)]
+pub struct Running {
+    pub plan: Arc<Deployment>,
+    pub groups_before: GroupsBefore,
+    step: usize,
+    /// The apps whose action in this step is not finished.
+    open: BTreeSet<PathId>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    version: Version,
+    steps: Vec<Vec<Action>>,
+    /// The versions before and after.
+    apps: Vec<(PathId, Option<Version>, Option<Version>)>,
+    groups_before: GroupsBefore,
+}
+
+impl Running {
+    pub fn step(&self) -> usize {
+        self.step
+    }
+
+    pub fn actions(&self) -> &[Action] {
+        &self.plan.steps[self.step]
+    }
+
+    pub fn open(&self) -> impl ExactSizeIterator<Item = &PathId> {
+        self.open.iter()
+    }
+
+    /// The references of this deployment to definitions in the archive.
+    pub fn references(&self) -> impl Iterator<Item = (&PathId, Version)> {
+        let apps = self.plan.apps.iter();
+        let definitions = apps.flat_map(|app| app.before.iter().chain(&app.after));
+        definitions.map(|definition| (&definition.app.id, definition.version))
+    }
+
+    fn enter(&mut self, step: usize) {
+        self.step = step;
+        // `Start` has nothing to wait for.
+        let actions = self.actions().iter();
+        let open = actions.filter(|action| action.kind != ActionKind::Start);
+        self.open = open.map(|action| action.app.clone()).collect();
+    }
+}
+
+impl Deployments {
+    /// All actions of the current steps are open again. Those that were finished will be so at once.
+    pub fn restore(entries: &Entries, archive: &mut Archive) -> Result<Deployments, DecodeError> {
+        let mut deployments = Deployments::default();
+        for (name, bytes) in keys::with_prefix(entries, DEPLOYMENT) {
+            let record: Record = wire::decode(bytes)?;
+            let mut apps = Vec::new();
+            for (id, before, after) in record.apps {
+                let mut load = |version| archive.load(&id, version);
+                let before = before.map(&mut load).transpose()?;
+                let after = after.map(&mut load).transpose()?;
+                apps.push(AppDifference { id, before, after });
+            }
+            let step = entries.get(&key(STEP, name));
+            let step: usize = step.map_or(Ok(0), |bytes| wire::decode(bytes))?;
+            if step >= record.steps.len() {
+                return Err(crate::corrupt(name));
+            }
+            let plan = Arc::new(Deployment {
+                id: DeploymentId::new(name),
+                version: record.version,
+                steps: record.steps,
+                apps,
+            });
+            deployments.insert(plan, record.groups_before, step, archive);
+        }
+        Ok(deployments)
+    }
+
+    fn insert(
+        &mut self,
+        plan: Arc<Deployment>,
+        groups_before: GroupsBefore,
+        step: usize,
+        archive: &mut Archive,
+    ) {
+        for action in plan.steps.iter().flatten() {
+            let lock = (plan.id.clone(), action.kind == ActionKind::Restart);
+            self.locks.insert(action.app.clone(), lock);
+        }
+        let mut running = Running {
+            plan,
+            groups_before,
+            step,
+            open: BTreeSet::new(),
+        };
+        running.enter(step);
+        for (id, version) in running.references() {
+            archive.retain(id, version);
+        }
+        self.running.insert(running.plan.id.clone(), running);
+    }
+
+    /// Adds a deployment that has steps, and whose apps are not locked.
+    pub fn start(
+        &mut self,
+        plan: Arc<Deployment>,
+        groups_before: GroupsBefore,
+        archive: &mut Archive,
+        writes: &mut Writes,
+    ) {
+        let versions = |app: &AppDifference| {
+            let before = app.before.as_ref().map(|before| before.version);
+            let after = app.after.as_ref().map(|after| after.version);
+            (app.id.clone(), before, after)
+        };
+        let record = Record {
+            version: plan.version,
+            steps: plan.steps.clone(),
+            apps: plan.apps.iter().map(versions).collect(),
+            groups_before,
+        };
+        writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
+        self.insert(plan, record.groups_before, 0, archive);
+    }
+
+    /// Records that an app's action is finished. Returns the deployment if this ends its step.
+    pub fn finish_action(&mut self, app: &PathId) -> Option<DeploymentId> {
+        let (id, _) = self.locks.get(app)?;
+        let running = self.running.get_mut(id)?;
+        (running.open.remove(app) && running.open.is_empty()).then(|| id.clone())
+    }
+
+    /// Enters the next step. Returns false if there is none.
+    pub fn advance(&mut self, id: &DeploymentId, writes: &mut Writes) -> bool {
+        let running = self.running.get_mut(id);
+        let Some(running) = running.filter(|one| one.step + 1 < one.plan.steps.len()) else {
+            return false;
+        };
+        running.enter(running.step + 1);
+        writes.put(key(STEP, id), wire::encode(&running.step));
+        true
+    }
+
+    /// Removes a deployment, and unlocks its apps.
+    pub fn end(
+        &mut self,
+        id: &DeploymentId,
+        archive: &mut Archive,
+        writes: &mut Writes,
+    ) -> Option<Running> {
+        let running = self.running.remove(id)?;
+        for app in &running.plan.apps {
+            self.locks.remove(&app.id);
+        }
+        for (app, version) in running.references() {
+            archive.release(app, version, writes);
+        }
+        writes.delete(key(DEPLOYMENT, id));
+        if running.step > 0 {
+            writes.delete(key(STEP, id));
+        }
+        Some(running)
+    }
+
+    pub fn get(&self, id: &DeploymentId) -> Option<&Running> {
+        self.running.get(id)
+    }
+
+    /// The deployment that locks an app.
+    pub fn locking(&self, app: &PathId) -> Option<&Running> {
+        self.running.get(&self.locks.get(app)?.0)
+    }
+
+    /// Whether a deployment has the action `Restart` for the app, in any step.
+    pub fn is_restarting(&self, app: &PathId) -> bool {
+        self.locks.get(app).is_some_and(|(_, restarts)| *restarts)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Running> {
+        self.running.values()
+    }
+
+    pub fn len(&self) -> usize {
+        self.running.len()
+    }
+
+    pub fn locks(&self) -> usize {
+        self.locks.len()
+    }
+}

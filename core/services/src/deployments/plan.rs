@@ -1,0 +1,48 @@
+//! Orders the actions of a change into steps.
+
+use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
+use crate::catalog::Proposal;
+use crate::definition::PathId;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+/// Removed apps are stopped first, which frees their resources. Then new apps are created, and then
+/// all others follow in the order of their dependencies.
+///
+/// `is_restarting` tells whether a deployment that this one cancels was to replace an app's tasks.
+/// This one then does so, or they would stay outdated.
+pub fn plan(
+    id: DeploymentId,
+    proposal: &Proposal,
+    is_restarting: impl Fn(&PathId) -> bool,
+) -> Deployment {
+    let (mut stops, mut starts) = (Vec::new(), Vec::new());
+    let mut ranks: BTreeMap<u32, Vec<Action>> = BTreeMap::new();
+    for (difference, rank) in proposal.apps.iter().zip(&proposal.ranks) {
+        let AppDifference { id, before, after } = difference;
+        let action = |kind| Action {
+            kind,
+            app: id.clone(),
+        };
+        let Some(after) = after else {
+            stops.push(action(ActionKind::Stop));
+            continue;
+        };
+        if before.is_none() {
+            starts.push(action(ActionKind::Start));
+        }
+        let has_changed = before.is_some() && after.last_config_change_at == after.version;
+        let kind = match (has_changed || is_restarting(id)) && after.app.instances > 0 {
+            true => ActionKind::Restart,
+            false => ActionKind::Scale,
+        };
+        ranks.entry(*rank).or_default().push(action(kind));
+    }
+    let steps = [stops, starts].into_iter().chain(ranks.into_values());
+    Deployment {
+        id,
+        version: proposal.version,
+        steps: steps.filter(|step| !step.is_empty()).collect(),
+        apps: proposal.apps.clone(),
+    }
+}

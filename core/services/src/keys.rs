@@ -1,0 +1,45 @@
+//! The keys of the stored entries. Each is a prefix and an id.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::fmt::Display;
+use core::ops::Bound;
+use tepui_core::scheduler::replicated::Entries;
+
+/// The listed versions of an app; the last one is current.
+pub const APP: &str = "app:";
+/// All callback URLs.
+pub const CALLBACKS: &str = "callbacks";
+/// One version of an app.
+pub const DEFINITION: &str = "definition:";
+/// The plan of a deployment.
+pub const DEPLOYMENT: &str = "deployment:";
+/// A group.
+pub const GROUP: &str = "group:";
+/// The persistent volumes of one instance.
+pub const RESERVATION: &str = "reservation:";
+/// What one change replaced.
+pub const REVISION: &str = "revision:";
+/// The version from which an app's tasks are launched, and its last failure.
+pub const SERVICE: &str = "service:";
+/// The current step of a deployment, unless it is the first.
+pub const STEP: &str = "step:";
+/// A task. It is written before the task is launched.
+pub const TASK: &str = "task:";
+/// An agent on which an upgrade of an app on every agent has left no task.
+pub const VACANCY: &str = "vacancy:";
+
+/// The key of `id`.
+pub fn key(prefix: &str, id: impl Display) -> String {
+    format!("{prefix}{id}")
+}
+
+/// The entries whose keys start with `prefix`, with the rest of their keys.
+pub fn with_prefix<'a>(
+    entries: &'a Entries,
+    prefix: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a Arc<[u8]>)> {
+    let from = entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    from.map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+}

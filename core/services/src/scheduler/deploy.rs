@@ -1,0 +1,108 @@
+//! Starts, advances and cancels deployments.
+
+use super::{Services, Turn};
+use crate::api::{ActionKind, Deployment, DeploymentId, Event};
+use crate::catalog::Proposal;
+use crate::definition::PathId;
+use crate::service::Service;
+use alloc::sync::Arc;
+
+impl Services {
+    /// Stores a change, and begins its deployment. None of its apps may be locked.
+    pub(super) fn deploy(
+        &mut self,
+        plan: &Arc<Deployment>,
+        proposal: Proposal,
+        turn: &mut Turn<'_>,
+    ) {
+        if !proposal.is_empty() {
+            self.catalog.commit(&proposal, turn.step);
+        }
+        if plan.steps.is_empty() {
+            turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
+            return;
+        }
+        for app in plan.apps.iter().filter(|app| app.before.is_none()) {
+            let entry = self.services.entry(app.id.clone());
+            entry.or_insert_with(|| Service::new(app.id.clone()));
+            self.with(&app.id, turn, |service, cx| service.store(cx));
+        }
+        let (archive, groups) = (&mut self.catalog.archive, proposal.groups_before);
+        (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);
+        if self.begin_step(&plan.id, turn) {
+            self.end_steps(&plan.id, turn);
+        }
+    }
+
+    /// Returns whether the step has nothing to wait for.
+    fn begin_step(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) -> bool {
+        let Some(running) = self.deployments.get(id) else {
+            return false;
+        };
+        let (plan, step) = (Arc::clone(&running.plan), running.step());
+        let is_finished = running.open().len() == 0;
+        turn.emit(Event::StepStarted(Arc::clone(&plan), step));
+        for action in plan.steps[step]
+            .iter()
+            .filter(|a| a.kind != ActionKind::Start)
+        {
+            // The app is locked, so the catalog has the version of this deployment.
+            let wanted = self.catalog.app(&action.app).cloned();
+            self.touch(&action.app, turn, |service, cx| {
+                service.activate(wanted, Some(action.kind), cx);
+            });
+        }
+        is_finished
+    }
+
+    pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
+        self.with(app, turn, Service::end_action);
+        if let Some(id) = self.deployments.finish_action(app) {
+            self.end_steps(&id, turn);
+        }
+    }
+
+    /// Ends the current step, and all following ones that have nothing to wait for.
+    fn end_steps(&mut self, id: &DeploymentId, turn: &mut Turn<'_>) {
+        while let Some(running) = self.deployments.get(id) {
+            let plan = Arc::clone(&running.plan);
+            turn.emit(Event::StepSucceeded(Arc::clone(&plan), running.step()));
+            if !self.deployments.advance(id, turn.step) {
+                (self.deployments).end(id, &mut self.catalog.archive, turn.step);
+                turn.emit(Event::DeploymentSucceeded(plan));
+            } else if !self.begin_step(id, turn) {
+                return;
+            }
+        }
+    }
+
+    /// Ends a deployment where it is. Its apps launch the wanted version from now on, but keep their
+    /// outdated tasks. Those that `successor` locks wait for their step in it.
+    pub(super) fn cancel(
+        &mut self,
+        id: &DeploymentId,
+        successor: Option<&Deployment>,
+        turn: &mut Turn<'_>,
+    ) {
+        let archive = &mut self.catalog.archive;
+        let Some(running) = self.deployments.end(id, archive, turn.step) else {
+            return;
+        };
+        let taken_over = successor.map_or(&[][..], |successor| &successor.apps);
+        for app in &running.plan.apps {
+            let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
+            self.touch(&app.id, turn, |service, cx| {
+                service.end_action(cx);
+                if waits.is_err() && service.active() != app.after.as_ref() {
+                    service.activate(app.after.clone(), None, cx);
+                }
+            });
+        }
+        let reason = match successor {
+            Some(next) => alloc::format!("The deployment was superseded by {}.", next.id),
+            None => "The deployment was cancelled.".into(),
+        };
+        turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
+        turn.emit(Event::DeploymentFailed(running.plan, reason));
+    }
+}

@@ -1,0 +1,175 @@
+//! Handles the master's events, and timeouts.
+
+use super::{Services, Turn};
+use crate::api;
+use crate::definition::PathId;
+use crate::service::{Service, Timer};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{Filters, InverseOffer, TaskState, TaskStatus};
+use tepui_core::scheduler::Event;
+
+/// A new master reports no task of an agent that has not registered again, which may take minutes.
+/// Deployments do not wait that long.
+const RECONCILIATION_PATIENCE: Duration = Duration::from_secs(10);
+/// Tasks move this long before a maintenance. From then on the pool places none on the agent.
+const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
+/// The master does not report that a maintenance was cancelled, but it stops asking.
+const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(10);
+const STAY_AFTER: Duration = Duration::from_secs(60);
+/// Reservations on agents that were away during the last search are found by the next one.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+
+impl Services {
+    pub(super) fn handle_event(&mut self, event: &Event, turn: &mut Turn<'_>) {
+        match event {
+            Event::Subscribed {
+                framework_id,
+                master,
+            } => {
+                let again = self.framework_id.replace(framework_id.clone()).is_some();
+                self.shared.is_informed = false;
+                let end = turn.now.mono + RECONCILIATION_PATIENCE;
+                self.shared.timers.set(Timer::Informed, end);
+                if !self.shared.config.role.is_any() {
+                    self.shared.sweep(turn.now);
+                }
+                turn.emit(api::Event::Registered {
+                    framework_id: framework_id.clone(),
+                    master: master.clone(),
+                    again,
+                });
+            }
+            Event::Disconnected => {
+                self.shared.is_informed = false;
+                self.shared.timers.cancel(&Timer::Informed);
+                turn.emit(api::Event::Disconnected);
+            }
+            Event::Reconciled => self.on_informed(),
+            Event::Update { status } => self.on_status(status, turn),
+            Event::LaunchDropped { task_ids } => {
+                for task_id in task_ids {
+                    if let Some(id) = PathId::of_task(task_id) {
+                        self.touch(&id, turn, |service, cx| service.on_dropped(task_id, cx));
+                    }
+                }
+            }
+            Event::InverseOffers(offers) => self.on_inverse_offers(offers, turn),
+            Event::Message {
+                agent_id,
+                executor_id,
+                data,
+            } => turn.emit(api::Event::Message {
+                agent_id: agent_id.clone(),
+                executor_id: executor_id.clone(),
+                data: Arc::clone(data),
+            }),
+            // Offers are in the pool, and are answered within their step. The tasks of a lost agent
+            // have statuses of their own. Operations have no ids, and so no statuses.
+            Event::Offers(_)
+            | Event::Rescind { .. }
+            | Event::RescindInverseOffer { .. }
+            | Event::Failure { .. }
+            | Event::Operation { .. } => {}
+        }
+    }
+
+    fn on_informed(&mut self) {
+        self.shared.timers.cancel(&Timer::Informed);
+        if !core::mem::replace(&mut self.shared.is_informed, true) {
+            self.touched = self.services.keys().cloned().collect();
+        }
+    }
+
+    fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
+        let task_id = &status.task_id;
+        if let Some(id) = self.task(task_id).map(|task| task.app_id().clone()) {
+            self.touch(&id, turn, |service, cx| service.on_status(status, cx));
+        } else if status.state.is_terminal() {
+            turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
+        } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {
+            // Tasks are stored before they are launched, so this one was given up.
+            let agent_id = status.agent_id.clone();
+            (self.shared.kills).add(task_id.clone(), agent_id, turn.now.mono);
+        }
+    }
+
+    fn on_inverse_offers(&mut self, offers: &[Arc<InverseOffer>], turn: &mut Turn<'_>) {
+        let now = turn.now.wall.0.saturating_mul(1_000_000);
+        let (mut accepted, mut declined) = (Vec::new(), Vec::new());
+        for offer in offers {
+            let window = offer.unavailability;
+            let end = (window.duration_nanos).map(|nanos| window.start_nanos.saturating_add(nanos));
+            let is_due = window.start_nanos.saturating_sub(MAINTENANCE_AHEAD_NANOS) <= now
+                && end.is_none_or(|end| now < end);
+            let timer = Timer::Stay(offer.agent_id.clone());
+            self.shared.timers.set(timer, turn.now.mono + STAY_AFTER);
+            match self.evacuate(&offer.agent_id, is_due, turn) {
+                true => accepted.push(offer.id.clone()),
+                false => declined.push(offer.id.clone()),
+            }
+        }
+        let filters = Filters {
+            refuse: ASKED_AGAIN_AFTER,
+        };
+        if !accepted.is_empty() {
+            let offer_ids = accepted;
+            (turn.step).call(Call::AcceptInverseOffers { offer_ids, filters });
+        }
+        if !declined.is_empty() {
+            let offer_ids = declined;
+            (turn.step).call(Call::DeclineInverseOffers { offer_ids, filters });
+        }
+    }
+
+    /// Returns whether all tasks can leave the agent.
+    fn evacuate(&mut self, agent_id: &AgentId, is_due: bool, turn: &mut Turn<'_>) -> bool {
+        let tasks = self.shared.by_agent.get(agent_id).into_iter().flatten();
+        let tasks: Vec<TaskId> = tasks.cloned().collect();
+        let mut can_leave = true;
+        for task_id in &tasks {
+            if let Some(id) = PathId::of_task(task_id) {
+                let result = self.touch(&id, turn, |service, _| service.evacuate(task_id, is_due));
+                can_leave &= result != Some(false);
+            }
+        }
+        can_leave
+    }
+
+    pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
+        match timer {
+            Timer::Task(task_id) => {
+                if let Some(id) = PathId::of_task(&task_id) {
+                    self.touch(&id, turn, |service, cx| service.on_task_timer(&task_id, cx));
+                }
+            }
+            Timer::Check(task_id, check) => {
+                if let Some(id) = PathId::of_task(&task_id) {
+                    self.touch(&id, turn, |one, cx| one.on_check_timer(&task_id, check, cx));
+                }
+            }
+            Timer::Delay(id) => {
+                self.touch(&id, turn, |service, _| service.wake());
+            }
+            Timer::Vacancies(id) => {
+                self.touch(&id, turn, Service::expire_vacancies);
+            }
+            Timer::Reservation(id, key) => {
+                self.touch(&id, turn, |one, cx| one.on_reservation_timer(&key, cx));
+            }
+            Timer::Stay(agent_id) => {
+                self.evacuate(&agent_id, false, turn);
+            }
+            Timer::Informed => self.on_informed(),
+            Timer::Sweep if self.shared.is_sweeping => {
+                self.shared.is_sweeping = false;
+                let next = turn.now.mono + SWEEP_INTERVAL;
+                self.shared.timers.set(Timer::Sweep, next);
+            }
+            Timer::Sweep => self.shared.sweep(turn.now),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! What is true of [`Services`] after every step.
+
+use super::Services;
+use crate::api::ActionKind;
+use crate::definition::PathId;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use tepui_core::invariant::{Cost, Invariant};
+
+pub(super) const INVARIANTS: &[Invariant<Services>] = &[
+    Invariant {
+        id: "services.one-deployment-per-app",
+        why: "At most one deployment changes an app, and it leads to the app's latest version.",
+        cost: Cost::Linear,
+        holds: one_deployment_per_app,
+    },
+    Invariant {
+        id: "services.wanted-is-deployed",
+        why: "An app that no deployment locks launches its latest version.",
+        cost: Cost::Linear,
+        holds: wanted_is_deployed,
+    },
+    Invariant {
+        id: "services.tasks-have-owners",
+        why: "Every task belongs to an app that exists, or is being killed.",
+        cost: Cost::Linear,
+        holds: tasks_have_owners,
+    },
+    Invariant {
+        id: "services.kills-are-sent",
+        why: "The kill of a task is repeated until the task has ended or is unreachable.",
+        cost: Cost::Linear,
+        holds: kills_are_sent,
+    },
+    Invariant {
+        id: "services.versions-are-kept",
+        why: "A version is stored for exactly as long as a list, a deployment or a task needs it.",
+        cost: Cost::Linear,
+        holds: versions_are_kept,
+    },
+    Invariant {
+        id: "services.counts-are-exact",
+        why: "The counts that decisions use are those of the tasks, and no volume has two tasks.",
+        cost: Cost::Linear,
+        holds: counts_are_exact,
+    },
+];
+
+fn one_deployment_per_app(state: &Services) -> Result<(), String> {
+    let mut locked = 0;
+    for running in state.deployments.iter() {
+        let id = &running.plan.id;
+        for app in &running.plan.apps {
+            locked += 1;
+            if state.deployments.locking(&app.id).map(|one| &one.plan.id) != Some(id) {
+                return Err(format!("{id} changes {} without its lock", app.id));
+            }
+            if state.catalog.app(&app.id) != app.after.as_ref() {
+                return Err(format!("{id} deploys an earlier version of {}", app.id));
+            }
+        }
+        let is_idle = |app: &&PathId| {
+            state
+                .services
+                .get(*app)
+                .is_none_or(|s| s.action().is_none())
+        };
+        if let Some(app) = running.open().find(is_idle) {
+            return Err(format!("{id} waits for {app}, which does nothing"));
+        }
+    }
+    match state.deployments.locks() {
+        locks if locks == locked => Ok(()),
+        locks => Err(format!("there are {locks} locks for {locked} apps")),
+    }
+}
+
+fn wanted_is_deployed(state: &Services) -> Result<(), String> {
+    for wanted in state.catalog.apps(&PathId::root()) {
+        if !state.services.contains_key(&wanted.app.id) {
+            return Err(format!("{} has no service", wanted.app.id));
+        }
+    }
+    for (id, service) in &state.services {
+        let is_settled = service.active() == state.catalog.app(id) && service.action().is_none();
+        if !is_settled && state.deployments.locking(id).is_none() {
+            return Err(format!(
+                "{id} is not locked, and does not launch its latest version"
+            ));
+        }
+        let is_stop = service.action() == Some(ActionKind::Stop);
+        if service.action().is_some() && is_stop != service.active().is_none() {
+            return Err(format!("{id} has the action {:?}", service.action()));
+        }
+    }
+    Ok(())
+}
+
+fn tasks_have_owners(state: &Services) -> Result<(), String> {
+    for (id, service) in &state.services {
+        // A large app is killed over several steps.
+        if state.catalog.app(id).is_some() || state.touched.contains(id) {
+            continue;
+        }
+        let mut tasks = service.tasks().all().values();
+        let is_ending = |state| state == tepui_core::model::TaskState::Killing;
+        if let Some(task) = tasks.find(|task| task.kill.is_none() && !is_ending(task.reported)) {
+            return Err(format!("{} outlives its app", task.id));
+        }
+    }
+    Ok(())
+}
+
+fn kills_are_sent(state: &Services) -> Result<(), String> {
+    let services = state.services.values();
+    for task in services.flat_map(|service| service.tasks().all().values()) {
+        let is_listed = state.shared.kills.contains(&task.id);
+        if task.unreachable_since.is_none() && task.kill.is_some() != is_listed {
+            return Err(format!(
+                "{}: cause {:?}, listed {is_listed}",
+                task.id, task.kill
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn versions_are_kept(state: &Services) -> Result<(), String> {
+    let mut needed: BTreeMap<_, u32> = BTreeMap::new();
+    let services = state.services.iter();
+    let tasks = services.flat_map(|(id, service)| service.references().map(move |v| (id, v)));
+    let deployments = state.deployments.iter().flat_map(|one| one.references());
+    for reference in state.catalog.references().chain(deployments).chain(tasks) {
+        *needed.entry(reference).or_default() += 1;
+    }
+    for ((id, version), counted) in state.catalog.archive.references() {
+        let found = needed.remove(&(id, version)).unwrap_or(0);
+        if found != counted || found == 0 {
+            return Err(format!(
+                "{id} at {version} has {found} references, not {counted}"
+            ));
+        }
+    }
+    match needed.first_key_value() {
+        Some(((id, version), _)) => Err(format!("{id} at {version} is needed and not stored")),
+        None => Ok(()),
+    }
+}
+
+fn counts_are_exact(state: &Services) -> Result<(), String> {
+    let mut tasks = 0;
+    for (id, service) in &state.services {
+        tasks += service.tasks().all().len();
+        if !service.tasks().is_consistent() {
+            return Err(format!("the counts of {id} differ from its tasks"));
+        }
+        if !service.has_consistent_reservations() {
+            return Err(format!("the reservations of {id} differ from its tasks"));
+        }
+    }
+    match state
+        .shared
+        .by_agent
+        .values()
+        .map(|on| on.len())
+        .sum::<usize>()
+    {
+        listed if listed == tasks => Ok(()),
+        listed => Err(format!("the agents list {listed} of {tasks} tasks")),
+    }
+}

@@ -1,0 +1,272 @@
+//! [`Services`]: passes requests, events and timeouts to the catalog, the deployments and the apps.
+//!
+//! Every step has the same end: the apps that were touched are steered, deployments advance, offers
+//! are used or declined, and kills are sent.
+
+mod deploy;
+mod events;
+mod invariants;
+mod read;
+mod requests;
+
+use crate::api::{ActionKind, Answer, Output, Request};
+use crate::catalog::Catalog;
+use crate::definition::PathId;
+use crate::deployments::Deployments;
+use crate::keys::CALLBACKS;
+use crate::service::{self, Context, Service, Shared};
+use crate::{Config, Writes};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_core::invariant::Invariant;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::Offer;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time};
+use tepui_core::wire::{self, DecodeError};
+
+/// How many tasks one step launches or kills by itself. The rest follows in the next steps.
+const TASKS_PER_STEP_MAX: usize = 5_000;
+/// How many timers one step handles.
+const TIMERS_PER_STEP_MAX: usize = 10_000;
+
+/// The scheduler of services.
+#[derive(Debug)]
+pub struct Services {
+    catalog: Catalog,
+    deployments: Deployments,
+    /// One for each app in the catalog, and for each removed app that still has tasks.
+    services: BTreeMap<PathId, Service>,
+    /// The apps that must be steered.
+    touched: BTreeSet<PathId>,
+    callbacks: BTreeSet<String>,
+    framework_id: Option<FrameworkId>,
+    shared: Shared,
+    /// See [`Context::budget`].
+    budget: usize,
+}
+
+/// The time and the results of the current step.
+struct Turn<'a> {
+    now: Now,
+    step: &'a mut Writes,
+}
+
+impl Turn<'_> {
+    fn emit(&mut self, event: crate::Event) {
+        self.step.emit(Output::Event(self.now.wall, event));
+    }
+}
+
+impl Services {
+    /// Calls `act` with an app's service, if there is one.
+    fn with<T>(
+        &mut self,
+        id: &PathId,
+        turn: &mut Turn<'_>,
+        act: impl FnOnce(&mut Service, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let service = self.services.get_mut(id)?;
+        let mut cx = Context {
+            now: turn.now,
+            shared: &mut self.shared,
+            archive: &mut self.catalog.archive,
+            step: turn.step,
+            budget: &mut self.budget,
+        };
+        Some(act(service, &mut cx))
+    }
+
+    /// Like [`Self::with`], and steers the app at the end of the step.
+    fn touch<T>(
+        &mut self,
+        id: &PathId,
+        turn: &mut Turn<'_>,
+        act: impl FnOnce(&mut Service, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let result = self.with(id, turn, act)?;
+        self.touched.insert(id.clone());
+        Some(result)
+    }
+
+    fn end_step(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+        for _ in 0..TIMERS_PER_STEP_MAX {
+            let Some(timer) = self.shared.timers.pop_due(turn.now.mono) else {
+                break;
+            };
+            self.on_timer(timer, turn);
+        }
+        self.steer(turn);
+        if !offers.is_empty() {
+            self.use_offers(offers, turn);
+            self.steer(turn);
+        }
+        let (shared, calls) = (&mut self.shared, &mut turn.step.calls);
+        let wants_offers = !shared.queue.is_empty() || shared.is_sweeping;
+        shared.pool.settle(turn.now, wants_offers, calls);
+        let first_kill = calls.len();
+        shared.kills.settle(turn.now, calls);
+        // The grace period can change without a restart, so the task may have an older one.
+        for call in &mut calls[first_kill..] {
+            if let Call::Kill { task_id, grace, .. } = call {
+                let service = PathId::of_task(task_id).and_then(|id| self.services.get(&id));
+                *grace = service.and_then(|service| service.active()?.app.kill_grace);
+            }
+        }
+        self.budget = TASKS_PER_STEP_MAX;
+    }
+
+    /// Ends, because each app is only touched again when a deployment enters its next step.
+    fn steer(&mut self, turn: &mut Turn<'_>) {
+        while self.budget > 0 {
+            let Some(id) = self.touched.pop_first() else {
+                return;
+            };
+            let is_finished = self.with(&id, turn, Service::steer) == Some(true);
+            if self.budget == 0 {
+                self.touched.insert(id);
+                return;
+            }
+            if is_finished {
+                self.finish_action(&id, turn);
+            }
+            self.remove_if_terminated(&id, turn);
+        }
+    }
+
+    fn remove_if_terminated(&mut self, id: &PathId, turn: &mut Turn<'_>) {
+        let is_empty =
+            |service: &Service| service.active().is_none() && service.tasks().all().is_empty();
+        if self.services.get(id).is_some_and(is_empty)
+            && self.catalog.app(id).is_none()
+            && let Some(service) = self.services.remove(id)
+        {
+            service.terminate(&mut Context {
+                now: turn.now,
+                shared: &mut self.shared,
+                archive: &mut self.catalog.archive,
+                step: turn.step,
+                budget: &mut self.budget,
+            });
+        }
+    }
+
+    /// The app that has waited longest chooses first. One that does not fit takes nothing.
+    fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
+        for (key, agent_id) in self.shared.pool.reservations() {
+            let app = TaskId::new(&key).ok().and_then(|id| PathId::of_task(&id));
+            let claim =
+                |service: &mut Service, cx: &mut Context<'_>| service.claim(&key, &agent_id, cx);
+            if app.and_then(|app| self.with(&app, turn, claim)) != Some(true) {
+                self.shared.pool.release(&key, &agent_id);
+                // The operation may be lost. The next offer shows whether it was.
+                self.shared.sweep(turn.now);
+            }
+        }
+        let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
+        for id in queue {
+            if self.budget == 0 {
+                break;
+            }
+            if self.with(&id, turn, |service, cx| service.place(offers, cx)) == Some(true) {
+                self.touched.insert(id);
+            }
+        }
+        if self.budget == 0 {
+            self.shared.pool.wake();
+        }
+    }
+}
+
+impl Replicated for Services {
+    type Config = Config;
+    type Request = Request;
+    type Answer = Answer;
+    type Output = Output;
+
+    fn restore(
+        config: &Config,
+        now: Now,
+        term: u64,
+        rng: Rng,
+        entries: &Entries,
+    ) -> Result<Services, DecodeError> {
+        let mut catalog = Catalog::restore(config, entries)?;
+        let mut shared = Shared::new(config, term, &rng);
+        let deployments = Deployments::restore(entries, &mut catalog.archive)?;
+        let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
+        for action in deployments.iter().flat_map(|running| running.actions()) {
+            match services.get_mut(&action.app) {
+                Some(service) => service.resume(action.kind, now.mono),
+                // The removed app has no tasks left, but others in its step have.
+                None => {
+                    let mut service = Service::new(action.app.clone());
+                    service.resume(ActionKind::Stop, now.mono);
+                    services.insert(action.app.clone(), service);
+                }
+            }
+        }
+        let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
+        Ok(Services {
+            touched: services.keys().cloned().collect(),
+            catalog,
+            deployments,
+            services,
+            callbacks: callbacks.transpose()?.unwrap_or_default(),
+            framework_id: None,
+            shared,
+            budget: TASKS_PER_STEP_MAX,
+        })
+    }
+
+    fn on_event(&mut self, now: Now, event: &Event, step: &mut Writes) {
+        let turn = &mut Turn { now, step };
+        self.shared.pool.on_event(now, event);
+        self.shared.kills.on_event(event);
+        self.handle_event(event, turn);
+        match event {
+            Event::Offers(offers) => self.end_step(offers, turn),
+            _ => self.end_step(&[], turn),
+        }
+    }
+
+    fn on_request(&mut self, now: Now, request: Request, step: &mut Writes) -> Answer {
+        let turn = &mut Turn { now, step };
+        let reply = self.handle_request(request, turn)?;
+        self.end_step(&[], turn);
+        Ok(reply)
+    }
+
+    fn on_tick(&mut self, now: Now, step: &mut Writes) {
+        self.end_step(&[], &mut Turn { now, step });
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let shared = &self.shared;
+        let at_once = (!self.touched.is_empty()).then_some(Time::ZERO);
+        let others = [shared.pool.deadline(), shared.kills.deadline()];
+        let all = [at_once, shared.timers.next()].into_iter().chain(others);
+        all.flatten().min()
+    }
+
+    fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
+        let mut tasks = Vec::new();
+        for (agent_id, on_agent) in &self.shared.by_agent {
+            tasks.extend(
+                on_agent
+                    .iter()
+                    .map(|id| (id.clone(), Some(agent_id.clone()))),
+            );
+        }
+        let kills = self.shared.kills.tasks();
+        tasks.extend(kills.filter(|(task_id, _)| self.task(task_id).is_none()));
+        tasks
+    }
+
+    const INVARIANTS: &'static [Invariant<Services>] = invariants::INVARIANTS;
+}

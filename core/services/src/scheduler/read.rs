@@ -1,0 +1,194 @@
+//! What can be read without a step.
+
+use super::Services;
+use crate::api::{AppView, DeploymentView, Error, QueueEntry, Statistics, Task};
+use crate::definition::{Definition, Group, PathId, Version};
+use crate::service::Service;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::time::Now;
+use tepui_workload::Explanation;
+
+/// How many agents' offers one read examines, over all apps.
+const EXAMINED_MAX: usize = 200_000;
+
+impl Services {
+    /// The app with this id.
+    #[must_use]
+    pub fn app(&self, id: &PathId) -> Option<AppView> {
+        self.view(self.catalog.app(id)?)
+    }
+
+    /// All apps in a group and below it, ordered by id. The time does not depend on the number of
+    /// tasks.
+    #[must_use]
+    pub fn apps(&self, group: &PathId) -> Vec<AppView> {
+        let apps = self.catalog.apps(group);
+        apps.filter_map(|app| self.view(app)).collect()
+    }
+
+    fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
+        let id = &definition.app.id;
+        let service = self.services.get(id)?;
+        Some(AppView {
+            definition: Arc::clone(definition),
+            counts: service.tasks().counts(),
+            tasks: Arc::clone(service.tasks().all()),
+            deployment: self.deployments.locking(id).map(|one| one.plan.id.clone()),
+            last_failure: service.last_failure().cloned(),
+        })
+    }
+
+    /// The versions of an app that are kept, newest first.
+    #[must_use]
+    pub fn app_versions(&self, id: &PathId) -> Option<Vec<Version>> {
+        let versions = self.catalog.app_versions(id)?;
+        Some(versions.iter().rev().copied().collect())
+    }
+
+    /// One version of an app.
+    ///
+    /// # Errors
+    /// If it never existed, or is not kept any more.
+    pub fn app_at(&self, id: &PathId, version: Version) -> Result<Arc<Definition>, Error> {
+        let definition = self.catalog.archive.get(id, version);
+        definition.ok_or_else(|| Error::NoAppVersion(id.clone(), version))
+    }
+
+    /// A group with everything in it. The root always exists.
+    #[must_use]
+    pub fn group(&self, id: &PathId) -> Option<Group> {
+        self.catalog.group(id)
+    }
+
+    /// The versions of a group that are kept, newest first.
+    #[must_use]
+    pub fn group_versions(&self, id: &PathId) -> Option<Vec<Version>> {
+        self.catalog.group_versions(id)
+    }
+
+    /// A group as it was at one of its versions, or at one of the root.
+    ///
+    /// # Errors
+    /// If it did not exist then, or the version is not kept any more.
+    pub fn group_at(&self, id: &PathId, version: Version) -> Result<Group, Error> {
+        self.catalog.group_at(id, version)
+    }
+
+    /// A task that has not ended. Its app may have been removed.
+    #[must_use]
+    pub fn task(&self, task_id: &TaskId) -> Option<&Arc<Task>> {
+        let service = self.services.get(&PathId::of_task(task_id)?)?;
+        service.tasks().all().get(task_id)
+    }
+
+    /// The deployments that have not ended, oldest first.
+    #[must_use]
+    pub fn deployments(&self) -> Vec<DeploymentView> {
+        let mut views = Vec::new();
+        for running in self.deployments.iter() {
+            let services = running.open().filter_map(|id| self.services.get(id));
+            views.push(DeploymentView {
+                deployment: Arc::clone(&running.plan),
+                step: running.step(),
+                readiness: services.flat_map(Service::readiness_results).collect(),
+            });
+        }
+        views.sort_by_key(|view| view.deployment.version);
+        views
+    }
+
+    /// The apps with tasks that are not launched yet, ordered by id.
+    #[must_use]
+    pub fn queue(&self, now: Now) -> Vec<QueueEntry> {
+        let agents_max = EXAMINED_MAX / self.shared.queue.len().max(1);
+        let entry = |(id, service): (&PathId, &Service)| {
+            let launching = service.queue_entry(now, &self.shared.pool, agents_max.max(10));
+            launching.or_else(|| self.held_entry(id, service))
+        };
+        self.services.iter().filter_map(entry).collect()
+    }
+
+    /// The entry of an app whose step has not begun.
+    fn held_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
+        let sentence = self.why_held(id)?;
+        let definition = self.catalog.app(id)?;
+        let present = service.tasks().all().len();
+        let count = (definition.app.instances as usize).saturating_sub(present);
+        (count > 0).then(|| QueueEntry {
+            definition: Arc::clone(definition),
+            count,
+            delay_left: core::time::Duration::ZERO,
+            explanation: Explanation {
+                sentence,
+                since: definition.version.0,
+                ..Explanation::default()
+            },
+        })
+    }
+
+    fn why_held(&self, id: &PathId) -> Option<String> {
+        let running = self.deployments.locking(id)?;
+        let active = self.services.get(id)?.active().map(|active| active.version);
+        if active == self.catalog.app(id).map(|wanted| wanted.version) {
+            return None;
+        }
+        let mut open = running.open();
+        let first = open.next()?;
+        let others = match open.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let (step, steps) = (running.step() + 1, running.plan.steps.len());
+        Some(format!(
+            "It waits for a dependency: its deployment is in step {step} of {steps}, which is not \
+             finished for {first}{others}."
+        ))
+    }
+
+    /// Why an app is not as it is defined, in one sentence; `None` if it is, or does not exist.
+    #[must_use]
+    pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
+        let service = self.services.get(id)?;
+        let entry = || service.queue_entry(now, &self.shared.pool, EXAMINED_MAX);
+        (self.why_held(id))
+            .or_else(|| entry().map(|entry| entry.explanation.sentence))
+            .or_else(|| service.why_unsettled())
+    }
+
+    /// The URLs that receive all events.
+    #[must_use]
+    pub fn callbacks(&self) -> Vec<String> {
+        self.callbacks.iter().cloned().collect()
+    }
+
+    /// The framework's id, once this leader has subscribed.
+    #[must_use]
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.framework_id.as_ref()
+    }
+
+    /// Totals for metrics. The time does not depend on the number of tasks.
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        let mut totals = Statistics {
+            apps: self.catalog.app_count(),
+            groups: self.catalog.group_count(),
+            deployments: self.deployments.len(),
+            launched: self.shared.launched,
+            ..Statistics::default()
+        };
+        for service in self.services.values() {
+            let counts = service.tasks().counts();
+            totals.tasks.staged += counts.staged;
+            totals.tasks.running += counts.running;
+            totals.tasks.healthy += counts.healthy;
+            totals.tasks.unhealthy += counts.unhealthy;
+            totals.waiting += service.missing();
+        }
+        totals
+    }
+}

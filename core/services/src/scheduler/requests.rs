@@ -1,0 +1,247 @@
+//! Handles requests. Each is checked completely before anything is changed.
+
+use super::{Services, Turn};
+use crate::api::{
+    Answer, AppChange, Change, Changed, Deployment, DeploymentId, Error, Event, KillCause, Mode,
+    Reply, Request, Selection, Task,
+};
+use crate::catalog::{Draft, Proposal};
+use crate::definition::{Definition, PathId};
+use crate::deployments;
+use crate::keys::CALLBACKS;
+use crate::service::Service;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::UpdateId;
+use tepui_core::time::Now;
+use tepui_core::wire;
+
+const CALLBACKS_MAX: usize = 100;
+const URL_BYTES_MAX: usize = 2_048;
+
+impl Services {
+    pub(super) fn handle_request(&mut self, request: Request, turn: &mut Turn<'_>) -> Answer {
+        match request {
+            Request::Change {
+                change,
+                force,
+                dry_run,
+            } => {
+                return self
+                    .change(&change, force, dry_run, turn)
+                    .map(Reply::Changed);
+            }
+            Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
+            Request::Cancel(id) => {
+                if self.deployments.get(&id).is_none() {
+                    return Err(Error::NoDeployment(id));
+                }
+                self.cancel(&id, None, turn);
+            }
+            Request::ResetDelay(id) => {
+                if self.catalog.app(&id).is_none() {
+                    return Err(Error::NoApp(id));
+                }
+                self.touch(&id, turn, Service::reset_delay);
+            }
+            Request::Subscribe(url) => {
+                let is_full = self.callbacks.len() >= CALLBACKS_MAX;
+                if url.len() > URL_BYTES_MAX || (is_full && !self.callbacks.contains(&url)) {
+                    let message = format!(
+                        "At most {CALLBACKS_MAX} URLs of {URL_BYTES_MAX} bytes can be subscribed."
+                    );
+                    return Err(Error::invalid("/callbackUrl", message));
+                }
+                self.callbacks.insert(url);
+                (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+            }
+            Request::Unsubscribe(url) => {
+                self.callbacks.remove(&url);
+                (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+            }
+            Request::Probed(result) => {
+                if let Some(id) = PathId::of_task(&result.id.task_id) {
+                    self.touch(&id, turn, |service, cx| service.on_probed(result, cx));
+                }
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    fn select(&self, selection: &Selection) -> Result<Vec<Arc<Task>>, Error> {
+        let app = |id: &PathId| self.app(id).ok_or_else(|| Error::NoApp(id.clone()));
+        Ok(match selection {
+            Selection::Task(id, task_id) => {
+                let task = app(id)?.tasks.get(task_id).cloned();
+                alloc::vec![task.ok_or_else(|| Error::NoTask(task_id.clone()))?]
+            }
+            Selection::Tasks(ids) => {
+                let ids: BTreeSet<_> = ids.iter().collect();
+                let tasks = ids.into_iter().filter_map(|id| self.task(id));
+                tasks.cloned().collect()
+            }
+            Selection::App { id, host } => {
+                let is_there = |task: &&Arc<Task>| host.iter().all(|h| *h == task.agent.hostname);
+                app(id)?.tasks.values().filter(is_there).cloned().collect()
+            }
+        })
+    }
+
+    fn kill(&mut self, selection: &Selection, wipe: bool, turn: &mut Turn<'_>) -> Answer {
+        let mut killed = Vec::new();
+        for task in self.select(selection)? {
+            self.touch(task.app_id(), turn, |service, cx| {
+                if let Some(key) = task.reservation.as_ref().filter(|_| wipe) {
+                    service.wipe(key, cx);
+                }
+                killed.extend(service.kill(&task.id, KillCause::Requested, cx));
+            });
+        }
+        if let (Selection::App { id, host }, true) = (selection, wipe) {
+            self.touch(id, turn, |service, cx| {
+                service.wipe_idle(host.as_deref(), cx)
+            });
+        }
+        Ok(Reply::Killed(killed))
+    }
+
+    fn change(
+        &mut self,
+        change: &Change,
+        force: bool,
+        dry_run: bool,
+        turn: &mut Turn<'_>,
+    ) -> Result<Changed, Error> {
+        let proposal = self.propose(change, turn.now)?;
+        let locks = proposal.apps.iter().map(|app| &app.id);
+        let locks = locks.filter_map(|app| self.deployments.locking(app));
+        let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
+        if let Change::Rollback(id) = change {
+            conflicts.insert(id.clone());
+        } else if !conflicts.is_empty() && !force && !dry_run {
+            return Err(Error::Locked(conflicts.into_iter().collect()));
+        }
+        let most = self.shared.config.deployments_max;
+        let adds_one = conflicts.is_empty() && !proposal.apps.is_empty() && !dry_run;
+        if adds_one && self.deployments.len() >= most {
+            return Err(Error::TooManyDeployments(most));
+        }
+        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
+        let mut plan = deployments::plan(id, &proposal, |app| self.deployments.is_restarting(app));
+        let (apps, created) = self.outcome(change, &plan);
+        if proposal.is_empty() {
+            // Clients wait until their app has the version of the answer.
+            let newest = apps.iter().map(|definition| definition.version).max();
+            plan.version = newest.unwrap_or_else(|| self.catalog.version());
+        }
+        let deployment = Arc::new(plan);
+        if !dry_run {
+            for id in &conflicts {
+                self.cancel(id, Some(&deployment), turn);
+            }
+            self.prepare(change, &deployment, turn);
+            self.deploy(&deployment, proposal, turn);
+        }
+        Ok(Changed {
+            deployment,
+            apps,
+            created,
+        })
+    }
+
+    fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
+        let version = self.catalog.next_version(now.wall);
+        let mut draft = Draft::new(&self.catalog, &self.shared.config, version);
+        match change {
+            Change::Apps { apps, mode } => {
+                for (index, (id, change)) in apps.iter().enumerate() {
+                    let place = (apps.len() > 1).then(|| format!("/({index})"));
+                    draft.change_app(id, change, *mode, &place.unwrap_or_default())?;
+                }
+            }
+            Change::DeleteApp(id) => draft.delete_app(id)?,
+            Change::Restart(id) => draft.restart(id)?,
+            Change::KillAndScale(selection) => {
+                for (id, instances) in self.scaled_down(selection)? {
+                    draft.change_app(&id, &AppChange::Scale(instances), Mode::Update, "")?;
+                }
+            }
+            Change::Group { group, mode } => draft.change_group(group, *mode)?,
+            Change::ScaleGroup(id, factor) => draft.scale_group(id, *factor)?,
+            Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
+            Change::DeleteGroup(id) => draft.delete_group(id)?,
+            Change::Rollback(id) => {
+                let running = self.deployments.get(id);
+                let running = running.ok_or_else(|| Error::NoDeployment(id.clone()))?;
+                draft.undo(&running.plan.apps, &running.groups_before);
+            }
+        }
+        draft.propose()
+    }
+
+    /// The instances that remain without the selected tasks.
+    fn scaled_down(&self, selection: &Selection) -> Result<BTreeMap<PathId, u32>, Error> {
+        let mut remaining = BTreeMap::new();
+        // A request that is repeated while its tasks drain must not scale twice.
+        for task in self.select(selection)?.iter().filter(|t| t.kill.is_none()) {
+            let Some(app) = self.catalog.app(task.app_id()).map(|one| &one.app) else {
+                continue;
+            };
+            if app.every_agent {
+                let message = format!("{} runs on every agent, and cannot be scaled.", app.id);
+                return Err(Error::invalid("/", message));
+            }
+            let instances = remaining.entry(app.id.clone()).or_insert(app.instances);
+            *instances = instances.saturating_sub(1);
+        }
+        Ok(remaining)
+    }
+
+    /// See [`Changed::apps`] and [`Changed::created`]. Call this before the change is stored.
+    fn outcome(&self, change: &Change, plan: &Deployment) -> (Vec<Arc<Definition>>, bool) {
+        match change {
+            Change::Apps { apps, .. } => {
+                let stored = |id: &PathId| match plan.apps.binary_search_by(|app| app.id.cmp(id)) {
+                    Ok(index) => plan.apps[index].after.clone(),
+                    Err(_) => self.catalog.app(id).cloned(),
+                };
+                let created = plan.apps.iter().any(|app| app.before.is_none());
+                (
+                    apps.iter().filter_map(|(id, _)| stored(id)).collect(),
+                    created,
+                )
+            }
+            Change::Group { group, .. } => (Vec::new(), !self.catalog.has_group(&group.id)),
+            _ => (Vec::new(), false),
+        }
+    }
+
+    /// What a change does besides its deployment.
+    fn prepare(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
+        match change {
+            Change::KillAndScale(selection) => {
+                for task in self.select(selection).unwrap_or_default() {
+                    self.touch(task.app_id(), turn, |service, cx| {
+                        service.kill(&task.id, KillCause::Scaled, cx);
+                    });
+                }
+            }
+            Change::Group { group, .. } => {
+                turn.emit(Event::GroupChanged(group.id.clone(), plan.version));
+            }
+            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
+                turn.emit(Event::GroupChanged(id.clone(), plan.version));
+            }
+            // The volumes of a removed app are its own again.
+            Change::Rollback(_) => return,
+            Change::Apps { .. } | Change::DeleteApp(_) | Change::Restart(_) => {}
+        }
+        // A new app does not inherit the volumes of a removed one whose tasks are still ending.
+        for app in plan.apps.iter().filter(|app| app.before.is_none()) {
+            self.with(&app.id, turn, Service::wipe_all);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Delays launches after failures.
+
+use super::{Context, Service, Shared, Timer};
+use crate::api::{Failure, Task};
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::time::{Now, Time, Wall};
+
+/// The most characters of a status message that are stored.
+const MESSAGE_MAX: usize = 2_000;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Delay {
+    length: Duration,
+    failed_at: Wall,
+    /// A new leader computes this from the other fields.
+    #[serde(skip)]
+    end: Time,
+}
+
+/// The time since `then`; zero if the clock was set back.
+pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
+    Duration::from_millis(now.wall.0.saturating_sub(then.0).max(0).unsigned_abs())
+}
+
+impl Service {
+    /// What is left of the back-off.
+    pub(super) fn delay_left(&self, now: Now) -> Duration {
+        let left = self.delay.map(|delay| delay.end.since(now.mono));
+        left.unwrap_or_default()
+    }
+
+    pub(super) fn restore_delay(&mut self, delay: Option<Delay>, now: Now, shared: &mut Shared) {
+        let Some(mut delay) = delay else { return };
+        let left = delay.length.saturating_sub(elapsed(delay.failed_at, now));
+        delay.end = now.mono + left;
+        self.delay = Some(delay);
+        if !left.is_zero() {
+            shared.timers.set(Timer::Delay(self.id.clone()), delay.end);
+        }
+    }
+
+    pub fn reset_delay(&mut self, cx: &mut Context<'_>) {
+        if self.delay.take().is_some() {
+            self.wake();
+            self.store(cx);
+        }
+    }
+
+    /// Offers that were declined are needed again.
+    pub fn wake(&mut self) {
+        self.is_woken = true;
+    }
+
+    /// Lengthens the delay, because a task has ended by itself. The caller stores the service.
+    pub(super) fn back_off(&mut self, task: &Task, cx: &mut Context<'_>) {
+        let Some(backoff) = self.active.as_ref().map(|active| active.app.backoff) else {
+            return;
+        };
+        let now = cx.now;
+        let is_recent = |delay: &Delay| {
+            elapsed(delay.failed_at, now) <= delay.length.saturating_add(backoff.max)
+        };
+        let length = match self.delay.filter(is_recent) {
+            // The task was launched before the last failure, so it was no retry. Otherwise the loss
+            // of one rack would delay a large app for minutes.
+            Some(delay) if task.staged_at < delay.failed_at => {
+                if now.mono < delay.end {
+                    return;
+                }
+                delay.length.min(backoff.max)
+            }
+            previous => backoff.next(previous.map(|delay| delay.length)),
+        };
+        self.delay = Some(Delay {
+            length,
+            failed_at: now.wall,
+            end: now.mono + length,
+        });
+        cx.set_timer(Timer::Delay(self.id.clone()), length);
+    }
+
+    /// The caller stores the service.
+    pub(super) fn note_failure(&mut self, task: &Task, message: &str, now: Now) {
+        self.last_failure = Some(Arc::new(Failure {
+            task_id: task.id.clone(),
+            state: task.reported,
+            message: shortened(message),
+            host: task.agent.hostname.clone(),
+            agent_id: task.agent.id.clone(),
+            version: task.definition.version,
+            at: now.wall,
+        }));
+    }
+}
+
+/// Limits a text that a task controls.
+pub(super) fn shortened(message: &str) -> String {
+    message.chars().take(MESSAGE_MAX).collect()
+}

@@ -1,0 +1,322 @@
+//! Health checks and readiness checks. The leader's checks are probes that the driver makes. The
+//! results of an agent's check arrive in statuses.
+
+use super::backoff::{elapsed, shortened};
+use super::{Context, Service, Shared, Timer, record};
+use crate::api::{
+    CheckId, Event, KillCause, Output, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult,
+    ReadinessResult, Task,
+};
+use crate::definition::{HealthCheck, HealthProtocol, PathId, ReadinessCheck};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::{Reason, TaskState, TaskStatus};
+use tepui_core::time::{Now, Time};
+
+/// A new task is checked more often than its interval until it passes, so that a deployment does
+/// not wait for a whole interval. Failures do not count during this time.
+const EAGER_MIN: Duration = Duration::from_millis(250);
+const EAGER_MAX: Duration = Duration::from_secs(5);
+/// A probe is repeated if it has no result this long after its timeout.
+const LOST_AFTER: Duration = Duration::from_secs(5);
+
+fn check_ids(task: &Task) -> impl Iterator<Item = CheckId> + use<'_> {
+    let checks = task.definition.app.health_checks.iter().enumerate();
+    let own = checks.filter(|(_, check)| !check.protocol.is_by_agent());
+    let readiness = (!task.is_ready).then_some(CheckId::Readiness);
+    own.map(|(index, _)| CheckId::Health(index))
+        .chain(readiness)
+}
+
+fn is_in_grace(task: &Task, index: usize, now: Now) -> bool {
+    let grace = task.definition.app.health_checks[index].grace_period;
+    let is_young = task.started_at.is_none_or(|at| elapsed(at, now) < grace);
+    is_young && task.health[index].first_success.is_none()
+}
+
+impl Service {
+    /// Plans the first probes of a task that is running, and cancels those of any other.
+    pub(super) fn start_checks(&self, task: &Task, now: Now, shared: &mut Shared) {
+        if task.state() != TaskState::Running {
+            self.stop_checks(task, shared);
+            return;
+        }
+        for check in check_ids(task) {
+            let wait = match check {
+                // After a failover the probes of all tasks would otherwise be due at once.
+                CheckId::Health(index) if task.health[index].alive.is_some() => {
+                    let interval = task.definition.app.health_checks[index].interval;
+                    shared.rng.between(Duration::ZERO, interval)
+                }
+                _ => Duration::ZERO,
+            };
+            let timer = Timer::Check(task.id.clone(), check);
+            shared.timers.set(timer, now.mono + wait);
+        }
+    }
+
+    pub(super) fn stop_checks(&self, task: &Task, shared: &mut Shared) {
+        for check in check_ids(task) {
+            cancel(&task.id, check, shared);
+        }
+    }
+
+    /// The readiness check applies without a restart, so it is that of the active version.
+    pub(super) fn readiness_check(&self) -> Option<&ReadinessCheck> {
+        self.active.as_ref()?.app.readiness_checks.first()
+    }
+
+    /// Call this when a version is activated.
+    pub(super) fn renew_readiness(&mut self, task: &Task, cx: &mut Context<'_>) {
+        if task.is_ready || task.is_outdated {
+            return;
+        }
+        if self.readiness_check().is_none() {
+            cancel(&task.id, CheckId::Readiness, cx.shared);
+            self.update(&task.id, cx, |task| task.is_ready = true);
+        } else if task.state() == TaskState::Running {
+            let timer = Timer::Check(task.id.clone(), CheckId::Readiness);
+            cx.set_timer(timer, Duration::ZERO);
+        }
+    }
+
+    pub fn readiness_results(&self) -> impl Iterator<Item = (PathId, ReadinessResult)> {
+        let tasks = self.readiness_check().map(|_| self.tasks.all().values());
+        let current = tasks.into_iter().flatten().filter(|task| !task.is_outdated);
+        current.filter_map(|task| Some((self.id.clone(), task.readiness.clone()?)))
+    }
+
+    pub fn on_check_timer(&mut self, task_id: &TaskId, check: CheckId, cx: &mut Context<'_>) {
+        let Some(task) = self.tasks.get(task_id) else {
+            return;
+        };
+        cx.shared.probe_serial += 1;
+        let id = ProbeId {
+            task_id: task_id.clone(),
+            check,
+            term: cx.shared.term,
+            serial: cx.shared.probe_serial,
+        };
+        let (probe, interval) = match check {
+            CheckId::Health(index) => {
+                let check = &task.definition.app.health_checks[index];
+                (health_probe(id.clone(), task, check), check.interval)
+            }
+            CheckId::Readiness => match self.readiness_check().filter(|_| !task.is_outdated) {
+                Some(check) => (readiness_probe(id.clone(), task, check), check.interval),
+                None => return cancel(task_id, check, cx.shared),
+            },
+        };
+        let pending = (id.serial, cx.now.mono);
+        cx.shared.probes.insert((task_id.clone(), check), pending);
+        let Some(probe) = probe else {
+            let outcome = ProbeOutcome::Failed("The task's IP address is unknown.".into());
+            return self.on_probed(ProbeResult { id, outcome }, cx);
+        };
+        let lost = probe.timeout.saturating_add(LOST_AFTER).max(interval);
+        cx.set_timer(Timer::Check(task_id.clone(), check), lost);
+        cx.step.emit(Output::Probe(probe));
+    }
+
+    pub fn on_probed(&mut self, result: ProbeResult, cx: &mut Context<'_>) {
+        let id = result.id;
+        let key = (id.task_id, id.check);
+        let pending = cx.shared.probes.get(&key).copied();
+        let is_latest =
+            |(serial, _): &(u64, Time)| (id.term, id.serial) == (cx.shared.term, *serial);
+        let Some((_, started)) = pending.filter(is_latest) else {
+            return;
+        };
+        cx.shared.probes.remove(&key);
+        let interval = match id.check {
+            CheckId::Health(index) => self.on_health_probe(&key.0, index, result.outcome, cx),
+            CheckId::Readiness => self.on_readiness_probe(&key.0, result.outcome, cx),
+        };
+        let timer = Timer::Check(key.0, key.1);
+        match interval {
+            Some(interval) => cx.shared.timers.set(timer, started + interval),
+            None => cx.shared.timers.cancel(&timer),
+        }
+    }
+
+    /// Returns the time between this probe and the next one, if there is one.
+    fn on_health_probe(
+        &mut self,
+        task_id: &TaskId,
+        index: usize,
+        outcome: ProbeOutcome,
+        cx: &mut Context<'_>,
+    ) -> Option<Duration> {
+        let task = Arc::clone(self.tasks.get(task_id)?);
+        let check = &task.definition.app.health_checks[index];
+        let failure = match outcome {
+            ProbeOutcome::Connected => None,
+            ProbeOutcome::Response(response) => match response.status {
+                100..200 if check.ignore_http_1xx => return Some(check.interval),
+                200..400 => None,
+                status => Some(format!("The response had the status {status}.")),
+            },
+            ProbeOutcome::Failed(why) => Some(why),
+        };
+        if failure.is_some() && is_in_grace(&task, index, cx.now) {
+            let age = task.started_at.map(|at| elapsed(at, cx.now));
+            let eager = (age.unwrap_or_default() / 4).clamp(EAGER_MIN, EAGER_MAX);
+            return Some(check.interval.min(eager));
+        }
+        let after = self.record_health(&task, index, failure.as_deref(), cx)?;
+        let (failures, most) = (
+            after.health[index].consecutive_failures,
+            check.max_consecutive_failures,
+        );
+        let Some(reason) = failure.filter(|_| most > 0 && failures >= most) else {
+            return Some(check.interval);
+        };
+        // A leader that is cut off fails all its probes. Its tasks are not at fault.
+        if !cx.shared.is_informed {
+            return Some(check.interval);
+        }
+        cx.emit(Event::UnhealthyKill {
+            task: after,
+            reason,
+        });
+        self.kill(task_id, KillCause::Unhealthy, cx);
+        None
+    }
+
+    /// The agent applies the grace period, and kills the task after too many failures.
+    pub(super) fn on_agent_check(
+        &mut self,
+        status: &TaskStatus,
+        passed: bool,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(task) = self.tasks.get(&status.task_id).cloned() else {
+            return;
+        };
+        let mut checks = task.definition.app.health_checks.iter();
+        let Some(index) = checks.position(|check| check.protocol.is_by_agent()) else {
+            return;
+        };
+        let is_repeated = passed || status.reason == Some(Reason::Reconciliation);
+        if !(is_repeated && task.health[index].alive == Some(passed)) {
+            self.record_health(&task, index, (!passed).then_some(&status.message), cx);
+        }
+    }
+
+    fn record_health(
+        &mut self,
+        before: &Task,
+        index: usize,
+        failure: Option<&str>,
+        cx: &mut Context<'_>,
+    ) -> Option<Arc<Task>> {
+        let now = cx.now.wall;
+        let task = self.tasks.modify(&before.id, |task| {
+            let health = &mut task.health[index];
+            health.alive = Some(failure.is_none());
+            if let Some(cause) = failure {
+                health.consecutive_failures = health.consecutive_failures.saturating_add(1);
+                health.last_failure = Some(now);
+                health.last_failure_cause = Some(shortened(cause));
+            } else {
+                health.consecutive_failures = 0;
+                health.first_success.get_or_insert(now);
+                health.last_success = Some(now);
+            }
+        })?;
+        // Storing every result would fill the masters' log.
+        if task.health[index].alive != before.health[index].alive {
+            record::store_task(&task, cx.step);
+        }
+        if failure.is_some() {
+            let task = Arc::clone(&task);
+            cx.emit(Event::HealthCheckFailed { task, check: index });
+        }
+        if let Some(alive) = task
+            .is_healthy()
+            .filter(|now| Some(*now) != before.is_healthy())
+        {
+            let task = Arc::clone(&task);
+            cx.emit(Event::HealthChanged { task, alive });
+        }
+        Some(task)
+    }
+
+    fn on_readiness_probe(
+        &mut self,
+        task_id: &TaskId,
+        outcome: ProbeOutcome,
+        cx: &mut Context<'_>,
+    ) -> Option<Duration> {
+        let check = self.readiness_check()?;
+        let response = match outcome {
+            ProbeOutcome::Response(response) => Some(response),
+            ProbeOutcome::Connected | ProbeOutcome::Failed(_) => None,
+        };
+        let ready = (response.as_ref()).is_some_and(|one| check.statuses.contains(&one.status));
+        let result = ReadinessResult {
+            name: check.name.clone(),
+            task_id: task_id.clone(),
+            ready,
+            last_response: response.filter(|_| check.preserve_last_response),
+        };
+        let interval = check.interval;
+        let task = self.tasks.modify(task_id, |task| {
+            (task.is_ready, task.readiness) = (ready, Some(result));
+        })?;
+        if ready {
+            record::store_task(&task, cx.step);
+        }
+        (!ready).then_some(interval)
+    }
+}
+
+fn cancel(task_id: &TaskId, check: CheckId, shared: &mut Shared) {
+    shared.timers.cancel(&Timer::Check(task_id.clone(), check));
+    shared.probes.remove(&(task_id.clone(), check));
+}
+
+fn absolute(path: &str) -> String {
+    format!("/{}", path.strip_prefix('/').unwrap_or(path))
+}
+
+fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> {
+    let (host, port) = match check.port {
+        Some(port) => (task.address()?, port),
+        None => task.endpoint(check.port_index? as usize)?,
+    };
+    Some(Probe {
+        id,
+        protocol: match check.protocol {
+            HealthProtocol::Http => ProbeProtocol::Http,
+            HealthProtocol::Https => ProbeProtocol::Https,
+            _ => ProbeProtocol::Tcp,
+        },
+        host: host.into(),
+        port,
+        path: check.path.as_deref().map(absolute).unwrap_or_default(),
+        timeout: check.timeout,
+        wants_body: false,
+    })
+}
+
+fn readiness_probe(id: ProbeId, task: &Task, check: &ReadinessCheck) -> Option<Probe> {
+    let mut ports = task.definition.app.ports.iter();
+    let index = ports.position(|port| port.name.as_ref() == Some(&check.port_name))?;
+    let (host, port) = task.endpoint(index)?;
+    Some(Probe {
+        id,
+        protocol: match check.https {
+            true => ProbeProtocol::Https,
+            false => ProbeProtocol::Http,
+        },
+        host: host.into(),
+        port,
+        path: absolute(&check.path),
+        timeout: check.timeout,
+        wants_body: check.preserve_last_response,
+    })
+}

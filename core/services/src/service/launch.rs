@@ -1,0 +1,173 @@
+//! Places the missing tasks of an app on offers.
+
+use super::{Context, Service, Shared, record, spec};
+use crate::api::{Event, Health, Task};
+use crate::definition::Definition;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use tepui_core::ids::{TaskId, UpdateId};
+use tepui_core::model::{Offer, TaskState};
+use tepui_core::time::Time;
+use tepui_workload::{Demand, Needs, Placement, Waiting};
+
+/// An app that needs offers.
+#[derive(Debug)]
+pub(super) struct Queued {
+    since: Time,
+    pub needs: Needs,
+    pub waiting: Waiting,
+    /// The number of missing tasks for which offers were last requested.
+    requested: usize,
+}
+
+impl Service {
+    /// Call this after `missing` was computed.
+    pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
+        let is_woken = core::mem::take(&mut self.is_woken);
+        let is_everywhere = active.app.every_agent && active.app.instances > 0;
+        if self.missing == 0 && !is_everywhere {
+            self.dequeue(cx.shared);
+            return;
+        }
+        self.census();
+        let is_delayed = !self.delay_left(cx.now).is_zero();
+        let is_new = self.queued.is_none();
+        let queued = self.queued.get_or_insert_with(|| {
+            Box::new(Queued {
+                since: cx.now.mono,
+                needs: spec::needs(active, &cx.shared.config),
+                waiting: Waiting::new(cx.now),
+                requested: 0,
+            })
+        });
+        let place = (queued.since, self.id.clone());
+        let has_grown = core::mem::replace(&mut queued.requested, self.missing) < self.missing;
+        // During a back-off the offers are left to others. Vacant agents are only renewed by offers.
+        if is_delayed && self.vacancies.is_empty() {
+            cx.shared.queue.remove(&place);
+        } else if cx.shared.queue.insert(place) || is_new || is_woken || has_grown {
+            cx.shared.pool.wake();
+        }
+    }
+
+    pub(super) fn dequeue(&mut self, shared: &mut Shared) {
+        if let Some(queued) = self.queued.take() {
+            shared.queue.remove(&(queued.since, self.id.clone()));
+        }
+    }
+
+    /// Launches as many missing tasks as fit on `offers`, which are in the pool. Returns whether it
+    /// launched any.
+    pub fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> bool {
+        if !self.vacancies.is_empty() {
+            for offer in offers {
+                self.renew_vacancy(&offer.agent_id, cx);
+            }
+        }
+        let active = self.active.clone();
+        let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
+            return false;
+        };
+        let Some(mut queued) = self.queued.take() else {
+            return false;
+        };
+        let before = *cx.budget;
+        let pinned = self.relaunch(&active, &queued.needs, cx);
+        let count = match active.app.every_agent {
+            true => offers.len(),
+            false => self.missing - pinned,
+        };
+        let demand = Demand::new(&queued.needs, count.min(*cx.budget));
+        let placements = self
+            .census()
+            .map(|census| (cx.shared.pool).place(cx.now, &demand, census, &mut queued.waiting));
+        for placement in placements.into_iter().flatten() {
+            let task_id = self.new_task_id(cx.shared);
+            if queued.needs.volumes.is_empty() {
+                self.launch(task_id, &active, &placement, None, cx);
+                continue;
+            }
+            // The key tells to which app a reservation belongs, as a task's id does.
+            let key: Arc<str> = Arc::from(task_id.as_str());
+            let principal = cx.shared.config.principal.as_deref();
+            if let Some(reserved) =
+                (cx.shared.pool).reserve(placement, &queued.needs, &key, principal)
+            {
+                self.launch(task_id, &active, &reserved, Some(key), cx);
+            }
+        }
+        self.queued = Some(queued);
+        *cx.budget < before
+    }
+
+    /// Launches tasks on the app's idle reservations. Returns how many of the missing tasks belong
+    /// there, whether they were launched or not.
+    fn relaunch(&mut self, active: &Arc<Definition>, needs: &Needs, cx: &mut Context<'_>) -> usize {
+        let idle = self.reservations.idle().take(self.missing);
+        let idle: Vec<_> = idle
+            .map(|(key, on)| (Arc::clone(key), Arc::clone(on)))
+            .collect();
+        for (key, agent) in &idle {
+            let is_allowed = self.tasks.census().is_some_and(|one| one.matches(agent));
+            if is_allowed && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs) {
+                let task_id = self.new_task_id(cx.shared);
+                self.launch(task_id, active, &placement, Some(Arc::clone(key)), cx);
+            }
+        }
+        idle.len()
+    }
+
+    fn new_task_id(&self, shared: &mut Shared) -> TaskId {
+        let text = format!("{}.{}", self.id.flat(), UpdateId::draw(&mut shared.rng));
+        TaskId::new(&text).expect("an app's id is short, and has only letters that ids may have")
+    }
+
+    /// The task is stored in the same step, so it is never launched without an owner.
+    fn launch(
+        &mut self,
+        task_id: TaskId,
+        definition: &Arc<Definition>,
+        placement: &Placement,
+        reservation: Option<Arc<str>>,
+        cx: &mut Context<'_>,
+    ) {
+        let app = &definition.app;
+        let task = Arc::new(Task {
+            id: task_id.clone(),
+            definition: Arc::clone(definition),
+            agent: Arc::clone(&placement.agent),
+            host_ports: placement.host_ports.clone(),
+            ip_addresses: Vec::new(),
+            reported: TaskState::Staging,
+            staged_at: cx.now.wall,
+            started_at: None,
+            health: vec![Health::default(); app.health_checks.len()],
+            is_ready: self.action.is_none() || app.readiness_checks.is_empty(),
+            readiness: None,
+            kill: None,
+            unreachable_since: None,
+            is_inactive: false,
+            is_outdated: false,
+            is_evacuating: false,
+            is_misplaced: false,
+            reservation,
+        });
+        record::store_task(&task, cx.step);
+        cx.archive.retain(&self.id, definition.version);
+        if let Some(key) = &task.reservation {
+            self.use_reservation(key, &task, cx);
+        }
+        self.remove_vacancy(&task.agent.id, cx);
+        self.add_task(Arc::clone(&task), cx.now, cx.shared);
+        let info = spec::task(&task, &cx.shared.config).into_task(task_id, placement);
+        cx.shared.pool.launch(placement, info);
+        cx.shared.launched += 1;
+        *cx.budget = cx.budget.saturating_sub(1);
+        let message = String::new();
+        cx.emit(Event::Status { task, message });
+    }
+}

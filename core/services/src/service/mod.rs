@@ -1,0 +1,233 @@
+//! The tasks of one app: their launches, their states, their checks and their kills.
+//!
+//! Events only record facts. [`Service::steer`] then compares the tasks with the definition.
+
+mod backoff;
+mod checks;
+mod context;
+mod every_agent;
+mod launch;
+mod lifecycle;
+mod record;
+mod spec;
+mod steer;
+mod tasks;
+mod volumes;
+mod why;
+
+pub use context::{Context, Shared, Timer};
+pub use record::restore;
+
+use crate::api::{ActionKind, Event, Failure, Task};
+use crate::definition::{Definition, PathId, Version};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use backoff::Delay;
+use core::cmp::Reverse;
+use launch::Queued;
+use tasks::{Class, TaskSet, empty_census};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::time::Time;
+use tepui_workload::Census;
+use volumes::Reservations;
+
+#[derive(Debug)]
+pub struct Service {
+    id: PathId,
+    /// The version from which tasks are launched. It is older than the wanted one until the app's
+    /// step of a deployment begins. Without one, all tasks are killed.
+    active: Option<Arc<Definition>>,
+    /// The action that a deployment waits for, and when it began.
+    action: Option<(ActionKind, Time)>,
+    tasks: TaskSet,
+    /// How many tasks may be launched now, apart from the back-off.
+    missing: usize,
+    /// Set while tasks are missing, and always for an app on every agent.
+    queued: Option<Box<Queued>>,
+    /// Whether offers that were declined before may fit now.
+    is_woken: bool,
+    delay: Option<Delay>,
+    last_failure: Option<Arc<Failure>>,
+    reservations: Reservations,
+    /// For an app on every agent: the agents whose task has ended during an upgrade and has no
+    /// successor yet, with the time at which they are given up.
+    vacancies: BTreeMap<AgentId, Time>,
+}
+
+impl Service {
+    pub fn new(id: PathId) -> Service {
+        Service {
+            id,
+            active: None,
+            action: None,
+            tasks: TaskSet::default(),
+            missing: 0,
+            queued: None,
+            is_woken: false,
+            delay: None,
+            last_failure: None,
+            reservations: Reservations::default(),
+            vacancies: BTreeMap::new(),
+        }
+    }
+
+    pub fn active(&self) -> Option<&Arc<Definition>> {
+        self.active.as_ref()
+    }
+
+    pub fn action(&self) -> Option<ActionKind> {
+        self.action.map(|(kind, _)| kind)
+    }
+
+    pub fn tasks(&self) -> &TaskSet {
+        &self.tasks
+    }
+
+    pub fn missing(&self) -> usize {
+        self.missing
+    }
+
+    pub fn last_failure(&self) -> Option<&Arc<Failure>> {
+        self.last_failure.as_ref()
+    }
+
+    /// The references of this service to definitions in the archive.
+    pub fn references(&self) -> impl Iterator<Item = Version> {
+        let tasks = self.tasks.all().values().map(|task| &task.definition);
+        tasks.chain(&self.active).map(|one| one.version)
+    }
+
+    /// Continues an action that an earlier leader has begun.
+    pub fn resume(&mut self, action: ActionKind, now: Time) {
+        self.action = Some((action, now));
+    }
+
+    /// Ends the action, because it is finished or its deployment was cancelled.
+    pub fn end_action(&mut self, cx: &mut Context<'_>) {
+        self.action = None;
+        self.clear_vacancies(cx);
+    }
+
+    /// Launches tasks from `definition` from now on. Only the action `Restart` replaces the tasks
+    /// that are outdated by it.
+    pub fn activate(
+        &mut self,
+        definition: Option<Arc<Definition>>,
+        action: Option<ActionKind>,
+        cx: &mut Context<'_>,
+    ) {
+        self.action = action.map(|kind| (kind, cx.now.mono));
+        if let Some(after) = &definition {
+            cx.archive.retain(&self.id, after.version);
+        }
+        let before = core::mem::replace(&mut self.active, definition);
+        if let Some(before) = &before {
+            cx.archive.release(&self.id, before.version, cx.step);
+        }
+        let config = |one: &Arc<Definition>| one.last_config_change_at;
+        if before.as_ref().map(config) != self.active.as_ref().map(config) {
+            self.on_new_config(before, cx);
+        }
+        // The unreachable strategy and the readiness check may have changed.
+        let tasks: Vec<Arc<Task>> = self.tasks.all().values().cloned().collect();
+        for task in tasks {
+            if task.unreachable_since.is_some() {
+                self.set_deadline(&task, cx.now, cx.shared);
+            }
+            self.renew_readiness(&task, cx);
+        }
+        self.is_woken = true;
+        self.store(cx);
+    }
+
+    fn on_new_config(&mut self, before: Option<Arc<Definition>>, cx: &mut Context<'_>) {
+        let has_checks = |one: &Arc<Definition>| !one.app.health_checks.is_empty();
+        if let Some(before) = before.filter(has_checks) {
+            cx.emit(Event::HealthChecksRemoved(before));
+        }
+        if let Some(after) = self.active.clone().filter(has_checks) {
+            cx.emit(Event::HealthChecksAdded(after));
+        }
+        self.delay = None;
+        self.dequeue(cx.shared);
+        self.tasks.drop_census();
+        let mut verdicts = BTreeMap::new();
+        let mut changed: Vec<TaskId> = Vec::new();
+        for task in self.tasks.all().values() {
+            let verdict = verdicts.entry(task.definition.version);
+            if task.is_outdated != *verdict.or_insert_with(|| self.outdates(&task.definition)) {
+                changed.push(task.id.clone());
+            }
+        }
+        for task_id in changed {
+            self.tasks.modify(&task_id, |task| task.is_outdated ^= true);
+        }
+        self.find_misplaced(cx);
+    }
+
+    fn outdates(&self, definition: &Definition) -> bool {
+        let active = self.active.as_ref();
+        !active.is_some_and(|active| active.adopts(definition))
+    }
+
+    /// Marks the tasks that break a constraint. Placement never causes this, but tasks that were
+    /// not counted at a placement may count again later.
+    fn find_misplaced(&mut self, cx: &mut Context<'_>) {
+        let Some(app) = self.active.as_ref().map(|active| &active.app) else {
+            return;
+        };
+        let is_counted = |task: &&Arc<Task>| !task.is_outdated && Class::of(task).is_instance();
+        let mut tasks: Vec<_> = self.tasks.all().values().filter(is_counted).collect();
+        if tasks.is_empty() || app.is_resident() {
+            return;
+        }
+        tasks.sort_by_key(|task| (Reverse(Class::of(task).condition), task.staged_at));
+        let mut census = empty_census(app);
+        let mut changed = Vec::new();
+        for task in tasks {
+            let is_misplaced = !census.admits(&task.agent);
+            if !is_misplaced {
+                census.add(&task.agent);
+            }
+            if is_misplaced != task.is_misplaced {
+                changed.push(task.id.clone());
+            }
+        }
+        for task_id in changed {
+            self.update(&task_id, cx, |task| task.is_misplaced ^= true);
+        }
+    }
+
+    /// The counts for the constraints. `None` only without an active version.
+    fn census(&mut self) -> Option<&mut Census> {
+        if self.tasks.census().is_none() {
+            let census = self.tasks.build_census(&self.active.as_ref()?.app);
+            self.reservations.agents().for_each(|on| census.add(on));
+        }
+        self.tasks.census_mut()
+    }
+
+    /// Changes a task and stores it.
+    fn update(
+        &mut self,
+        task_id: &TaskId,
+        cx: &mut Context<'_>,
+        change: impl FnOnce(&mut Task),
+    ) -> Option<Arc<Task>> {
+        let task = self.tasks.modify(task_id, change)?;
+        record::store_task(&task, cx.step);
+        Some(task)
+    }
+
+    /// Deletes what is stored about a removed app whose last task has ended.
+    pub fn terminate(mut self, cx: &mut Context<'_>) {
+        self.wipe_all(cx);
+        self.clear_vacancies(cx);
+        self.dequeue(cx.shared);
+        cx.shared.timers.cancel(&Timer::Delay(self.id.clone()));
+        record::delete_service(&self.id, cx.step);
+        cx.emit(Event::AppTerminated(self.id));
+    }
+}

@@ -1,0 +1,165 @@
+//! What is stored about apps and tasks, and how a new leader reads it.
+
+use super::backoff::Delay;
+use super::{Context, Service, Shared};
+use crate::api::{Failure, Health, KillCause, Task};
+use crate::catalog::Archive;
+use crate::definition::{Definition, PathId, Version};
+use crate::keys::{self, RESERVATION, SERVICE, TASK, VACANCY, key};
+use crate::{Writes, corrupt};
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::TaskState;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::{Now, Wall};
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::Agent;
+
+#[derive(Serialize, Deserialize)]
+struct ServiceRecord {
+    active: Option<Version>,
+    delay: Option<Delay>,
+    last_failure: Option<Arc<Failure>>,
+}
+
+/// See [`Task`].
+#[derive(Serialize, Deserialize)]
+struct TaskRecord<'a> {
+    app: PathId,
+    version: Version,
+    agent: Arc<Agent>,
+    host_ports: Cow<'a, [u16]>,
+    ip_addresses: Cow<'a, [String]>,
+    reported: TaskState,
+    staged_at: Wall,
+    started_at: Option<Wall>,
+    health: Cow<'a, [Health]>,
+    is_ready: bool,
+    kill: Option<KillCause>,
+    unreachable_since: Option<Wall>,
+    is_inactive: bool,
+    is_misplaced: bool,
+    reservation: Option<Arc<str>>,
+}
+
+pub(super) fn store_task(task: &Task, writes: &mut Writes) {
+    let record = TaskRecord {
+        app: task.app_id().clone(),
+        version: task.definition.version,
+        agent: Arc::clone(&task.agent),
+        host_ports: Cow::Borrowed(&task.host_ports),
+        ip_addresses: Cow::Borrowed(&task.ip_addresses),
+        reported: task.reported,
+        staged_at: task.staged_at,
+        started_at: task.started_at,
+        health: Cow::Borrowed(&task.health),
+        is_ready: task.is_ready,
+        kill: task.kill,
+        unreachable_since: task.unreachable_since,
+        is_inactive: task.is_inactive,
+        is_misplaced: task.is_misplaced,
+        reservation: task.reservation.clone(),
+    };
+    writes.put(key(TASK, &task.id), wire::encode(&record));
+}
+
+pub(super) fn delete_task(task_id: &TaskId, writes: &mut Writes) {
+    writes.delete(key(TASK, task_id));
+}
+
+pub(super) fn delete_service(id: &PathId, writes: &mut Writes) {
+    writes.delete(key(SERVICE, id));
+}
+
+impl TaskRecord<'_> {
+    fn into_task(self, id: TaskId, definition: Arc<Definition>, is_outdated: bool) -> Task {
+        Task {
+            id,
+            definition,
+            agent: self.agent,
+            host_ports: self.host_ports.into_owned(),
+            ip_addresses: self.ip_addresses.into_owned(),
+            reported: self.reported,
+            staged_at: self.staged_at,
+            started_at: self.started_at,
+            health: self.health.into_owned(),
+            is_ready: self.is_ready,
+            readiness: None,
+            kill: self.kill,
+            unreachable_since: self.unreachable_since,
+            is_inactive: self.is_inactive,
+            is_outdated,
+            is_evacuating: false,
+            is_misplaced: self.is_misplaced,
+            reservation: self.reservation,
+        }
+    }
+}
+
+impl Service {
+    pub fn store(&self, cx: &mut Context<'_>) {
+        let record = ServiceRecord {
+            active: self.active.as_ref().map(|active| active.version),
+            delay: self.delay,
+            last_failure: self.last_failure.clone(),
+        };
+        cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
+    }
+}
+
+/// Reads all services with their tasks, and sets their timers.
+pub fn restore(
+    now: Now,
+    entries: &Entries,
+    archive: &mut Archive,
+    shared: &mut Shared,
+) -> Result<BTreeMap<PathId, Service>, DecodeError> {
+    let mut services = BTreeMap::new();
+    for (name, bytes) in keys::with_prefix(entries, SERVICE) {
+        let id = PathId::parse(name).map_err(|_| corrupt(name))?;
+        let record: ServiceRecord = wire::decode(bytes)?;
+        let mut service = Service::new(id.clone());
+        if let Some(version) = record.active {
+            service.active = Some(archive.load(&id, version)?);
+            archive.retain(&id, version);
+        }
+        service.last_failure = record.last_failure;
+        service.restore_delay(record.delay, now, shared);
+        services.insert(id, service);
+    }
+    for (name, bytes) in keys::with_prefix(entries, TASK) {
+        let task_id = TaskId::new(name).map_err(|_| corrupt(name))?;
+        let mut record: TaskRecord<'_> = wire::decode(bytes)?;
+        let service = services.get_mut(&record.app).ok_or_else(|| corrupt(name))?;
+        let definition = archive.load(&record.app, record.version)?;
+        archive.retain(&record.app, record.version);
+        // The tasks of one agent share its description.
+        match shared.pool.agent(&record.agent.id) {
+            Some(agent) if *agent == record.agent => record.agent = Arc::clone(agent),
+            _ if record.unreachable_since.is_none() => shared.pool.remember(&record.agent),
+            _ => {}
+        }
+        let is_outdated = service.outdates(&definition);
+        let task = record.into_task(task_id, definition, is_outdated);
+        service.restore_task(Arc::new(task), now, shared);
+    }
+    for (name, bytes) in keys::with_prefix(entries, RESERVATION) {
+        let (app, reservation): (PathId, _) = wire::decode(bytes)?;
+        let service = services.get_mut(&app).ok_or_else(|| corrupt(name))?;
+        service.reservations.restore(Arc::from(name), reservation);
+    }
+    for (name, bytes) in keys::with_prefix(entries, VACANCY) {
+        let (app, agent_id): (PathId, AgentId) = wire::decode(bytes)?;
+        let service = services.get_mut(&app).ok_or_else(|| corrupt(name))?;
+        let end = now.mono + shared.config.launch_timeout;
+        service.vacancies.insert(agent_id, end);
+    }
+    for service in services.values_mut() {
+        service.occupy_reservations(now, shared);
+    }
+    Ok(services)
+}

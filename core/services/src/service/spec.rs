@@ -1,0 +1,155 @@
+//! Translates an app to the resources, the command and the environment of a task.
+
+use crate::Config;
+use crate::api::Task;
+use crate::definition::{App, Definition, HealthCheck, HealthProtocol};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use tepui_core::ids::ExecutorId;
+use tepui_core::model::{CommandInfo, Label};
+use tepui_core::resources::Scalar;
+use tepui_workload::{
+    self as workload, CheckPort, Container, Discovery, Needs, Network, Port, Probe, TaskSpec,
+    port_variables, variable_name,
+};
+
+/// Longer names and values of labels are left out of the environment, as in Marathon.
+const LABEL_BYTES_MAX: usize = 512;
+
+pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
+    let app = &definition.app;
+    let ports = if app.network == Network::Host && app.require_ports {
+        let required = |port| {
+            if definition.assigned_ports.contains(&port) {
+                0
+            } else {
+                port
+            }
+        };
+        app.service_ports().map(required).collect()
+    } else {
+        Port::needed(&app.ports)
+    };
+    let container = app.container.as_ref();
+    Needs {
+        cpus: app.cpus,
+        mem: app.mem,
+        disk: app.disk,
+        gpus: app.gpus,
+        ports,
+        volumes: container.map_or_else(Vec::new, Container::persistent_volumes),
+        role: None,
+        accepted_roles: match app.accepted_roles.is_empty() {
+            true => config.accepted_roles.clone(),
+            false => app.accepted_roles.clone(),
+        },
+    }
+}
+
+pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
+    let app = &task.definition.app;
+    let executor = app.custom_executor();
+    let command = match executor {
+        Some(path) => executor_command(path, app),
+        None => workload::command(app.cmd.as_deref(), &app.args, app.image().is_some()),
+    };
+    let label = |(key, value): (&String, &String)| Label {
+        key: key.clone(),
+        value: Some(value.clone()),
+    };
+    TaskSpec {
+        name: app.id.reversed(),
+        command: CommandInfo {
+            environment: environment(task, config).into_iter().collect(),
+            user: app.user.clone(),
+            ..command
+        },
+        fetch: app.fetch.clone(),
+        container: app.container.clone(),
+        network: app.network.clone(),
+        ports: app.ports.clone(),
+        health_check: app.health_checks.iter().find_map(agent_check),
+        discovery: Some(Discovery {
+            name: app.id.reversed(),
+        }),
+        labels: app.labels.iter().map(label).collect(),
+        kill_grace: app.kill_grace,
+        executor: executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok()),
+        ..TaskSpec::default()
+    }
+}
+
+/// As in Marathon, the app's command becomes the executor's arguments.
+fn executor_command(path: &str, app: &App) -> CommandInfo {
+    let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\\''"));
+    let arguments: Vec<String> = app.args.iter().map(|one| quoted(one)).collect();
+    let arguments = app.cmd.clone().unwrap_or_else(|| arguments.join(" "));
+    let path = quoted(path);
+    CommandInfo::shell(&format!(
+        "chmod ug+rx {path} 2>/dev/null; exec {path} {arguments}"
+    ))
+}
+
+fn environment(task: &Task, config: &Config) -> BTreeMap<String, String> {
+    let (app, prefix) = (&task.definition.app, &config.env_prefix);
+    let mut variables = BTreeMap::new();
+    // A task on the host's network that requested any port finds it under its own number too.
+    let is_host = app.network == Network::Host;
+    let own = task.host_ports.iter().filter(|_| is_host);
+    let own = own.map(|port| (format!("PORT_{port}"), port.to_string()));
+    let host = [("HOST".into(), task.agent.hostname.clone())];
+    let ports = port_variables(&app.ports, &task.host_ports);
+    for (name, value) in own.chain(ports).chain(host) {
+        variables.insert(format!("{prefix}{name}"), value);
+    }
+    variables.insert("MESOS_TASK_ID".into(), task.id.to_string());
+    let mut set =
+        |name: &str, value: String| variables.insert(format!("MARATHON_APP_{name}"), value);
+    let amount = |amount: Scalar| format!("{:?}", amount.to_f64());
+    set("ID", app.id.to_string());
+    set("VERSION", task.definition.version.to_string());
+    set("RESOURCE_CPUS", amount(app.cpus));
+    set("RESOURCE_MEM", amount(app.mem));
+    set("RESOURCE_DISK", amount(app.disk));
+    set("RESOURCE_GPUS", app.gpus.to_string());
+    if let Some(image) = app.image() {
+        set("DOCKER_IMAGE", image.into());
+    }
+    let mut names = Vec::new();
+    for (key, value) in &app.labels {
+        if key.len().max(value.len()) < LABEL_BYTES_MAX && !value.contains('\0') {
+            let name = variable_name(key);
+            set(&format!("LABEL_{name}"), value.clone());
+            names.push(name);
+        }
+    }
+    set("LABELS", names.join(" "));
+    variables.extend(app.env.clone());
+    variables
+}
+
+fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
+    let index = CheckPort::Index(check.port_index.unwrap_or(0));
+    let port = check.port.map_or(index, CheckPort::Number);
+    let path = check.path.as_deref().unwrap_or_default();
+    let probe = match check.protocol {
+        HealthProtocol::Http | HealthProtocol::Https | HealthProtocol::Tcp => return None,
+        HealthProtocol::Command => Probe::Command(check.command.clone()?),
+        HealthProtocol::MesosTcp => Probe::Tcp(port),
+        HealthProtocol::MesosHttp | HealthProtocol::MesosHttps => Probe::Http {
+            https: check.protocol == HealthProtocol::MesosHttps,
+            port,
+            path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+        },
+    };
+    Some(workload::HealthCheck {
+        probe,
+        delay: check.delay,
+        grace_period: check.grace_period,
+        interval: check.interval,
+        timeout: check.timeout,
+        consecutive_failures: check.max_consecutive_failures,
+    })
+}

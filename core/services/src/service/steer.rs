@@ -1,0 +1,201 @@
+//! Decides which tasks are killed and how many are launched.
+//!
+//! Tasks are *old* if they are to be replaced, and *kept* otherwise. With `n` instances:
+//!
+//! - An old task that serves is killed only while more than `min_healthy(n)` tasks serve.
+//! - A task is launched only while fewer than `capacity(n)` tasks exist. A task exists until it has
+//!   ended, not until its kill is sent.
+//! - If both limits are equal, nothing could move. Then one more task may exist. An app with
+//!   persistent volumes has one fewer serving instead.
+
+use super::tasks::{Class, Condition, empty_census};
+use super::{Context, Service};
+use crate::api::{ActionKind, KillCause, Task};
+use crate::definition::{App, KillSelection};
+use alloc::collections::{BTreeMap, BinaryHeap};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::TaskId;
+use tepui_workload::{Census, Operator};
+
+impl Service {
+    /// Kills tasks, and updates the number of missing ones. Returns whether the action that a
+    /// deployment waits for is finished.
+    pub fn steer(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(active) = self.active.clone() else {
+            let is_alive = |class: Class| class.condition != Condition::Ending;
+            let order = KillSelection::default();
+            self.kill_some(usize::MAX, is_alive, (order, KillCause::Removed), cx);
+            self.missing = 0;
+            self.dequeue(cx.shared);
+            return self.action.is_some() && self.tasks.all().is_empty();
+        };
+        let app = &*active.app;
+        let is_finished = if app.every_agent && app.instances > 0 {
+            self.steer_every_agent(app, cx)
+        } else {
+            self.steer_instances(app, cx)
+        };
+        self.update_queue(&active, cx);
+        self.action.is_some() && is_finished
+    }
+
+    /// Tells for a class whether its tasks are to be replaced.
+    pub(super) fn old(&self) -> impl Fn(Class) -> bool + Copy + use<> {
+        let is_restart = self.action() == Some(ActionKind::Restart);
+        move |class| class.must_move || (class.is_outdated && is_restart)
+    }
+
+    fn steer_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
+        let (wanted, is_old) = (app.instances as usize, self.old());
+        let capacity = app.upgrade.capacity(wanted);
+        let mut min_healthy = app.upgrade.min_healthy(wanted);
+        let is_tight = min_healthy == capacity;
+        if is_tight && app.is_resident() {
+            min_healthy = min_healthy.saturating_sub(1);
+        }
+        let is_kept = |class: Class| class.is_instance() && !is_old(class);
+        if cx.shared.is_informed {
+            let surplus = self.tasks.count(is_kept).saturating_sub(wanted);
+            self.kill_surplus(surplus, is_kept, app.kill_selection, cx);
+            self.kill_old(min_healthy, app.kill_selection, cx);
+        }
+        let kept = self.tasks.count(is_kept);
+        let old = self.tasks.count(|c| c.is_instance() && is_old(c));
+        let ending = self.tasks.count(|c| c.condition == Condition::Ending);
+        let pending = (self.tasks).count(|c| is_kept(c) && c.condition != Condition::Serving);
+        self.missing = wanted.saturating_sub(kept);
+        let is_restart = self.action() == Some(ActionKind::Restart);
+        if is_restart || old > 0 || app.is_resident() || app.is_single_instance() {
+            let is_stuck = is_tight && old > 0 && ending + pending == 0 && kept + old >= capacity;
+            let limit = capacity + usize::from(is_stuck && !app.is_resident());
+            self.missing = self.missing.min(limit.saturating_sub(kept + old + ending));
+        }
+        // A task that only waits to leave its agent does not hold a deployment up.
+        let is_moving = |class: Class| class.must_move && !(class.is_outdated && is_restart);
+        let moving = (self.tasks).count(|c| is_moving(c) && c.condition == Condition::Serving);
+        let is_unwanted = |c: Class| c.is_instance() && c.is_outdated && is_restart;
+        kept - pending + moving >= wanted
+            && kept <= wanted
+            && ending + self.tasks.count(is_unwanted) == 0
+    }
+
+    /// Kills old tasks, as far as `min_healthy` others remain.
+    pub(super) fn kill_old(
+        &mut self,
+        min_healthy: usize,
+        order: KillSelection,
+        cx: &mut Context<'_>,
+    ) {
+        let (is_old, how) = (self.old(), (order, KillCause::Replaced));
+        let is_idle =
+            |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;
+        self.kill_some(usize::MAX, |c| is_old(c) && is_idle(c), how, cx);
+        // An old task that is not healthy may still answer some requests, so it is kept until a new
+        // one serves in its place.
+        let is_failing = |c: Class| is_old(c) && c.condition == Condition::Running;
+        let serving = self.tasks.count(|c| c.condition == Condition::Serving);
+        let spare = (serving + self.tasks.count(is_failing)).saturating_sub(min_healthy);
+        self.kill_some(spare, is_failing, how, cx);
+        let spare = serving.saturating_sub(min_healthy);
+        self.kill_some(
+            spare,
+            |c| is_old(c) && c.condition == Condition::Serving,
+            how,
+            cx,
+        );
+    }
+
+    /// Kills up to `count` tasks of some classes, the least useful ones first.
+    pub(super) fn kill_some(
+        &mut self,
+        count: usize,
+        wanted: impl Fn(Class) -> bool,
+        (order, cause): (KillSelection, KillCause),
+        cx: &mut Context<'_>,
+    ) {
+        for _ in 0..count.min(*cx.budget) {
+            let Some(task_id) = self.tasks.victim(&wanted, order) else {
+                return;
+            };
+            self.kill(&task_id, cause, cx);
+        }
+    }
+
+    /// Kills `count` tasks, the least useful ones first. Among equal ones it keeps the groups of
+    /// `GROUP_BY` even, and then follows `order`.
+    fn kill_surplus(
+        &mut self,
+        count: usize,
+        wanted: impl Fn(Class) -> bool,
+        order: KillSelection,
+        cx: &mut Context<'_>,
+    ) {
+        let mut left = count.min(*cx.budget);
+        while left > 0 {
+            let victims = self.most_crowded(left, &wanted, order);
+            if victims.is_empty() {
+                return;
+            }
+            left -= victims.len();
+            for task_id in victims {
+                self.kill(&task_id, KillCause::Scaled, cx);
+            }
+        }
+    }
+
+    /// Up to `count` tasks of the least useful class.
+    fn most_crowded(
+        &self,
+        count: usize,
+        wanted: impl Fn(Class) -> bool,
+        order: KillSelection,
+    ) -> Vec<TaskId> {
+        let (Some(active), Some(members)) = (&self.active, self.tasks.least_useful(wanted)) else {
+            return Vec::new();
+        };
+        let mut census = empty_census(&active.app);
+        let all = self.tasks.all().values();
+        for task in all.filter(|task| Class::of(task).is_instance()) {
+            census.add(&task.agent);
+        }
+        let members = members.iter().filter_map(|(_, id)| self.tasks.get(id));
+        let mut tasks: Vec<&Arc<Task>> = members.collect();
+        if order == KillSelection::OldestFirst {
+            tasks.reverse();
+        }
+        // Tasks with the same values of all `GROUP_BY` fields are equally crowded. Each list ends
+        // with the rank of its next victim.
+        let constraints = active.app.constraints.iter();
+        let groupings: Vec<_> = constraints
+            .filter(|c| c.operator == Operator::GroupBy)
+            .collect();
+        let mut groups: BTreeMap<Vec<Option<&str>>, Vec<usize>> = BTreeMap::new();
+        for (rank, task) in tasks.iter().enumerate() {
+            let values = groupings.iter().map(|one| task.agent.field(&one.field));
+            groups.entry(values.collect()).or_default().push(rank);
+        }
+        let entry = |mut ranks: Vec<usize>, census: &Census| {
+            let rank = ranks.pop()?;
+            Some((census.crowding(&tasks[rank].agent), rank, ranks))
+        };
+        let entries = groups
+            .into_values()
+            .filter_map(|ranks| entry(ranks, &census));
+        let mut heap: BinaryHeap<_> = entries.collect();
+        let mut victims = Vec::new();
+        while let Some((crowding, rank, rest)) = heap.pop().filter(|_| victims.len() < count) {
+            let task = tasks[rank];
+            // The crowding only falls, so an entry is corrected when it comes first.
+            let present = census.crowding(&task.agent);
+            if present < crowding {
+                heap.push((present, rank, rest));
+            } else {
+                census.remove(&task.agent);
+                victims.push(task.id.clone());
+                heap.extend(entry(rest, &census));
+            }
+        }
+        victims
+    }
+}

@@ -1,0 +1,240 @@
+//! The tasks of one app, with the counts that decisions need. A change of one task takes
+//! logarithmic time.
+
+use crate::api::{Counts, Task, Tasks};
+use crate::definition::{App, KillSelection};
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_core::time::Wall;
+use tepui_workload::Census;
+
+/// How useful a task is. The least useful ones are killed first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// It is being killed. It uses its resources, but counts as no instance.
+    Ending,
+    /// It is unreachable, and counts for nothing any more.
+    Inactive,
+    Unreachable,
+    Staging,
+    Starting,
+    /// It runs, but is not healthy or not ready.
+    Running,
+    Serving,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Class {
+    pub condition: Condition,
+    pub is_outdated: bool,
+    pub must_move: bool,
+}
+
+impl Class {
+    pub fn of(task: &Task) -> Class {
+        let condition = match task.state() {
+            _ if task.kill.is_some() => Condition::Ending,
+            TaskState::Killing => Condition::Ending,
+            _ if task.is_inactive => Condition::Inactive,
+            TaskState::Unreachable => Condition::Unreachable,
+            TaskState::Staging => Condition::Staging,
+            TaskState::Starting => Condition::Starting,
+            _ if task.is_serving() => Condition::Serving,
+            _ => Condition::Running,
+        };
+        Class {
+            condition,
+            is_outdated: task.is_outdated,
+            must_move: task.is_evacuating || task.is_misplaced,
+        }
+    }
+
+    /// Whether the task counts as one of the app's instances.
+    pub fn is_instance(self) -> bool {
+        self.condition > Condition::Inactive
+    }
+}
+
+/// Which tasks the constraints are compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Counted {
+    /// As in Marathon, so that an upgrade may start a new task beside an old one.
+    Current,
+    /// For an app on every agent, whose tasks are replaced in place.
+    All,
+    /// For an app with persistent volumes. Its reservations are counted.
+    Reservations,
+}
+
+impl Counted {
+    fn of(app: &App) -> Counted {
+        match (app.is_resident(), app.every_agent) {
+            (true, _) => Counted::Reservations,
+            (false, true) => Counted::All,
+            (false, false) => Counted::Current,
+        }
+    }
+
+    fn includes(self, task: &Task) -> bool {
+        !task.is_inactive
+            && (self == Counted::All || (self == Counted::Current && !task.is_outdated))
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct TaskSet {
+    all: Tasks,
+    /// Ordered by the time of the launch. No set is empty.
+    classes: BTreeMap<Class, BTreeSet<(Wall, TaskId)>>,
+    counts: Counts,
+    /// Built when it is first needed, so that a new leader does not compile all constraints.
+    census: Option<Box<(Census, Counted)>>,
+}
+
+/// The app's constraints, without instances.
+pub fn empty_census(app: &App) -> Census {
+    let census = Census::new(&app.constraints);
+    match app.every_agent {
+        true => census.one_per_agent(),
+        false => census,
+    }
+}
+
+impl TaskSet {
+    pub fn all(&self) -> &Tasks {
+        &self.all
+    }
+
+    pub fn get(&self, task_id: &TaskId) -> Option<&Arc<Task>> {
+        self.all.get(task_id)
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.counts
+    }
+
+    pub fn insert(&mut self, task: Arc<Task>) {
+        self.index(&task);
+        Arc::make_mut(&mut self.all).insert(task.id.clone(), task);
+    }
+
+    pub fn remove(&mut self, task_id: &TaskId) -> Option<Arc<Task>> {
+        let task = Arc::make_mut(&mut self.all).remove(task_id)?;
+        self.unindex(&task);
+        Some(task)
+    }
+
+    /// Changes a task, and returns it as it is afterwards.
+    pub fn modify(&mut self, id: &TaskId, change: impl FnOnce(&mut Task)) -> Option<Arc<Task>> {
+        let mut task = self.remove(id)?;
+        change(Arc::make_mut(&mut task));
+        self.insert(Arc::clone(&task));
+        Some(task)
+    }
+
+    fn index(&mut self, task: &Task) {
+        let class = self.classes.entry(Class::of(task)).or_default();
+        class.insert((task.staged_at, task.id.clone()));
+        self.tally(task, |count| *count += 1);
+        if let Some((census, counted)) = self.census.as_deref_mut()
+            && counted.includes(task)
+        {
+            census.add(&task.agent);
+        }
+    }
+
+    fn unindex(&mut self, task: &Task) {
+        let class = Class::of(task);
+        if let Some(members) = self.classes.get_mut(&class) {
+            members.remove(&(task.staged_at, task.id.clone()));
+            if members.is_empty() {
+                self.classes.remove(&class);
+            }
+        }
+        self.tally(task, |count| *count -= 1);
+        if let Some((census, counted)) = self.census.as_deref_mut()
+            && counted.includes(task)
+        {
+            census.remove(&task.agent);
+        }
+    }
+
+    fn tally(&mut self, task: &Task, change: impl Fn(&mut usize)) {
+        let counts = &mut self.counts;
+        match task.state() {
+            TaskState::Staging | TaskState::Starting => change(&mut counts.staged),
+            TaskState::Running => {
+                change(&mut counts.running);
+                match task.is_healthy() {
+                    Some(true) => change(&mut counts.healthy),
+                    Some(false) => change(&mut counts.unhealthy),
+                    None => {}
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The number of tasks in some classes.
+    pub fn count(&self, wanted: impl Fn(Class) -> bool) -> usize {
+        let classes = self.classes.iter().filter(|(class, _)| wanted(**class));
+        classes.map(|(_, members)| members.len()).sum()
+    }
+
+    /// The tasks of the least useful of some classes, oldest first.
+    pub fn least_useful(
+        &self,
+        wanted: impl Fn(Class) -> bool,
+    ) -> Option<&BTreeSet<(Wall, TaskId)>> {
+        // Of equal conditions, outdated tasks come first.
+        let classes = self.classes.iter().filter(|(class, _)| wanted(**class));
+        let first = classes.min_by_key(|(class, _)| (class.condition, !class.is_outdated));
+        first.map(|(_, members)| members)
+    }
+
+    /// The task to kill first among some classes.
+    pub fn victim(&self, wanted: impl Fn(Class) -> bool, order: KillSelection) -> Option<TaskId> {
+        let members = self.least_useful(wanted)?;
+        let (_, task_id) = match order {
+            KillSelection::YoungestFirst => members.last(),
+            KillSelection::OldestFirst => members.first(),
+        }?;
+        Some(task_id.clone())
+    }
+
+    pub fn census(&self) -> Option<&Census> {
+        self.census.as_deref().map(|(census, _)| census)
+    }
+
+    pub fn census_mut(&mut self) -> Option<&mut Census> {
+        self.census.as_deref_mut().map(|(census, _)| census)
+    }
+
+    /// Counts the tasks for the constraints of `app`, from now on.
+    pub fn build_census(&mut self, app: &App) -> &mut Census {
+        let (mut census, counted) = (empty_census(app), Counted::of(app));
+        for task in self.all.values().filter(|task| counted.includes(task)) {
+            census.add(&task.agent);
+        }
+        &mut self.census.insert(Box::new((census, counted))).0
+    }
+
+    pub fn drop_census(&mut self) {
+        self.census = None;
+    }
+
+    /// Whether the classes and counts are those of the tasks.
+    pub fn is_consistent(&self) -> bool {
+        let mut fresh = TaskSet::default();
+        self.all.values().for_each(|task| fresh.index(task));
+        let has_all = |(census, counted): &(Census, Counted)| {
+            let tasks = self.all.values().filter(|task| counted.includes(task));
+            *counted == Counted::Reservations || census.total() as usize == tasks.count()
+        };
+        (&fresh.classes, fresh.counts) == (&self.classes, self.counts)
+            && self.census.as_deref().is_none_or(has_all)
+    }
+}

@@ -1,0 +1,196 @@
+//! Apps with persistent volumes. Each instance has a reservation on one agent, and all its tasks
+//! run there.
+//!
+//! A reservation is stored before it is requested. One that is offered and not stored has no owner,
+//! and is destroyed. So to wipe a volume, it is enough to delete its entry.
+
+use super::{Context, Service, Shared, Timer};
+use crate::api::{KillCause, Task};
+use crate::keys::{RESERVATION, key};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::AgentId;
+use tepui_core::model::TaskState;
+use tepui_core::time::Now;
+use tepui_core::wire;
+use tepui_workload::Agent;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reservation {
+    agent: Arc<Agent>,
+    /// Whether it was seen in an offer or has had a task. Until then its request may be lost.
+    is_confirmed: bool,
+    /// Whether its task was scaled away. Then it is used only after the other idle ones.
+    is_stopped: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reservations {
+    all: BTreeMap<Arc<str>, Reservation>,
+    /// Those without a task, by `is_stopped` and key.
+    idle: BTreeSet<(bool, Arc<str>)>,
+}
+
+impl Reservations {
+    pub fn restore(&mut self, key: Arc<str>, reservation: Reservation) {
+        self.idle.insert((reservation.is_stopped, Arc::clone(&key)));
+        self.all.insert(key, reservation);
+    }
+
+    pub fn agents(&self) -> impl Iterator<Item = &Agent> {
+        self.all.values().map(|reservation| &*reservation.agent)
+    }
+
+    /// Those without a task, in the order in which they are used.
+    pub fn idle(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Arc<Agent>)> {
+        self.idle.iter().map(|(_, key)| (key, &self.all[key].agent))
+    }
+
+    fn occupy(&mut self, key: &Arc<str>) {
+        for is_stopped in [false, true] {
+            self.idle.remove(&(is_stopped, Arc::clone(key)));
+        }
+    }
+}
+
+impl Service {
+    fn store_reservation(&self, name: &str, cx: &mut Context<'_>) {
+        if let Some(reservation) = self.reservations.all.get(name) {
+            let record = wire::encode(&(&self.id, reservation));
+            cx.step.put(key(RESERVATION, name), record);
+        }
+    }
+
+    /// Call this once after all tasks and reservations were restored.
+    pub(super) fn occupy_reservations(&mut self, now: Now, shared: &mut Shared) {
+        if self.reservations.all.is_empty() {
+            return;
+        }
+        let tasks = self.tasks.all().values();
+        for key in tasks.filter_map(|task| task.reservation.as_ref()) {
+            self.reservations.occupy(key);
+        }
+        for (key, _) in self.reservations.idle() {
+            self.await_confirmation(key, now, shared);
+        }
+    }
+
+    fn await_confirmation(&self, key: &Arc<str>, now: Now, shared: &mut Shared) {
+        if !self.reservations.all[key].is_confirmed {
+            let timer = Timer::Reservation(self.id.clone(), Arc::clone(key));
+            let end = now.mono + shared.config.reservation_timeout;
+            shared.timers.set(timer, end);
+        }
+    }
+
+    /// Records the reservation of a task that is being launched.
+    pub(super) fn use_reservation(&mut self, key: &Arc<str>, task: &Task, cx: &mut Context<'_>) {
+        let is_new = !self.reservations.all.contains_key(key);
+        if is_new && let Some(census) = self.tasks.census_mut() {
+            census.add(&task.agent);
+        }
+        self.reservations.occupy(key);
+        let timer = Timer::Reservation(self.id.clone(), Arc::clone(key));
+        cx.shared.timers.cancel(&timer);
+        let new = || Reservation {
+            agent: Arc::clone(&task.agent),
+            is_confirmed: false,
+            is_stopped: false,
+        };
+        let entry = self.reservations.all.entry(Arc::clone(key));
+        entry.or_insert_with(new).is_stopped = false;
+        self.store_reservation(key, cx);
+    }
+
+    /// Call this when a reservation is seen. Returns whether the app owns it.
+    pub fn claim(&mut self, key: &str, agent_id: &AgentId, cx: &mut Context<'_>) -> bool {
+        let reservation = self.reservations.all.get_mut(key);
+        let Some(reservation) = reservation.filter(|one| one.agent.id == *agent_id) else {
+            return false;
+        };
+        if !core::mem::replace(&mut reservation.is_confirmed, true) {
+            self.store_reservation(key, cx);
+        }
+        true
+    }
+
+    pub(super) fn confirm_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
+        if let Some(key) = &task.reservation {
+            self.claim(key, &task.agent.id, cx);
+        }
+    }
+
+    /// Call this after a task was removed.
+    pub(super) fn vacate_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
+        let Some(key) = &task.reservation else { return };
+        if task.reported == TaskState::GoneByOperator {
+            self.wipe(key, cx);
+        }
+        let Some(reservation) = self.reservations.all.get_mut(key) else {
+            // It was wiped, and can be destroyed now that the task has ended.
+            cx.shared.sweep(cx.now);
+            return;
+        };
+        reservation.is_stopped = task.kill == Some(KillCause::Scaled);
+        (self.reservations.idle).insert((reservation.is_stopped, Arc::clone(key)));
+        self.store_reservation(key, cx);
+        self.await_confirmation(key, cx.now, cx.shared);
+    }
+
+    pub fn on_reservation_timer(&mut self, key: &Arc<str>, cx: &mut Context<'_>) {
+        if self
+            .reservations
+            .all
+            .get(key)
+            .is_none_or(|one| one.is_confirmed)
+        {
+            return;
+        }
+        match cx.shared.is_informed {
+            true => self.wipe(key, cx),
+            // No offer could show the reservation.
+            false => self.await_confirmation(key, cx.now, cx.shared),
+        }
+    }
+
+    /// Gives a reservation up. Its volumes are destroyed when they are next offered.
+    pub fn wipe(&mut self, name: &Arc<str>, cx: &mut Context<'_>) {
+        let Some(reservation) = self.reservations.all.remove(name) else {
+            return;
+        };
+        self.reservations.occupy(name);
+        if let Some(census) = self.tasks.census_mut() {
+            census.remove(&reservation.agent);
+        }
+        cx.step.delete(key(RESERVATION, name));
+        cx.shared.sweep(cx.now);
+    }
+
+    /// Wipes the reservations without a task, on one host or on all.
+    pub fn wipe_idle(&mut self, host: Option<&str>, cx: &mut Context<'_>) {
+        let idle = self.reservations.idle();
+        let chosen = idle.filter(|(_, agent)| host.is_none_or(|host| agent.hostname == host));
+        let keys: Vec<Arc<str>> = chosen.map(|(key, _)| Arc::clone(key)).collect();
+        keys.iter().for_each(|key| self.wipe(key, cx));
+    }
+
+    pub fn wipe_all(&mut self, cx: &mut Context<'_>) {
+        let keys: Vec<Arc<str>> = self.reservations.all.keys().cloned().collect();
+        keys.iter().for_each(|key| self.wipe(key, cx));
+    }
+
+    /// Whether each reservation either is idle or has exactly one task, on its own agent.
+    pub fn has_consistent_reservations(&self) -> bool {
+        let all = &self.reservations.all;
+        let tasks = self.tasks.all().values();
+        let used = tasks.filter_map(|task| Some((task.reservation.as_ref()?, &task.agent)));
+        let owned = used.filter(|(key, _)| all.contains_key(*key));
+        let mut seen = BTreeSet::new();
+        let is_first_there = |(key, agent): (&Arc<str>, &Arc<Agent>)| {
+            seen.insert(Arc::clone(key)) && all[key].agent.id == agent.id
+        };
+        owned.chain(self.reservations.idle()).all(is_first_there) && seen.len() == all.len()
+    }
+}

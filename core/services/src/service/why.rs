@@ -1,0 +1,117 @@
+//! Explains in one sentence why an app is not as it is defined.
+
+use super::Service;
+use super::tasks::{Class, Condition};
+use crate::api::{QueueEntry, Task};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::time::Now;
+use tepui_workload::{Demand, Pool};
+
+fn tasks(count: usize) -> String {
+    match count {
+        1 => "1 task is".into(),
+        count => format!("{count} tasks are"),
+    }
+}
+
+impl Service {
+    /// `None` if no task waits for its launch.
+    pub fn queue_entry(&self, now: Now, pool: &Pool, agents_max: usize) -> Option<QueueEntry> {
+        let (queued, census) = (self.queued.as_ref()?, self.tasks.census()?);
+        let definition = Arc::clone(self.active.as_ref()?);
+        let mut count = self.missing;
+        if definition.app.every_agent {
+            let agents = pool.agents().take(agents_max);
+            let empty = agents.filter(|agent| census.admits(agent)).count();
+            count = count.max(empty).max(usize::from(census.total() == 0));
+        }
+        if count == 0 {
+            return None;
+        }
+        let demand = Demand::new(&queued.needs, count);
+        let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
+        let delay_left = self.delay_left(now);
+        if !delay_left.is_zero() {
+            explanation.sentence = self.why_delayed(delay_left);
+        } else if let Some((_, agent)) = self.reservations.idle().next() {
+            let host = &agent.hostname;
+            explanation.sentence = match census.matches(agent) {
+                true => format!("It waits for {host}, which has its persistent volume."),
+                false => format!(
+                    "Its persistent volume is on {host}, which its constraints rule out: change \
+                     them, or wipe the volume."
+                ),
+            };
+        }
+        Some(QueueEntry {
+            definition,
+            count,
+            delay_left,
+            explanation,
+        })
+    }
+
+    fn why_delayed(&self, left: Duration) -> String {
+        let seconds = left.as_millis().div_ceil(1000);
+        let start = format!("The next launch is delayed by {seconds} s, because tasks keep ending");
+        match &self.last_failure {
+            Some(last) if last.message.is_empty() => format!("{start} (last: {}).", last.state),
+            Some(last) => format!("{start} (last: {}, {}).", last.state, last.message),
+            None => format!("{start}."),
+        }
+    }
+
+    /// What the app waits for apart from launches.
+    pub fn why_unsettled(&self) -> Option<String> {
+        let count = |condition| self.tasks.count(|class| class.condition == condition);
+        let starting = count(Condition::Staging) + count(Condition::Starting);
+        let mut parts: Vec<String> = Vec::new();
+        let mut add = |count: usize, what: &str| {
+            if count > 0 {
+                parts.push(format!("{} {what}", tasks(count)));
+            }
+        };
+        add(starting, "still starting");
+        let running = self
+            .tasks
+            .least_useful(|c| c.condition == Condition::Running);
+        let example = running.and_then(|members| self.tasks.get(&members.last()?.1));
+        if let Some(task) = example {
+            add(count(Condition::Running), &why_not_serving(task));
+        }
+        add(count(Condition::Unreachable), "on an unreachable agent");
+        add(count(Condition::Ending), "being killed");
+        let is_old = self.old();
+        let is_outdated = |class: Class| class.is_instance() && class.is_outdated;
+        add(
+            self.tasks.count(|c| c.is_instance() && is_old(c)),
+            "to be replaced",
+        );
+        add(
+            self.tasks.count(|c| is_outdated(c) && !is_old(c)),
+            "outdated after a cancelled deployment (restart the app to replace them)",
+        );
+        (!parts.is_empty()).then(|| format!("{}.", parts.join("; ")))
+    }
+}
+
+fn why_not_serving(task: &Task) -> String {
+    let failing = task
+        .health
+        .iter()
+        .find(|health| health.alive == Some(false));
+    if let Some(health) = failing {
+        return match health.last_failure_cause.as_deref().unwrap_or_default() {
+            "" => "unhealthy".into(),
+            cause => format!("unhealthy ({})", cause.trim_end_matches('.')),
+        };
+    }
+    match task.health.iter().any(|health| health.alive.is_none()) {
+        true => "running, but no health check has passed yet".into(),
+        false => "running, but the readiness check has not passed yet".into(),
+    }
+}
