@@ -1,5 +1,6 @@
 //! Simulated users of services and jobs, and the checks of their promises.
 
+mod jobs;
 mod ledger;
 
 use tepui_sim::framework::Schedulers;
@@ -9,5 +10,7 @@ use tepui_sim::framework::Schedulers;
 pub fn schedulers() -> Schedulers {
     Schedulers::new()
         .run_by("tepui sim run")
+        .with_replicated::<jobs::Owners>("jobs")
+        .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<ledger::Customers>("ledger")
 }

@@ -30,3 +30,24 @@ fn a_scheduler_outlives_its_framework() {
 fn the_store_keeps_its_promises_under_random_faults() {
     run("ledger/chaos", 30);
 }
+
+#[test]
+fn jobs_pass_jepsens_test() {
+    run("jobs/jepsen", 4);
+}
+
+#[test]
+fn no_job_is_missed_while_an_agent_can_be_reached() {
+    run("jobs/failovers", 4);
+    run("jobs/lost_launches", 4);
+}
+
+#[test]
+fn jobs_keep_their_promises_under_random_faults() {
+    run("jobs/swarm", 16);
+}
+
+#[test]
+fn many_jobs_start_at_once() {
+    run("jobs/small_burst", 1);
+}

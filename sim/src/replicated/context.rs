@@ -2,6 +2,7 @@
 
 use super::{Erased, Group};
 use crate::clock::Clock;
+use crate::machine::SimNode;
 use crate::node::NodeIndex;
 use crate::time::SimTime;
 use crate::world::World;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::message::replicated::Value;
 use tepui_core::model::TaskInfo;
 use tepui_core::scheduler::replicated::Replicated;
@@ -83,6 +84,44 @@ impl<'a, L: Replicated> Context<'a, L> {
     #[must_use]
     pub fn wall(&self) -> Wall {
         Clock::new(SimTime::ZERO, 0, 0).read(self.world.now).wall
+    }
+
+    /// What the wall clock of [`Self::leader`] shows.
+    #[must_use]
+    pub fn leader_wall(&self) -> Option<Wall> {
+        let (node, _) = self.group.leader(self.world)?;
+        Some(self.world.node(node).clock.read(self.world.now).wall)
+    }
+
+    /// The host names of the agents that the scheduler could use now. They are registered with the
+    /// leading master, which reaches them, a majority of the masters, and at least one instance.
+    /// This does not depend on the state of any instance.
+    #[must_use]
+    pub fn usable_agents(&self) -> BTreeMap<&'a AgentId, &'a str> {
+        let world = self.world;
+        let Some((master, ballot)) = world.observer.leading else {
+            return BTreeMap::new();
+        };
+        let is_reached = |node: &NodeIndex| {
+            let partitions = &world.net.partitions;
+            let is_cut = partitions.blocks(master, *node) || partitions.blocks(*node, master);
+            world.node(master).is_up() && world.node(*node).is_up() && !is_cut
+        };
+        let masters = world.masters().iter().copied().filter(is_reached).count();
+        if masters * 2 <= world.masters().len() || !self.group.nodes().iter().any(is_reached) {
+            return BTreeMap::new();
+        }
+        let usable = |index: NodeIndex| match &world.node(index).machine {
+            Some(SimNode::Agent(agent)) if agent.registered_with() == Some(ballot) => {
+                let name = world.node(index).name.as_str();
+                agent
+                    .agent_id()
+                    .filter(|_| is_reached(&index))
+                    .zip(Some(name))
+            }
+            _ => None,
+        };
+        world.indices().filter_map(usable).collect()
     }
 
     /// Whether all faults are healed, and no more will follow.

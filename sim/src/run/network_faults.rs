@@ -53,6 +53,12 @@ impl Run<'_> {
                 let (a, b) = self.halves(nodes);
                 Some(directed(&a, &b, p.direction))
             }
+            Shape::HalvesOfHosts(hosts) => {
+                let mut hosts: Vec<_> = hosts.iter().map(|host| self.resolve(host)).collect();
+                self.world.streams.faults.shuffle(&mut hosts);
+                let (a, b) = hosts.split_at(hosts.len() / 2);
+                Some(directed(&some(a.concat())?, &b.concat(), p.direction))
+            }
             Shape::Bridge(target) => {
                 let bridge = some(self.resolve(target))?;
                 let masters = self.all(Role::Master).into_iter();

@@ -26,6 +26,8 @@ pub enum Shape {
     Scatter(Target),
     /// Splits these nodes into two random halves that cannot reach each other.
     Halves(Target),
+    /// As [`Shape::Halves`], but the nodes of each target share a host and stay together.
+    HalvesOfHosts(Vec<Target>),
     /// Splits the masters that are not named here into two random halves that cannot reach each
     /// other. The masters that are named still reach both halves.
     Bridge(Target),
@@ -57,6 +59,7 @@ struct PartitionEntry {
     isolate: Option<Target>,
     scatter: Option<Target>,
     halves: Option<Target>,
+    halves_of_hosts: Option<Vec<Target>>,
     bridge: Option<Target>,
     groups: Option<Vec<Target>>,
     majorities_ring: Option<Target>,
@@ -72,13 +75,14 @@ impl TryFrom<PartitionEntry> for Partition {
             entry.isolate.map(Shape::Isolate),
             entry.scatter.map(Shape::Scatter),
             entry.halves.map(Shape::Halves),
+            entry.halves_of_hosts.map(Shape::HalvesOfHosts),
             entry.bridge.map(Shape::Bridge),
             entry.groups.map(Shape::Groups),
             entry.majorities_ring.map(Shape::MajoritiesRing),
         ]);
         let shape = shape.map_err(|_| {
-            "a partition has one shape: isolate, scatter, halves, bridge, groups or \
-             majorities_ring"
+            "a partition has one shape: isolate, scatter, halves, halves_of_hosts, bridge, groups \
+             or majorities_ring"
         })?;
         Ok(Partition {
             shape,
@@ -93,7 +97,7 @@ impl Partition {
     #[must_use]
     pub fn targets(&self) -> Vec<&Target> {
         let mut all: Vec<&Target> = match &self.shape {
-            Shape::Groups(groups) => groups.iter().collect(),
+            Shape::Groups(groups) | Shape::HalvesOfHosts(groups) => groups.iter().collect(),
             Shape::Isolate(target)
             | Shape::Scatter(target)
             | Shape::Halves(target)

@@ -142,6 +142,10 @@ impl Replicated for Jobs {
         Ok(done)
     }
 
+    fn grows_state(request: &Request) -> bool {
+        matches!(request, Request::Post(_))
+    }
+
     fn on_tick(&mut self, now: Now, step: &mut Step) {
         self.begin_step(now, step);
         for _ in 0..TIMERS_PER_TICK {

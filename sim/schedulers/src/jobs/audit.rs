@@ -1,0 +1,201 @@
+//! Compares what is stored about a job with what was acknowledged and with what really ran.
+
+use super::model::{Model, is_manual};
+use super::{Broken, require};
+use std::mem::discriminant;
+use tepui_jobs::{
+    Attempt, CatchUp, Cause, Ending, Job, JobStatus, OnLost, Outcome, Record, Run, Skipped,
+};
+
+const RESULTS: &str = "jobs.one-result-each";
+const TRUE: &str = "jobs.results-are-true";
+
+/// When an audit takes place.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub(super) now: i64,
+    /// Whether all clocks of leaders have been right so far.
+    pub(super) are_clocks_right: bool,
+    /// Whether the cluster has been free of faults for a while.
+    pub(super) is_quiet: bool,
+}
+
+impl Model {
+    /// `status` must show only what is stored.
+    pub(super) fn audit(&self, status: Option<&JobStatus>, at: Moment) -> Result<(), Broken> {
+        let name = &self.job.name;
+        let is_right = status.map_or(!self.exists(), |_| !self.is_deleted);
+        require(is_right, "jobs.no-job-is-lost", || match status {
+            Some(_) => format!("{name} exists after its deletion"),
+            None => format!("{name} was acknowledged, and is missing"),
+        })?;
+        let Some(status) = status else {
+            return Ok(());
+        };
+        let stored: &Job = status.job();
+        require(
+            self.pending.is_some() || *stored == self.job,
+            "jobs.no-job-is-lost",
+            || format!("{:?} was acknowledged, but {stored:?} is stored", self.job),
+        )?;
+        self.audit_due_times(status, at)?;
+        for record in status.history() {
+            self.audit_record(record)?;
+            if at.are_clocks_right {
+                self.check_launch_times(record.due.0, &record.attempts)?;
+            }
+        }
+        self.audit_processes(status)?;
+        self.audit_counts(status)
+    }
+
+    /// Results, open runs and the rest of the schedule cover each due time exactly once.
+    fn audit_due_times(&self, status: &JobStatus, at: Moment) -> Result<(), Broken> {
+        let (Some(series), name) = (self.series, &self.job.name) else {
+            return Ok(());
+        };
+        let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
+        let mut covered: Vec<_> = open.map(|run| (run.due.0, None)).collect();
+        for record in status.history().filter(|one| one.cause.is_scheduled()) {
+            let times = (0..record.count.cast_signed()).map(|n| record.due.0 + n * series.period);
+            covered.extend(times.map(|due| (due, Some(&record.outcome))));
+            let last = covered.last().map(|(due, _)| *due);
+            require(last == Some(record.last_due.0), RESULTS, || {
+                format!("{record:?}")
+            })?;
+        }
+        covered.sort_by_key(|(due, _)| *due);
+        for (index, (due, outcome)) in (0..).zip(&covered) {
+            require(series.nth(index) == Some(*due), RESULTS, || {
+                format!("due time {index} of {name} is missing or doubled: {covered:?}")
+            })?;
+            let announced = self.announced.get(&index);
+            let is_same = announced.is_none_or(|one| outcome.is_some_and(|it| is_alike(one, it)));
+            require(is_same, RESULTS, || {
+                format!("{name} at {due} was {announced:?}, and is {outcome:?}")
+            })?;
+        }
+        let spent = covered.len() as u64;
+        let left = series.count.map(|count| count - spent);
+        let shown = (status.next_run().map(|next| next.0), status.runs_left());
+        let is_kept = self.announced.keys().all(|index| *index < spent);
+        require(
+            is_kept && shown == (series.nth(spent), left),
+            "jobs.no-job-is-lost",
+            || format!("{name} shows {shown:?} after {spent} due times of {series:?}"),
+        )?;
+        // A job that catches up may be behind while it is busy.
+        let may_wait = self.job.catch_up != CatchUp::Never && !status.runs().is_empty();
+        let is_overdue = shown.0.is_some_and(|due| self.window_end(due) < at.now);
+        let must_be_current = at.is_quiet && at.are_clocks_right && !may_wait;
+        require(!(is_overdue && must_be_current), RESULTS, || {
+            format!("due time {spent} of {name} has no result at {}", at.now)
+        })
+    }
+
+    fn audit_record(&self, record: &Record) -> Result<(), Broken> {
+        let job = &self.job;
+        let found = || format!("{record:?}, but {:?} ran", self.starts_of(record.due.0));
+        let endings = record
+            .attempts
+            .iter()
+            .map(|one| one.end.as_ref().map(|end| end.how));
+        let endings: Vec<Option<Ending>> = endings.collect();
+        let successes = endings
+            .iter()
+            .filter(|how| **how == Some(Ending::Succeeded));
+        let successes = successes.count();
+        let is_plausible = match &record.outcome {
+            Outcome::Succeeded => {
+                successes == 1 && endings.last() == Some(&Some(Ending::Succeeded))
+            }
+            Outcome::Failed => {
+                let is_cut_short = self.kills.0 > 0 || self.was_disabled;
+                successes == 0 && (endings.len() > job.retries as usize || is_cut_short)
+            }
+            Outcome::Skipped(Skipped::Disabled) => self.was_disabled && endings.is_empty(),
+            Outcome::Skipped(Skipped::Cancelled) => self.kills.0 > 0 && endings.is_empty(),
+            // A job that catches up with all due times never gives one up.
+            Outcome::Missed(_) | Outcome::Skipped(_) => {
+                job.catch_up != CatchUp::All && endings.is_empty()
+            }
+        };
+        require(is_plausible, TRUE, found)?;
+        require(
+            endings.len() <= job.retries as usize + 1,
+            "jobs.no-run-is-doubled",
+            found,
+        )?;
+        let mut attempts = record.attempts.iter();
+        require(
+            attempts.all(|one| self.is_true(record.due.0, one)),
+            TRUE,
+            found,
+        )
+    }
+
+    /// Whether a finished attempt describes its process.
+    fn is_true(&self, due: i64, attempt: &Attempt) -> bool {
+        let mut starts = self.starts_of(due).iter();
+        let start = starts.find(|start| start.task_id == attempt.task_id);
+        let Some(end) = &attempt.end else {
+            return false;
+        };
+        let status = start.and_then(|start| start.end?.1);
+        match end.how {
+            Ending::Succeeded => status == Some(0),
+            Ending::TimedOut => self.job.time_limit.is_some(),
+            Ending::Lost if self.job.on_lost == OnLost::Retry => true,
+            Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
+            Ending::Failed | Ending::Killed | Ending::Lost => true,
+        }
+    }
+
+    /// Each process that ran is an attempt of a stored run.
+    fn audit_processes(&self, status: &JobStatus) -> Result<(), Broken> {
+        let open = status.runs().iter().flat_map(|run: &Run| &run.attempts);
+        let ended = status.history().flat_map(|record| &record.attempts);
+        let listed: std::collections::BTreeSet<_> = open.chain(ended).map(|a| &a.task_id).collect();
+        let mut starts = self.starts.values().flatten();
+        let unlisted = starts.find(|start| !listed.contains(&start.task_id));
+        require(unlisted.is_none(), TRUE, || {
+            format!("no run lists {unlisted:?}")
+        })
+    }
+
+    fn audit_counts(&self, status: &JobStatus) -> Result<(), Broken> {
+        let count = |outcome| {
+            status
+                .history()
+                .filter(|one| one.outcome == outcome)
+                .count() as u64
+        };
+        let counters = status.counters();
+        let counted = (counters.success_count, counters.error_count);
+        let recorded = (count(Outcome::Succeeded), count(Outcome::Failed));
+        require(counted == recorded, TRUE, || {
+            format!("{} counts {counted:?}, and has {recorded:?}", self.job.name)
+        })?;
+        let causes = status.runs().iter().map(|run| run.cause);
+        let causes = causes.chain(status.history().map(|record| record.cause));
+        let manual = causes.filter(|cause| *cause == Cause::Manual).count();
+        let starts = self
+            .starts
+            .values()
+            .filter(|all| is_manual(&all[0].task_id));
+        let (sent, acknowledged) = self.manual;
+        let is_right = (acknowledged..=sent).contains(&manual) && starts.count() <= manual;
+        require(is_right, "jobs.no-job-is-lost", || {
+            let name = &self.job.name;
+            format!("{name} has {manual} manual runs of {acknowledged} to {sent}")
+        })
+    }
+}
+
+/// Merged records keep only the latest details of a reason.
+fn is_alike(one: &Outcome, other: &Outcome) -> bool {
+    match (one, other) {
+        (Outcome::Missed(one), Outcome::Missed(other)) => discriminant(one) == discriminant(other),
+        _ => one == other,
+    }
+}

@@ -1,0 +1,125 @@
+//! Many jobs, of which many are due in the same second.
+
+use super::model::{Series, read_id};
+use super::{Context, draw, millis};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_jobs::{Answer, Config, Job, JobName, Jobs, Post, Request};
+use tepui_sim::replicated::{Process, Users};
+
+const BATCH: usize = 10_000;
+const RETRY: Duration = Duration::from_millis(200);
+const HOUR: i64 = 3_600_000;
+
+/// What a scenario may set.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// How many jobs exist.
+    jobs: usize,
+    /// How many of them are due at once. The others are due hours later.
+    due: usize,
+    /// When they are due, since the start of the run.
+    at: Duration,
+    /// How late the last of them may start.
+    within: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            jobs: 1_000,
+            due: 200,
+            at: Duration::from_secs(10),
+            within: Duration::from_secs(5),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Burst {
+    settings: Settings,
+    posted: usize,
+    started: BTreeSet<String>,
+}
+
+impl Burst {
+    fn job(&self, number: usize, due: i64) -> Post {
+        let later = (number >= self.settings.due).then(|| HOUR + (number as i64) * 500);
+        let series = Series {
+            start: due + later.unwrap_or(0),
+            period: 24 * HOUR,
+            count: None,
+        };
+        let name = JobName::new(&format!("job-{number}")).expect("it is a name");
+        Job::new(
+            name,
+            draw::trigger(series, ("Asia/Kolkata", 330)),
+            "sleep 8",
+        )
+        .into()
+    }
+}
+
+impl Users for Burst {
+    type Logic = Jobs;
+    type Settings = Settings;
+
+    fn new(settings: &Settings, _: Rng) -> Burst {
+        Burst {
+            settings: settings.clone(),
+            posted: 0,
+            started: BTreeSet::new(),
+        }
+    }
+
+    fn config(&self) -> Config {
+        Config::default()
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, _: u64) {
+        let due = cx.wall().0 - millis(cx.now()) + millis(self.settings.at);
+        let numbers = (self.posted..self.settings.jobs).take(BATCH);
+        cx.request(Request::Post(
+            numbers.map(|one| self.job(one, due)).collect(),
+        ));
+    }
+
+    fn on_answer(&mut self, cx: &mut Context<'_>, _: u64, result: Result<Answer, Failure>) {
+        match result {
+            Ok(Ok(_)) => self.posted += BATCH,
+            Ok(Err(error)) => return cx.violate("jobs.no-job-is-lost", error.to_string()),
+            Err(_) => {}
+        }
+        if self.posted < self.settings.jobs {
+            cx.wake_after(RETRY, 0);
+        }
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let id = &process.task.task_id;
+        let (_, name) = read_id(id).expect("ids have Chronos' form");
+        if !self.started.insert(name.to_owned()) {
+            cx.violate("jobs.no-run-is-doubled", format!("{id} starts again"));
+        }
+        let late = cx.now().checked_sub(self.settings.at);
+        if late.is_none_or(|late| late > self.settings.within) {
+            cx.violate(
+                "jobs.burst-starts-in-time",
+                format!("{id} is {late:?} late"),
+            );
+        }
+        if self.started.len() == self.settings.due {
+            cx.note(|| format!("the last job of the burst starts {late:?} late"));
+        }
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        let (metrics, started) = (cx.leader()?.metrics(), self.started.len());
+        let is_done =
+            (metrics.jobs, started, metrics.running) == (self.settings.jobs, self.settings.due, 0);
+        (!is_done).then(|| format!("{started} jobs have started: {metrics:?}"))
+    }
+}

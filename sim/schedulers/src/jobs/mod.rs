@@ -1,0 +1,49 @@
+//! Users of the scheduler of jobs, and the checks of its promises.
+//!
+//! The checks compute due times themselves, and compare the scheduler's results with the processes
+//! that really ran.
+//!
+//! | invariant | promise |
+//! |---|---|
+//! | `jobs.starts-when-due` | a task is launched only for a due time that has come, in any zone |
+//! | `jobs.launches-in-window` | without catch-up, a first attempt is launched within the window |
+//! | `jobs.no-run-is-missed` | a due time with 10 calm seconds in its window starts in the window |
+//! | `jobs.no-run-is-doubled` | a run starts again only after a failure, and at most `retries` times |
+//! | `jobs.no-runs-overlap` | unless a job is concurrent, one of its processes runs at a time |
+//! | `jobs.one-result-each` | each due time has exactly one stored result, which never changes |
+//! | `jobs.results-are-true` | results and counters agree with how the processes ended |
+//! | `jobs.no-job-is-lost` | an acknowledged job exists until it is deleted, with its runs left |
+//! | `jobs.no-round-is-lost` | a child runs once for each round of its parents, and never else |
+//! | `jobs.definition-is-obeyed` | constraints, retry delays, time limits and `disabled` hold |
+//! | `jobs.burst-starts-in-time` | all jobs that are due at once start within the allowed time |
+
+mod audit;
+mod burst;
+mod calm;
+mod draw;
+mod model;
+mod owners;
+mod processes;
+mod rounds;
+
+pub(crate) use burst::Burst;
+pub(crate) use owners::Owners;
+
+type Context<'a> = tepui_sim::replicated::Context<'a, tepui_jobs::Jobs>;
+
+/// A broken promise: its invariant, and what was found.
+type Broken = (&'static str, String);
+
+fn require(holds: bool, id: &'static str, found: impl FnOnce() -> String) -> Result<(), Broken> {
+    holds.then_some(()).ok_or_else(|| (id, found()))
+}
+
+fn report(cx: &mut Context<'_>, result: Result<(), Broken>) {
+    if let Err((invariant, found)) = result {
+        cx.violate(invariant, found);
+    }
+}
+
+fn millis(span: std::time::Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+}

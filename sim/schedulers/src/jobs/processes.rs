@@ -1,0 +1,120 @@
+//! Checks each launch, and each start of a process.
+
+use super::model::{Model, Start, is_manual};
+use super::{Broken, millis, require};
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskInfo;
+use tepui_jobs::{CatchUp, OnLost};
+use tepui_sim::replicated::Process;
+
+/// How far the clocks of leaders may be wrong without a fault.
+pub(super) const CLOCK_ERROR: i64 = 500;
+
+impl Model {
+    /// Whether the task stands for a due time of the schedule.
+    fn is_scheduled(&self, task_id: &TaskId) -> bool {
+        self.series.is_some() && !is_manual(task_id)
+    }
+
+    /// Checks a launch of the latest leader. `latest_clock` is the latest time that any leader's
+    /// clock has shown.
+    pub(super) fn on_launch(
+        &self,
+        task: &TaskInfo,
+        due: i64,
+        latest_clock: i64,
+    ) -> Result<(), Broken> {
+        let id = &task.task_id;
+        let is_due = self.index_of(due).is_some() && due <= latest_clock;
+        require(
+            is_due || !self.is_scheduled(id),
+            "jobs.starts-when-due",
+            || format!("{id} is launched at {latest_clock}, of {:?}", self.series),
+        )?;
+        let is_off = self.pending.is_none() && (self.job.disabled || self.is_deleted);
+        require(!is_off, "jobs.definition-is-obeyed", || {
+            format!("{id} is launched, but its job is disabled or deleted")
+        })
+    }
+
+    pub(super) fn on_start(&mut self, process: &Process, due: i64, now: i64) -> Result<(), Broken> {
+        let id = &process.task.task_id;
+        let result = self.check_start(process, due, now);
+        self.running += 1;
+        self.is_calm &= self.job.concurrent;
+        self.starts.entry(due).or_default().push(Start {
+            task_id: id.clone(),
+            at: now,
+            end: None,
+        });
+        result
+    }
+
+    fn check_start(&self, process: &Process, due: i64, now: i64) -> Result<(), Broken> {
+        let (id, job) = (&process.task.task_id, &self.job);
+        let earlier = self.starts_of(due);
+        let is_repeated = earlier.iter().any(|start| start.task_id == *id);
+        let is_extra = earlier.len() > job.retries as usize;
+        require(!is_repeated && !is_extra, "jobs.no-run-is-doubled", || {
+            format!("{id} starts with {} retries after {earlier:?}", job.retries)
+        })?;
+        let is_on_host = self
+            .host
+            .as_ref()
+            .is_none_or(|one| *one == process.hostname);
+        require(is_on_host, "jobs.definition-is-obeyed", || {
+            format!("{id} starts on {}, not {:?}", process.hostname, self.host)
+        })?;
+        // Such a job accepts doubles and overlaps in exchange for not waiting.
+        if job.on_lost == OnLost::Retry {
+            return Ok(());
+        }
+        let is_going = earlier.iter().any(|start| start.end.is_none());
+        require(!is_going, "jobs.no-run-is-doubled", || {
+            format!("{id} starts beside {earlier:?}")
+        })?;
+        require(
+            job.concurrent || self.running == 0,
+            "jobs.no-runs-overlap",
+            || {
+                let all = self.starts.values().flatten();
+                let running: Vec<_> = all.filter(|start| start.end.is_none()).collect();
+                format!("{id} starts at {now} beside {running:?}")
+            },
+        )
+    }
+
+    pub(super) fn on_end(&mut self, task_id: &TaskId, due: i64, now: i64, status: Option<i32>) {
+        let mut starts = self.starts.get_mut(&due).into_iter().flatten();
+        if let Some(start) = starts.find(|one| one.task_id == *task_id && one.end.is_none()) {
+            start.end = Some((now, status));
+            self.running -= 1;
+        }
+    }
+
+    /// Checks the times at which a leader has decided on the launches of one run.
+    pub(super) fn check_launch_times(
+        &self,
+        due: i64,
+        attempts: &[tepui_jobs::Attempt],
+    ) -> Result<(), Broken> {
+        let job = &self.job;
+        let first = attempts
+            .first()
+            .filter(|one| self.is_scheduled(&one.task_id));
+        let is_late = first.is_some_and(|first| first.launched.0 > self.window_end(due));
+        require(
+            !is_late || job.catch_up != CatchUp::Never,
+            "jobs.launches-in-window",
+            || format!("{first:?} has an epsilon of {:?}", job.epsilon),
+        )?;
+        let delay = job.retry_delay.filter(|_| job.on_lost == OnLost::Wait);
+        let is_hasty = |pair: &&[tepui_jobs::Attempt]| {
+            pair[1].launched.0 - pair[0].launched.0 < delay.map_or(i64::MIN, millis) - CLOCK_ERROR
+        };
+        let hasty = attempts.windows(2).find(is_hasty);
+        require(hasty.is_none(), "jobs.definition-is-obeyed", || {
+            format!("the retry delay is {delay:?}: {hasty:?}")
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! Never forgotten: compares the runs of a child with the results of its parents.
+
+use super::model::Model;
+use super::{Broken, require};
+use tepui_jobs::{After, Cause, JobStatus, Jobs, Outcome};
+
+const ROUNDS: &str = "jobs.no-round-is-lost";
+
+/// A run's due time is moved by some milliseconds if another run has the same.
+const SHIFT_MAX: i64 = 5;
+
+/// The times at which the parent has ended as the child requires, oldest first.
+fn ends(parent: &JobStatus, after: After) -> Vec<i64> {
+    let counts = |outcome: &Outcome| match (after, outcome) {
+        (After::Success | After::Any, Outcome::Succeeded) => true,
+        (After::Failure | After::Any, Outcome::Failed) => true,
+        (After::Success, Outcome::Failed) => parent.job().soft_error,
+        _ => false,
+    };
+    let records = parent.history().rev().filter(|one| counts(&one.outcome));
+    records.map(|record| record.at.0).collect()
+}
+
+/// The times that are compared come from the clocks of different leaders, so these must be right.
+pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
+    let name = &model.job.name;
+    let (Some(status), Some(created)) = (jobs.job(name.as_str()), model.created) else {
+        return Ok(());
+    };
+    let open = status.runs().iter().map(|run| (run.cause, run.due.0));
+    let all = open.chain(status.history().map(|record| (record.cause, record.due.0)));
+    let rounds = all.filter(|(cause, _)| *cause == Cause::Parents);
+    let mut rounds: Vec<i64> = rounds.map(|(_, due)| due).collect();
+    rounds.sort_unstable();
+
+    let parents = model.job.trigger.parents();
+    let parents: Vec<_> = parents.filter_map(|one| jobs.job(one.as_str())).collect();
+    let ends: Vec<Vec<i64>> = parents
+        .iter()
+        .map(|one| ends(one, model.job.after))
+        .collect();
+    for times in &ends {
+        // Each round uses up one end of each parent, which lies after the round before.
+        let (mut unused, mut before) = (times.iter(), 0);
+        for round in &rounds {
+            let used = unused.find(|at| **at >= before - SHIFT_MAX);
+            require(used.is_some_and(|at| at <= round), ROUNDS, || {
+                format!("{name} ran at {rounds:?}, but a parent ended at {times:?}")
+            })?;
+            before = *round;
+        }
+    }
+    // Parents with a common ancestor may rightly wait for each other's next round.
+    let has_parents = |parent: &&_| JobStatus::job(parent).trigger.parents().next().is_some();
+    let parents: Vec<&JobStatus> = parents.into_iter().map(|parent| &**parent).collect();
+    let may_wait = parents.len() > 1 && parents.iter().any(has_parents);
+    let since = rounds.last().copied().unwrap_or(created);
+    let is_complete = ends
+        .iter()
+        .all(|times| times.last().is_some_and(|at| *at > since));
+    let is_idle = status.runs().is_empty() && model.running == 0;
+    let is_forgotten = !ends.is_empty() && is_complete && is_idle && !may_wait;
+    // A task that was given up and has returned holds up the job until it is killed.
+    let is_held_up = || {
+        let suffix = format!(":{name}:");
+        let tasks = tepui_core::scheduler::replicated::Replicated::tasks(jobs);
+        tasks.iter().any(|(id, _)| id.as_str().contains(&suffix))
+    };
+    require(!is_forgotten || is_held_up(), ROUNDS, || {
+        format!("{name} ran at {rounds:?}, but its parents ended at {ends:?}")
+    })
+}
