@@ -121,7 +121,7 @@ impl Cluster {
         let first = free_stretch(masters + agents);
         let mut command = tepui();
         command
-            .arg("local")
+            .args(["local", "--no_schedulers"])
             .arg(format!("--masters={masters}"))
             .arg(format!("--agents={agents}"))
             .arg(format!("--port={first}"))

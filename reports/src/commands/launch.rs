@@ -185,7 +185,7 @@ fn cluster(port: u16) -> Result<Cluster, Error> {
     let program = build_tepui()?;
     let mut command = Command::new(program);
     command
-        .args(["local", "--masters=1", "--agents=1"])
+        .args(["local", "--masters=1", "--agents=1", "--no_schedulers"])
         .arg("--resources=cpus:16;mem:16384;disk:16384")
         .arg(format!("--port={port}"))
         .stdout(Stdio::piped())

@@ -4,6 +4,7 @@
 //! forwarded request and does not lead returns it, and the first instance tries again. A change is
 //! sent again only if it is certain that no leader has handled it.
 
+use crate::attempt::{Trace, traced};
 use crate::proxy::Link;
 use crate::{Hosted, Instance, Leader, Status, Unavailable};
 use axum::Router;
@@ -94,13 +95,12 @@ impl Forwarder {
             let why = match &leader {
                 Leader::This { .. } => {
                     let request = Request::from_parts(head.clone(), Body::from(body.clone()));
-                    let answer = next.clone().run(request).await;
-                    let failed = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
-                    if !(failed && head.method.is_safe() && self.statuses.borrow().leader != leader)
+                    let (answer, trace) = traced(next.clone().run(request)).await;
+                    if answer.status() != StatusCode::SERVICE_UNAVAILABLE || trace != Trace::Refused
                     {
                         return answer;
                     }
-                    String::from("the leader changed")
+                    String::from("the masters do not confirm this instance as the leader")
                 }
                 _ if is_forwarded => {
                     let mut answer = self.unavailable(&Unavailable::NotLeading.to_string());
@@ -111,10 +111,9 @@ impl Forwarder {
                     Ok(answer) => return answer,
                     Err(why) => format!("the leader, {address}, does not answer: {why}"),
                 },
-                Leader::Unknown if self.statuses.borrow().master.is_none() => {
-                    String::from("this instance cannot reach a leading master; check --master")
+                Leader::Unknown => {
+                    String::from("no leading master has elected one; check --master")
                 }
-                Leader::Unknown => String::from("the election has not ended"),
             };
             if Instant::now() >= deadline {
                 return self.unavailable(&format!("No leader is available: {why}. Try again."));

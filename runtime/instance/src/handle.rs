@@ -1,5 +1,6 @@
 //! The handle of an instance.
 
+use crate::attempt::{Trace, record};
 use crate::outputs::{Subscribers, Subscription};
 use crate::owner::{Command, Owner, Release};
 use std::fmt;
@@ -79,7 +80,7 @@ pub struct Status {
     pub leader: Leader,
     /// The framework's id, once this instance has subscribed as the leader.
     pub framework_id: Option<String>,
-    /// `host:port` of the leading master, while this instance is connected to it.
+    /// `host:port` of the master to which this instance connected last.
     pub master: Option<String>,
 }
 
@@ -165,6 +166,22 @@ impl<L: Hosted> Instance<L> {
     }
 
     async fn send<T>(
+        &self,
+        command: Command<L>,
+        answered: oneshot::Receiver<Result<T, Unavailable>>,
+    ) -> Result<T, Unavailable> {
+        let is_read = matches!(command, Command::Read(_));
+        let result = self.exchange(command, answered).await;
+        record(match result {
+            Ok(_) if is_read => Trace::Nothing,
+            Err(Unavailable::NotLeading) => Trace::Refused,
+            Err(_) if is_read => Trace::Refused,
+            _ => Trace::Changed,
+        });
+        result
+    }
+
+    async fn exchange<T>(
         &self,
         command: Command<L>,
         answered: oneshot::Receiver<Result<T, Unavailable>>,

@@ -6,6 +6,7 @@
 //! the leader.
 
 mod alone;
+mod attempt;
 mod credentials;
 mod forward;
 mod handle;

@@ -146,6 +146,27 @@ async fn after_a_silent_leader_only_reads_are_sent_again() {
 }
 
 #[tokio::test]
+async fn a_change_is_repeated_only_if_the_scheduler_did_not_handle_it() {
+    let (instance, mut owner) = Instance::<Sum>::new(String::from("here:1"));
+    owner.update(|status| status.leader = Leader::This { term: 1 });
+    let asking = instance.clone();
+    let handler = move || async move {
+        let why = asking.ask(1).await.unwrap_err();
+        refuse(StatusCode::SERVICE_UNAVAILABLE, &format!("{why:?}"))
+    };
+    let router = instance.forwarding(Router::new().fallback(handler), refuse);
+    let answer = tokio::spawn(send(router, "POST", ""));
+    for why in [Unavailable::NotLeading, Unavailable::Unconfirmed] {
+        let Some(Command::Ask { answer, .. }) = owner.next().await else {
+            panic!("expected a request");
+        };
+        answer.send(Err(why)).unwrap();
+    }
+    let body = answer.await.unwrap().into_body();
+    assert_eq!(to_bytes(body, 100).await.unwrap(), "Unconfirmed");
+}
+
+#[tokio::test]
 async fn a_forwarded_stream_ends_with_its_leader() {
     struct Endless;
     impl hyper::body::Body for Endless {

@@ -115,12 +115,14 @@ impl Flags {
     /// The user that runs the command.
     fn user(&self) -> Result<String, Failure> {
         let uid = nix::unistd::geteuid();
-        let own = || Some(nix::unistd::User::from_uid(uid).ok()??.name);
-        self.user.clone().or_else(own).ok_or_else(|| {
-            Failure::usage(format!(
-                "the user {uid} has no name on this host: add --user=NAME"
-            ))
-        })
+        self.user
+            .clone()
+            .or_else(process::user_name)
+            .ok_or_else(|| {
+                Failure::usage(format!(
+                    "the user {uid} has no name on this host: add --user=NAME"
+                ))
+            })
     }
 
     fn logic(&self) -> Result<Execute, Failure> {
@@ -147,7 +149,7 @@ impl Flags {
     fn framework(&self) -> Result<FrameworkInfo, Failure> {
         let role =
             Role::new(&self.role).map_err(|error| Failure::usage(format!("--role: {error}")))?;
-        Ok(FrameworkInfo {
+        let info = FrameworkInfo {
             id: None,
             user: self.user()?,
             // Two commands at the same time can be told apart by it.
@@ -168,7 +170,8 @@ impl Flags {
             webui_url: None,
             wants: Wants::new(),
             verbatim: Arc::default(),
-        })
+        };
+        waiting::announce(&info, &self.resources()?).map_err(Failure::usage)
     }
 }
 

@@ -55,7 +55,7 @@ pub struct Listen {
     pub allowed_hosts: Vec<Authority>,
 }
 
-fn allowed_host(text: &str) -> Result<Authority, String> {
+pub(super) fn allowed_host(text: &str) -> Result<Authority, String> {
     Authority::read(text).ok_or_else(|| format!("'{text}' must be HOST or HOST:PORT"))
 }
 

@@ -5,6 +5,7 @@ pub mod agent;
 mod agents;
 mod daily;
 pub mod detect;
+mod discovery;
 pub mod exec;
 pub mod execute;
 pub mod flags;
@@ -17,6 +18,7 @@ pub mod masters;
 pub mod measure;
 pub mod output;
 pub mod process;
+pub mod schedulers;
 #[cfg(feature = "tools")]
 mod tools;
 mod waiting;
@@ -76,6 +78,16 @@ enum Command {
     Masters(Box<masters::Flags>),
     /// Run one agent on this host.
     Agent(Box<agent::Flags>),
+    /// Run one instance of the scheduler that keeps services running, with Marathon's API.
+    Service(Box<schedulers::service::Flags>),
+    /// Run one instance of the scheduler that runs jobs on time, with Chronos' API.
+    Cron(Box<schedulers::cron::Flags>),
+    /// Answer DNS queries for tasks, with the names of mesos-dns.
+    Dns(Box<discovery::DnsFlags>),
+    /// Keep HAProxy's configuration up to date as tasks come and go.
+    Haproxy(Box<discovery::HaproxyFlags>),
+    /// Copy applications from a running Marathon, and jobs from a running Chronos.
+    Import(Box<tepui_marathon::import::Flags>),
     /// Run a whole cluster on this host, as separate processes.
     Local(Box<local::Flags>),
     /// Run one command on a cluster, show its output and exit with its status.
@@ -117,6 +129,11 @@ pub fn main() -> ExitCode {
         Command::Master(flags) => master::run(&flags),
         Command::Masters(flags) => masters::run(&flags),
         Command::Agent(flags) => agent::run(&flags),
+        Command::Service(flags) => schedulers::service::run(&flags),
+        Command::Cron(flags) => schedulers::cron::run(&flags),
+        Command::Dns(flags) => discovery::dns(*flags),
+        Command::Haproxy(flags) => discovery::haproxy(*flags),
+        Command::Import(flags) => Ok(ExitCode::from(tepui_marathon::import::run(&flags))),
         Command::Local(flags) => local::run(&flags),
         Command::Execute(flags) => execute::run(&flags),
         Command::Exec(flags) => exec::run(&flags),
@@ -167,22 +184,26 @@ fn arguments_given() -> Arguments {
         std::process::exit(2);
     }
     let command = Arguments::command().mut_subcommands(|role| {
-        if !OF_MESOS.contains(&role.get_name()) {
-            return role;
-        }
-        let role = role.mut_args(with_mesos_variable);
-        role.mut_subcommands(|part| part.mut_args(with_mesos_variable))
+        let prefix = match role.get_name() {
+            "service" => "MARATHON",
+            "cron" => "CHRONOS",
+            name if OF_MESOS.contains(&name) => "MESOS",
+            _ => return role,
+        };
+        let with_variable = |flag| with_their_variable(flag, prefix);
+        let role = role.mut_args(with_variable);
+        role.mut_subcommands(|part| part.mut_args(with_variable))
     });
     let matches = command.get_matches();
     // No error is expected: the matches come from this same command.
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
-/// Reads a flag from `MESOS_<FLAG>` if this variable is set and `TEPUI_<FLAG>` is not.
-fn with_mesos_variable(flag: Arg) -> Arg {
+/// Reads a flag from `<PREFIX>_<FLAG>` if this variable is set and `TEPUI_<FLAG>` is not.
+fn with_their_variable(flag: Arg, prefix: &str) -> Arg {
     let ours = flag.get_env().and_then(OsStr::to_str);
     let name = ours.and_then(|ours| ours.strip_prefix("TEPUI_"));
-    let theirs = name.map(|name| format!("MESOS_{name}"));
+    let theirs = name.map(|name| format!("{prefix}_{name}"));
     let set = |variable: Option<&str>| variable.is_some_and(|name| var_os(name).is_some());
     match theirs {
         Some(theirs) if !set(ours) && set(Some(&theirs)) => flag.env(theirs),

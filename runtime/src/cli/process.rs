@@ -88,6 +88,13 @@ where
     result
 }
 
+/// The name of the user that runs this process, if the host has one for it.
+#[must_use]
+pub fn user_name() -> Option<String> {
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid());
+    Some(user.ok()??.name)
+}
+
 /// The default of `--state_dir`: the folder for files that must not be copied with a work
 /// directory.
 #[must_use]

@@ -329,7 +329,7 @@ impl<M: Driven, P: Ports<M>> NodeLoop<M, P> {
     }
 
     /// Passes a tick to the state machine, if its deadline has come.
-    fn tick(&mut self, clock: &Clock) -> ControlFlow<Ended> {
+    pub fn tick(&mut self, clock: &Clock) -> ControlFlow<Ended> {
         let now = clock.now();
         match self.machine.deadline() {
             Some(deadline) if deadline <= now.mono => self.handle(now, M::tick()),

@@ -3,6 +3,7 @@
 use super::framing::{FrameError, HELLO_TIMEOUT, PREFACE, PREFACE_NAME_BYTES};
 use super::socket::Patience;
 use super::{FrameReader, FrameRoom, Hello};
+use socket2::{Domain, Socket, Type};
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +14,7 @@ use tepui_core::ids::Peer;
 use tokio::net::{TcpListener, TcpStream};
 
 /// How long to wait when the host cannot open more connections.
-const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
+pub const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
 /// An accepted connection.
 #[derive(Debug)]
@@ -45,6 +46,21 @@ pub async fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, String> {
         };
         format!("cannot listen on {address}: {error}; {remedy}")
     })
+}
+
+/// Listens on `address`, with a queue for thousands of clients that connect at the same moment.
+///
+/// # Errors
+/// When the port is taken, or the host does not have the address.
+pub fn for_many_clients(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    /// The kernel lowers this to `net.core.somaxconn`.
+    const BACKLOG: i32 = 16_384;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket.into())
 }
 
 /// Assigns names to incoming connections.

@@ -6,6 +6,7 @@ pub mod executor;
 pub mod framework;
 pub mod history;
 pub mod master;
+pub mod replicated;
 
 use crate::driver::Driven;
 use std::fs::File;

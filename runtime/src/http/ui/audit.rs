@@ -87,7 +87,10 @@ pub fn describe(request: &Request) -> String {
         Request::Operate {
             agent_id,
             operation,
-        } => format!("Requested {operation} on agent {agent_id}."),
+        } => {
+            let operation: &str = operation.into();
+            format!("Requested {operation} on agent {agent_id}.")
+        }
         Request::KillTask { task_id, .. } => format!("Kills task {task_id}."),
         Request::RescindOffers { framework_id, .. } => {
             format!("Took back the offers of framework {framework_id}.")

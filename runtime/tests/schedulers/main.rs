@@ -1,0 +1,10 @@
+//! `tepui service` and `tepui cron` on clusters of real processes.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod access;
+mod api;
+mod chronos;
+mod failover;
+mod site;
