@@ -1,0 +1,209 @@
+//! Imports applications and groups. The API here reads the forms of Marathon 0.13 to 1.9, so
+//! definitions are passed on as they are.
+
+use super::Flags;
+use super::server::{Server, Source};
+use super::table::{Row, Verdict};
+use axum::http::Method;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Keys that are not a part of the definition. Marathon 1.9 adds its own role to every app.
+const STATUS_KEYS: [&str; 6] = [
+    "role",
+    "tasks",
+    "deployments",
+    "lastTaskFailure",
+    "version",
+    "versionInfo",
+];
+
+/// The definitions of the source, and what exists here.
+pub struct Import<'a> {
+    flags: &'a Flags,
+    target: Server,
+    source: Definitions,
+    here: Definitions,
+}
+
+/// The content of a tree of groups, by id.
+#[derive(Debug, Default)]
+struct Definitions {
+    apps: BTreeMap<String, Value>,
+    /// The dependencies of each group.
+    groups: BTreeMap<String, Value>,
+    pods: Vec<String>,
+}
+
+impl Definitions {
+    /// Reads the answer to `GET /v2/groups` or `GET /v2/apps`.
+    fn of(root: Value) -> Option<Definitions> {
+        root.get("apps").or(root.get("groups"))?;
+        let id = |value: &Value| value["id"].as_str().unwrap_or("/").to_owned();
+        let list = |group: &mut Value, key| match group.get_mut(key).map(Value::take) {
+            Some(Value::Array(items)) => items,
+            _ => Vec::new(),
+        };
+        let (mut all, mut open) = (Definitions::default(), vec![root]);
+        while let Some(mut group) = open.pop() {
+            open.extend(list(&mut group, "groups"));
+            all.pods.extend(list(&mut group, "pods").iter().map(id));
+            let apps = list(&mut group, "apps")
+                .into_iter()
+                .filter(Value::is_object);
+            all.apps.extend(apps.map(|app| (id(&app), app)));
+            let dependencies = list(&mut group, "dependencies");
+            all.groups.insert(id(&group), Value::Array(dependencies));
+        }
+        Some(all)
+    }
+}
+
+/// A definition to send, and the row for it if it is accepted.
+type Change = (Value, Row);
+
+impl<'a> Import<'a> {
+    pub async fn read(
+        source: &Source,
+        target: Server,
+        flags: &'a Flags,
+    ) -> Result<Import<'a>, String> {
+        let source = Definitions::of(source.read(&["/v2/groups"]).await?);
+        let source = source.ok_or("--marathon: its JSON has neither 'apps' nor 'groups'")?;
+        // Marathon would ignore the parameter dryRun, and create the applications.
+        let info = target.get(&["/v2/info"]).await?;
+        if !info["buildref"]
+            .as_str()
+            .is_some_and(|build| build.starts_with("tepui"))
+        {
+            return Err(target.failed("this is not `tepui service`. Check the address."));
+        }
+        let here = Definitions::of(target.get(&["/v2/groups"]).await?).unwrap_or_default();
+        Ok(Import {
+            flags,
+            target,
+            source,
+            here,
+        })
+    }
+
+    pub async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
+        for id in self.source.pods.iter().filter(|id| self.is_chosen(id)) {
+            let note = "pods are not supported; define an application for each container";
+            rows.push(Row::new("pod", id, Verdict::Refused, note));
+        }
+        // Groups come first, because their dependencies order the start of their applications.
+        self.create_groups(rows).await?;
+        let mut changes = Vec::new();
+        for (id, app) in self.source.apps.iter().filter(|(id, _)| self.is_chosen(id)) {
+            match self.change_of(id, app) {
+                Some(change) => changes.push(change),
+                None => rows.push(Row::new("app", id, Verdict::Exists, "exists here")),
+            }
+        }
+        let accepted = self.send(changes, true, rows).await?;
+        let accepted = match self.flags.dry_run {
+            true => accepted,
+            false => self.send(accepted, false, rows).await?,
+        };
+        rows.extend(accepted.into_iter().map(|(_, row)| row));
+        Ok(())
+    }
+
+    fn is_chosen(&self, id: &str) -> bool {
+        let is_within = |prefix: &String| {
+            let prefix = prefix.trim_matches('/');
+            let rest = id.trim_start_matches('/').strip_prefix(prefix);
+            prefix.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.flags.only.is_empty() || self.flags.only.iter().any(is_within)
+    }
+
+    async fn create_groups(&self, rows: &mut Vec<Row>) -> Result<(), String> {
+        for (id, dependencies) in &self.source.groups {
+            let has_dependencies = *dependencies != json!([]);
+            let below = format!("{id}/");
+            let first_below = self.source.apps.range(below.clone()..).next();
+            let has_apps = first_below.is_some_and(|(app, _)| app.starts_with(&below));
+            // An application creates the groups above it.
+            if id == "/" || !self.is_chosen(id) || (has_apps && !has_dependencies) {
+                continue;
+            }
+            // A group may exist here only as the parent of something that was imported earlier.
+            let here = self.here.groups.get(id);
+            if here.is_some_and(|here| !has_dependencies || *here != json!([])) {
+                rows.push(Row::new("group", id, Verdict::Exists, "exists here"));
+                continue;
+            }
+            let path = format!("/v2/groups{id}?dryRun={}", self.flags.dry_run);
+            let body = json!({ "dependencies": dependencies });
+            let note = match has_dependencies {
+                true => format!("depends on {dependencies}"),
+                false => String::from("empty"),
+            };
+            rows.push(match self.target.change(Method::PUT, &path, &body).await? {
+                Ok(()) => Row::new("group", id, Verdict::Created, note),
+                Err(reason) => Row::new("group", id, Verdict::Refused, reason),
+            });
+        }
+        Ok(())
+    }
+
+    fn change_of(&self, id: &str, app: &Value) -> Option<Change> {
+        let instances = app["instances"].as_u64().unwrap_or(1);
+        let count = format!(
+            "{instances} instance{}",
+            if instances == 1 { "" } else { "s" }
+        );
+        if let Some(here) = self.here.apps.get(id) {
+            let resumes = self.flags.resume && here["instances"] == 0 && instances > 0;
+            let change = json!({ "id": id, "instances": instances });
+            return resumes.then(|| (change, Row::new("app", id, Verdict::Resumed, count)));
+        }
+        let mut app = app.clone();
+        let keys = app.as_object_mut()?;
+        // Marathon 0.13 stores an empty command for an image's own.
+        keys.retain(|key, value| {
+            !STATUS_KEYS.contains(&key.as_str()) && (key != "cmd" || value != "")
+        });
+        let mut note = count;
+        if self.flags.suspended {
+            keys.insert(String::from("instances"), json!(0));
+            note = format!("suspended; {note} in Marathon");
+        }
+        let volumes = app["container"]["volumes"].as_array().into_iter().flatten();
+        if volumes
+            .into_iter()
+            .any(|volume| volume["persistent"].is_object())
+        {
+            note.push_str("; its volumes start empty: copy the data");
+        }
+        Some((app, Row::new("app", id, Verdict::Created, note)))
+    }
+
+    /// Sends all changes as one deployment, so that dependencies order the start. A list that is
+    /// refused is halved until the refused applications are found. Returns the accepted changes.
+    async fn send(
+        &self,
+        changes: Vec<Change>,
+        dry_run: bool,
+        rows: &mut Vec<Row>,
+    ) -> Result<Vec<Change>, String> {
+        let path = format!("/v2/apps?dryRun={dry_run}");
+        let (mut accepted, mut lists) = (Vec::new(), vec![changes]);
+        while let Some(mut list) = lists.pop().filter(|list| !list.is_empty()) {
+            let body = list.iter().map(|(app, _)| app.clone()).collect();
+            match (
+                self.target.change(Method::PUT, &path, &body).await?,
+                &list[..],
+            ) {
+                (Ok(()), _) => accepted.append(&mut list),
+                (Err(reason), [(_, row)]) => {
+                    rows.push(Row::new("app", &row.name, Verdict::Refused, reason));
+                }
+                (Err(_), _) => lists.extend([list.split_off(list.len() / 2), list]),
+            }
+        }
+        Ok(accepted)
+    }
+}

@@ -1,0 +1,91 @@
+//! `tepui import`: creates the applications of a Marathon and the jobs of a Chronos here.
+//!
+//! The old schedulers are only read. What exists here already is never replaced, so the command can
+//! be repeated.
+
+mod apps;
+mod jobs;
+mod server;
+mod table;
+
+use clap::{ArgGroup, Args};
+use server::{Server, Source};
+use std::io::Write;
+use table::{Row, Verdict};
+
+/// The flags of `tepui import`.
+#[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
+#[command(group = ArgGroup::new("source").args(["marathon", "chronos"]).multiple(true).required(true))]
+pub struct Flags {
+    /// The Marathon to read, as http://[USER:PASSWORD@]HOST:8080; or a file with its answer to GET
+    /// /v2/groups or /v2/apps.
+    #[arg(long, value_name = "URL")]
+    marathon: Option<String>,
+    /// The Chronos to read, as http://[USER:PASSWORD@]HOST:4400; or a file with its list of jobs.
+    #[arg(long, value_name = "URL")]
+    chronos: Option<String>,
+    /// The `tepui service` that receives the applications.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    to_service: String,
+    /// The `tepui cron` that receives the jobs.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4400")]
+    to_cron: String,
+    /// Show what would be created or refused, and change nothing.
+    #[arg(long, alias = "dry-run")]
+    dry_run: bool,
+    /// Create applications with 0 instances and jobs disabled, so that nothing runs twice.
+    #[arg(long)]
+    suspended: bool,
+    /// Also start what is suspended here and not in the source: applications get the source's
+    /// number of instances, and jobs are enabled with the source's schedule.
+    #[arg(long, conflicts_with = "suspended")]
+    resume: bool,
+    /// Import only applications in this group or with this id, and jobs whose names begin with this
+    /// text. May be repeated.
+    #[arg(long, value_name = "PREFIX")]
+    only: Vec<String>,
+}
+
+/// Runs the command. Returns its exit code: 0, or 1 if something was refused or failed.
+pub fn run(flags: &Flags) -> u8 {
+    let mut rows = Vec::new();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let result = match runtime {
+        Ok(runtime) => runtime.block_on(import(flags, &mut rows)),
+        Err(error) => Err(format!("cannot start: {error}")),
+    };
+    if result.is_ok() || !rows.is_empty() {
+        // The exit code tells the result also if the reader closed the output.
+        let _ = std::io::stdout().write_all(table::render(&rows, flags.dry_run).as_bytes());
+    }
+    if let Err(message) = &result {
+        let _ = writeln!(std::io::stderr(), "tepui: {message}");
+    }
+    u8::from(result.is_err() || rows.iter().any(|row| row.verdict == Verdict::Refused))
+}
+
+async fn import(flags: &Flags, rows: &mut Vec<Row>) -> Result<(), String> {
+    // Read all four first, so that a wrong address changes nothing.
+    let mut apps = None;
+    if let Some(source) = &flags.marathon {
+        let target = Server::new("--to_service", &flags.to_service)?;
+        let source = Source::new("--marathon", source)?;
+        apps = Some(apps::Import::read(&source, target, flags).await?);
+    }
+    let mut jobs = None;
+    if let Some(source) = &flags.chronos {
+        let target = Server::new("--to_cron", &flags.to_cron)?;
+        let source = Source::new("--chronos", source)?;
+        jobs = Some(jobs::Import::read(&source, target, flags).await?);
+    }
+    if let Some(apps) = apps {
+        apps.apply(rows).await?;
+    }
+    if let Some(jobs) = jobs {
+        jobs.apply(rows).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Reads health checks and readiness checks.
+
+use super::Field;
+use tepui_services::{HealthCheck, HealthProtocol, ReadinessCheck};
+
+pub const HEALTH_PROTOCOLS: [(&str, HealthProtocol); 7] = [
+    ("HTTP", HealthProtocol::Http),
+    ("HTTPS", HealthProtocol::Https),
+    ("TCP", HealthProtocol::Tcp),
+    ("COMMAND", HealthProtocol::Command),
+    ("MESOS_HTTP", HealthProtocol::MesosHttp),
+    ("MESOS_HTTPS", HealthProtocol::MesosHttps),
+    ("MESOS_TCP", HealthProtocol::MesosTcp),
+];
+
+pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
+    json.object()?;
+    let default = HealthCheck::default();
+    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
+    let (command, failures) = (json.at("command"), json.at("maxConsecutiveFailures"));
+    json.at("ipProtocol").choice(&[("IPv4", ())]);
+    Some(HealthCheck {
+        protocol: json
+            .at("protocol")
+            .choice(&HEALTH_PROTOCOLS)
+            .unwrap_or(default.protocol),
+        path: json.at("path").name(),
+        command: command
+            .object()
+            .and_then(|command| command.at("value").string()),
+        port_index: json.at("portIndex").count(),
+        port: json.at("port").port(),
+        grace_period: seconds("gracePeriodSeconds", default.grace_period),
+        interval: seconds("intervalSeconds", default.interval),
+        timeout: seconds("timeoutSeconds", default.timeout),
+        max_consecutive_failures: failures.count().unwrap_or(default.max_consecutive_failures),
+        delay: seconds("delaySeconds", default.delay),
+        ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
+    })
+}
+
+pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {
+    json.object()?;
+    let default = ReadinessCheck::default();
+    let protocols = [("HTTP", false), ("HTTPS", true)];
+    let statuses = json.at("httpStatusCodesForReady");
+    Some(ReadinessCheck {
+        name: json.at("name").string().unwrap_or(default.name),
+        https: json.at("protocol").choice(&protocols).unwrap_or(false),
+        path: json.at("path").string().unwrap_or(default.path),
+        port_name: json.at("portName").string().unwrap_or(default.port_name),
+        interval: json
+            .at("intervalSeconds")
+            .seconds()
+            .unwrap_or(default.interval),
+        timeout: json
+            .at("timeoutSeconds")
+            .seconds()
+            .unwrap_or(default.timeout),
+        statuses: match statuses.is_missing() {
+            true => default.statuses,
+            false => statuses
+                .items()
+                .filter_map(|code| code.whole(999))
+                .collect(),
+        },
+        preserve_last_response: json.at("preserveLastResponse").flag().unwrap_or(false),
+    })
+}

@@ -1,0 +1,84 @@
+//! Reads a container without its network and ports.
+
+use super::app::NO_SECRETS;
+use super::{Field, unsupported};
+use tepui_workload::{Container, ContainerKind, DiskKind, PersistentVolume, Volume, VolumeSource};
+
+pub const DISK_KINDS: [(&str, DiskKind); 3] = [
+    ("root", DiskKind::Root),
+    ("path", DiskKind::Path),
+    ("mount", DiskKind::Mount),
+];
+
+pub fn read(json: &Field<'_>) -> Container {
+    let docker = json.at("docker");
+    let image = docker
+        .object()
+        .and_then(|docker| docker.at("image").required().string());
+    let kinds = [
+        ("DOCKER", ContainerKind::Docker),
+        ("MESOS", ContainerKind::Mesos),
+    ];
+    let default = match image {
+        Some(_) => ContainerKind::Docker,
+        None => ContainerKind::Mesos,
+    };
+    let login = "give the agents a login for the registry";
+    unsupported(&docker.at("credential"), login);
+    unsupported(&docker.at("pullConfig"), login);
+    unsupported(&json.at("appc"), "use a Docker image");
+    unsupported(
+        &json.at("linuxInfo"),
+        "agents apply their own seccomp profile",
+    );
+    let parameter = |item: Field<'_>| {
+        let text = |key| item.at(key).required().string();
+        text("key").zip(text("value"))
+    };
+    Container {
+        kind: json.at("type").choice(&kinds).unwrap_or(default),
+        image,
+        force_pull: docker.at("forcePullImage").flag().unwrap_or(false),
+        privileged: docker.at("privileged").flag().unwrap_or(false),
+        parameters: docker
+            .at("parameters")
+            .objects()
+            .filter_map(parameter)
+            .collect(),
+        volumes: json
+            .at("volumes")
+            .objects()
+            .filter_map(|item| volume(&item))
+            .collect(),
+    }
+}
+
+fn volume(json: &Field<'_>) -> Option<Volume> {
+    let container_path = json.at("containerPath").required().string();
+    let read_only = json.at("mode").choice(&[("RO", true), ("RW", false)]);
+    let (host_path, persistent) = (json.at("hostPath").string(), json.at("persistent"));
+    let source = match (host_path, persistent.object()) {
+        _ if !json.at("secret").is_missing() => Err(NO_SECRETS),
+        _ if !json.at("external").is_missing() => {
+            Err("External volumes are not supported: mount it on the agents, and use hostPath.")
+        }
+        (Some(path), None) => Ok(VolumeSource::Host(path)),
+        (None, Some(space)) => Ok(VolumeSource::Persistent(disk_space(space))),
+        _ => Err("Unknown volume type: give either hostPath or persistent."),
+    };
+    Some(Volume {
+        source: source.map_err(|error| json.invalid(error)).ok()?,
+        container_path: container_path?,
+        read_only: read_only.unwrap_or(false),
+    })
+}
+
+fn disk_space(json: &Field<'_>) -> PersistentVolume {
+    unsupported(&json.at("constraints"), "use the app's constraints");
+    unsupported(&json.at("profileName"), "choose the disk by its type");
+    PersistentVolume {
+        size_mib: json.at("size").required().whole(u32::MAX).unwrap_or(0),
+        disk: json.at("type").choice(&DISK_KINDS).unwrap_or_default(),
+        size_max_mib: json.at("maxSize").whole(u32::MAX),
+    }
+}

@@ -1,0 +1,248 @@
+//! Reads networks and ports.
+//!
+//! | up to Marathon 1.4 | since 1.5 |
+//! |---|---|
+//! | `container.docker.network`, `ipAddress` | `networks` |
+//! | `container.docker.portMappings` | `container.portMappings` |
+//! | `ports` | `portDefinitions` |
+
+use super::{Field, either, lists, unsupported};
+use tepui_services::App;
+use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Host,
+    Bridge,
+    Named,
+    None,
+}
+
+/// Replaces the network and the ports of `app`, as far as the object has them.
+pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    let was_host = app.network == Network::Host;
+    let given = (old_network(json), new_network(&json.at("networks")));
+    match either(given, current.map(|current| &current.network), same_network) {
+        Ok(Some(network)) => app.network = network,
+        Ok(None) => {}
+        Err(()) => {
+            let error = "must agree with container.docker.network and ipAddress: give only one";
+            json.at("networks").invalid(error);
+        }
+    }
+    app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
+    let mappings = mappings(json, app, current);
+    if app.network == Network::Host {
+        // Mappings that are unchanged are left over from the answer that the client has edited.
+        let is_left_over = |ports: &Vec<Port>| current.is_some_and(|own| own.ports == *ports);
+        if mappings.is_some_and(|ports| !ports.is_empty() && !is_left_over(&ports)) {
+            let error = "are not allowed with host networking: use the network mode \
+                         container/bridge, or portDefinitions";
+            json.at("container").at("portMappings").invalid(error);
+        }
+        match definitions(json, current) {
+            Some(ports) => app.ports = ports,
+            None if was_host => {}
+            None => app.ports = vec![Port::default()],
+        }
+        return;
+    }
+    let discovered = json.at("ipAddress").at("discovery").at("ports");
+    match mappings.filter(|ports| !ports.is_empty()) {
+        Some(ports) => app.ports = ports,
+        None if !discovered.is_empty() => {
+            let number = |item: Field<'_>| Port {
+                container_port: item.at("number").required().port().unwrap_or(0),
+                ..port(&item)
+            };
+            app.ports = discovered.objects().map(number).collect();
+        }
+        None if was_host || !json.at("container").is_missing() => app.ports.clear(),
+        None => {}
+    }
+    // The ports are shown as a part of the container.
+    app.container.get_or_insert_with(|| Container {
+        kind: ContainerKind::Mesos,
+        ..Container::default()
+    });
+    refuse_definitions(json, app, current);
+}
+
+fn old_network(json: &Field<'_>) -> Option<Network> {
+    let modes = [
+        ("HOST", Mode::Host),
+        ("BRIDGE", Mode::Bridge),
+        ("USER", Mode::Named),
+        ("NONE", Mode::None),
+    ];
+    let mode = json
+        .at("container")
+        .at("docker")
+        .at("network")
+        .choice(&modes);
+    let address = json.at("ipAddress");
+    unsupported(&address.at("groups"), "use the labels of the network");
+    Some(match mode.or(address.object().map(|_| Mode::Named))? {
+        Mode::Host | Mode::Bridge if !address.is_empty() => {
+            address.invalid("is only allowed with the network USER");
+            return None;
+        }
+        Mode::Host => Network::Host,
+        Mode::Bridge => Network::Bridge,
+        Mode::None => Network::None,
+        Mode::Named => Network::Named(vec![NamedNetwork {
+            name: address.at("networkName").string().unwrap_or_default(),
+            labels: address.at("labels").texts_by_name(),
+        }]),
+    })
+}
+
+fn new_network(list: &Field<'_>) -> Option<Network> {
+    let modes = [
+        ("host", Mode::Host),
+        ("container/bridge", Mode::Bridge),
+        ("container", Mode::Named),
+    ];
+    let read = |item: Field<'_>| {
+        let network = NamedNetwork {
+            name: item.at("name").string().unwrap_or_default(),
+            labels: item.at("labels").texts_by_name(),
+        };
+        (
+            item.at("mode").choice(&modes).unwrap_or(Mode::Named),
+            network,
+        )
+    };
+    let (modes, networks): (Vec<Mode>, Vec<NamedNetwork>) = list.objects().map(read).unzip();
+    let error = match modes[..] {
+        [] => return None,
+        _ if modes.iter().all(|mode| *mode == Mode::Named) => {
+            return Some(Network::Named(networks));
+        }
+        [_] if networks[0] != NamedNetwork::default() => {
+            "networks of mode 'host' or 'container/bridge' may not have a name or labels"
+        }
+        [Mode::Host] => return Some(Network::Host),
+        [_] => return Some(Network::Bridge),
+        _ => {
+            "May specify a single host network, single bridge network, or 1-to-n container networks"
+        }
+    };
+    list.invalid(error);
+    None
+}
+
+/// `USER` without `ipAddress` names no network, so it agrees with every named one.
+fn same_network(old: &Network, new: &Network) -> bool {
+    match (old, new) {
+        (Network::Named(old), Network::Named(_)) if *old == [NamedNetwork::default()] => true,
+        _ => old == new,
+    }
+}
+
+/// The fields that all forms of a port share.
+fn port(json: &Field<'_>) -> Port {
+    let protocols = [
+        ("tcp", Protocol::Tcp),
+        ("udp", Protocol::Udp),
+        ("udp,tcp", Protocol::Both),
+        ("tcp,udp", Protocol::Both),
+    ];
+    Port {
+        protocol: json.at("protocol").choice(&protocols).unwrap_or_default(),
+        name: json.at("name").name(),
+        labels: json.at("labels").texts_by_name(),
+        ..Port::default()
+    }
+}
+
+fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Port>> {
+    let joins_several = matches!(&app.network, Network::Named(all) if all.len() > 1);
+    let mapping = |item: Field<'_>| {
+        if joins_several {
+            unsupported(&item.at("networkNames"), "a port is mapped in all networks");
+        }
+        let default = (app.network == Network::Bridge).then_some(0);
+        Port {
+            container_port: item.at("containerPort").port().unwrap_or(0),
+            host_port: item.at("hostPort").port().or(default),
+            service_port: item.at("servicePort").port().unwrap_or(0),
+            ..port(&item)
+        }
+    };
+    let read = |list: &Field<'_>| list.objects().map(mapping).collect();
+    let container = json.at("container");
+    let (old, new) = (
+        container.at("docker").at("portMappings"),
+        container.at("portMappings"),
+    );
+    let given = lists((&old, read), (&new, read));
+    either(given, current.map(|own| &own.ports), Vec::eq).unwrap_or_else(|()| {
+        new.invalid("must agree with container.docker.portMappings: give only one");
+        None
+    })
+}
+
+fn numbers(list: &Field<'_>) -> Vec<Port> {
+    let number = |item: Field<'_>| Port {
+        service_port: item.port().unwrap_or(0),
+        ..Port::default()
+    };
+    list.items().map(number).collect()
+}
+
+fn port_definitions(list: &Field<'_>) -> Vec<Port> {
+    let definition = |item: Field<'_>| Port {
+        service_port: item.at("port").port().unwrap_or(0),
+        ..port(&item)
+    };
+    list.objects().map(definition).collect()
+}
+
+fn same_numbers(one: &[Port], other: &[Port]) -> bool {
+    let number = |port: &Port| port.service_port;
+    one.iter().map(number).eq(other.iter().map(number))
+}
+
+/// The ports of an app on the host's network.
+fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
+    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let given = lists((&old, numbers), (&new, port_definitions));
+    if let (Some(ports), None) = &given {
+        let mut fixed: Vec<u16> = ports.iter().map(|port| port.service_port).collect();
+        fixed.sort_unstable();
+        // The scheduler would report it for `portDefinitions`, which the client did not send.
+        if fixed
+            .windows(2)
+            .any(|pair| pair[0] != 0 && pair[0] == pair[1])
+        {
+            old.invalid("Ports must be unique.");
+        }
+    }
+    let agree = |one: &Vec<Port>, other: &Vec<Port>| same_numbers(one, other);
+    either(given, current.map(|own| &own.ports), agree).unwrap_or_else(|()| {
+        old.invalid("You cannot specify both ports and port definitions");
+        None
+    })
+}
+
+/// Answers repeat the service ports of mappings in `ports` and `portDefinitions`, as Marathon 1.4
+/// does. Any other value would be ignored, so it is refused.
+fn refuse_definitions(json: &Field<'_>, app: &App, current: Option<&App>) {
+    let are_repeated = |ports: &[Port]| {
+        let mut known = current.into_iter().chain([app]);
+        ports.iter().all(|port| port.service_port != 0)
+            && known.any(|known| same_numbers(ports, &known.ports))
+    };
+    let error = "are only allowed with host networking: use container.portMappings";
+    let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    // Marathon 0.13 shows `[0]` until it has assigned the ports.
+    let ports = numbers(&old);
+    if ports.iter().any(|port| port.service_port != 0) && !are_repeated(&ports) {
+        old.invalid(error);
+    }
+    let ports = port_definitions(&new);
+    if !ports.is_empty() && !are_repeated(&ports) {
+        new.invalid(error);
+    }
+}

@@ -1,0 +1,79 @@
+//! The parameter `embed`, which adds parts to an answer.
+
+use super::Query;
+
+/// The parts that are added to each application.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Embed {
+    pub counts: bool,
+    pub deployments: bool,
+    pub tasks: bool,
+    pub readiness: bool,
+    pub last_task_failure: bool,
+    pub task_stats: bool,
+    /// The key `tepui`, with facts that Marathon does not report. marathon-python rejects unknown
+    /// keys, so it is sent only on request.
+    pub tepui: bool,
+}
+
+impl Embed {
+    /// What lists of applications always contain.
+    pub fn of_lists() -> Embed {
+        Embed {
+            counts: true,
+            deployments: true,
+            ..Embed::default()
+        }
+    }
+
+    /// What the answer for one application always contains.
+    pub fn of_one() -> Embed {
+        Embed {
+            tasks: true,
+            last_task_failure: true,
+            ..Embed::of_lists()
+        }
+    }
+
+    /// Adds the parts that the request names. Unknown names are ignored, as in Marathon.
+    pub fn with(mut self, query: &Query) -> Embed {
+        for value in query.all("embed") {
+            let mut prefixes = ["apps.", "app.", "group.apps."].into_iter();
+            match prefixes.find_map(|prefix| value.strip_prefix(prefix)) {
+                Some("counts") => self.counts = true,
+                Some("deployments") => self.deployments = true,
+                Some("tasks") => (self.tasks, self.deployments) = (true, true),
+                Some("readiness") => self.readiness = true,
+                Some("lastTaskFailure") => self.last_task_failure = true,
+                Some("taskStats") => self.task_stats = true,
+                Some("tepui") => self.tepui = true,
+                Some("failures") => {
+                    (self.tasks, self.deployments, self.last_task_failure) = (true, true, true);
+                    self.counts = true;
+                }
+                _ => self.tepui |= value == "tepui",
+            }
+        }
+        self
+    }
+}
+
+/// The parts of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupEmbed {
+    pub groups: bool,
+    pub apps: bool,
+    pub of_apps: Embed,
+}
+
+impl GroupEmbed {
+    pub fn of(query: &Query) -> GroupEmbed {
+        let is_default = query.text("embed").is_none();
+        let has = |name| is_default || query.all("embed").any(|value| value == name);
+        GroupEmbed {
+            groups: has("group.groups"),
+            apps: has("group.apps"),
+            of_apps: Embed::default().with(query),
+        }
+    }
+}

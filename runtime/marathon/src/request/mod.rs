@@ -1,0 +1,11 @@
+//! The parts of a request other than its body.
+
+mod embed;
+mod query;
+mod route;
+mod selector;
+
+pub use embed::{Embed, GroupEmbed};
+pub use query::Query;
+pub use route::Route;
+pub use selector::Selector;

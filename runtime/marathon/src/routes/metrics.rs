@@ -1,0 +1,124 @@
+//! `/metrics`. Each instance answers itself, so that a follower can be monitored. Only the leader
+//! reports apps and tasks.
+
+use super::Api;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Map, json};
+use std::fmt::Write;
+
+/// The prefix of names up to Marathon 1.6.
+const OLD: &str = "service.mesosphere.marathon";
+
+/// A metric with its name since Marathon 1.7, which ends with `.gauge` or `.counter`.
+struct Metric {
+    name: &'static str,
+    old_name: Option<&'static str>,
+    value: u64,
+}
+
+async fn collect(api: &Api) -> Vec<Metric> {
+    let mut metrics = Vec::new();
+    let mut add = |name, old_name, value| {
+        metrics.push(Metric {
+            name,
+            old_name,
+            value,
+        })
+    };
+    let (events, uptime) = (api.events.hub().counts(), api.started.elapsed());
+    add("marathon.uptime.gauge.seconds", None, uptime.as_secs());
+    add(
+        "marathon.leader.gauge",
+        None,
+        u64::from(api.instance.leads()),
+    );
+    add(
+        "marathon.http.event-streams.active.gauge",
+        None,
+        events.streams as u64,
+    );
+    add(
+        "marathon.http.event-streams.cut-off.counter",
+        None,
+        events.streams_cut_off,
+    );
+    add(
+        "marathon.http.callbacks.overflows.counter",
+        None,
+        events.callback_overflows,
+    );
+    if let Ok(all) = api.instance.read(|services, _| services.statistics()).await {
+        add("marathon.tasks.launched.counter", None, all.launched);
+        let gauges = [
+            ("marathon.apps.active.gauge", Some("app.count"), all.apps),
+            (
+                "marathon.groups.active.gauge",
+                Some("group.count"),
+                all.groups,
+            ),
+            ("marathon.deployments.active.gauge", None, all.deployments),
+            (
+                "marathon.instances.running.gauge",
+                Some("task.running.count"),
+                all.tasks.running,
+            ),
+            (
+                "marathon.instances.staged.gauge",
+                Some("task.staged.count"),
+                all.tasks.staged,
+            ),
+            ("marathon.instances.healthy.gauge", None, all.tasks.healthy),
+            (
+                "marathon.instances.unhealthy.gauge",
+                None,
+                all.tasks.unhealthy,
+            ),
+            ("marathon.instances.waiting.gauge", None, all.waiting),
+        ];
+        for (name, old_name, value) in gauges {
+            add(name, old_name, value as u64);
+        }
+    }
+    metrics
+}
+
+pub async fn as_json(api: &Api) -> Response {
+    let (mut gauges, mut counters) = (Map::new(), Map::new());
+    let uptime = api.started.elapsed().as_millis();
+    gauges.insert(format!("{OLD}.uptime"), json!({ "value": uptime }));
+    for Metric {
+        name,
+        old_name,
+        value,
+    } in collect(api).await
+    {
+        match name.ends_with(".counter") {
+            true => counters.insert(name.to_owned(), json!({ "count": value })),
+            false => gauges.insert(name.to_owned(), json!({ "value": value })),
+        };
+        if let Some(name) = old_name {
+            gauges.insert(format!("{OLD}.{name}"), json!({ "value": value }));
+        }
+    }
+    let all = json!({
+        "version": "3.0.0", "gauges": gauges, "counters": counters,
+        "histograms": {}, "meters": {}, "timers": {},
+    });
+    axum::Json(all).into_response()
+}
+
+pub async fn as_text(api: &Api) -> Response {
+    let mut text = String::new();
+    for Metric { name, value, .. } in collect(api).await {
+        let kind = if name.ends_with(".counter") {
+            "counter"
+        } else {
+            "gauge"
+        };
+        let name = name.replace(['.', '-'], "_");
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "# TYPE {name} {kind}\n{name} {value}");
+    }
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+}

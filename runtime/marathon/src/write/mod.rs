@@ -1,0 +1,15 @@
+//! Writes snapshots of the scheduler as Marathon's JSON.
+//!
+//! marathon-python fails on keys that it does not know. Check its models before you add a key
+//! outside of `tepui`.
+
+pub mod app;
+mod container;
+pub mod deployment;
+pub mod group;
+mod object;
+pub mod queue;
+pub mod status;
+pub mod task;
+
+pub use object::{Number, Object, Timestamp, array, object};

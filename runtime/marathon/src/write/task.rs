@@ -1,0 +1,142 @@
+//! Tasks.
+
+use super::{Object, Timestamp};
+use std::fmt::Write;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_services::{App, AppView, Health, KillCause, ReadinessResult, Task};
+use tepui_workload::Container;
+
+/// `current` is the latest definition of the task's app: its service ports may have changed without
+/// a restart.
+pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool) {
+    let own = &*task.definition.app;
+    json.put("id", task.id.as_str());
+    json.put("appId", own.id.as_str());
+    json.put("host", &task.agent.hostname);
+    json.put("slaveId", task.agent.id.as_str());
+    json.put("state", task.state().name());
+    json.put("ports", &task.host_ports);
+    let served = if task.is_outdated { own } else { current };
+    json.values("servicePorts", served.service_ports());
+    ip_addresses(json, task);
+    json.put("stagedAt", Timestamp(task.staged_at));
+    json.put_some("startedAt", task.started_at.map(Timestamp));
+    json.put("version", Timestamp::from(task.definition.version));
+    // Load balancers use a task if all listed results are good, so either all checks are listed or
+    // none.
+    let has_results = task.health.iter().any(|health| health.alive.is_some());
+    let results = task.health.iter().filter(|_| has_results);
+    json.objects("healthCheckResults", results, |json, result| {
+        health(json, task, result)
+    });
+    if let Some(reservation) = &task.reservation {
+        let volumes = own.container.iter().flat_map(Container::persistent_volumes);
+        json.objects(
+            "localVolumes",
+            volumes.enumerate(),
+            |json, (index, (path, _))| {
+                json.put("persistenceId", format!("{reservation}.{index}"));
+                json.put("containerPath", path);
+            },
+        );
+    }
+    if with_tepui {
+        json.object("tepui", |json| additions(json, task));
+    }
+}
+
+pub fn ip_addresses(json: &mut Object<'_>, task: &Task) {
+    json.objects("ipAddresses", &task.ip_addresses, |json, address| {
+        json.put("ipAddress", address);
+        json.put(
+            "protocol",
+            if address.contains(':') {
+                "IPv6"
+            } else {
+                "IPv4"
+            },
+        );
+    });
+}
+
+/// `web.marathon-UUID` for the task `web.UUID`, as in Marathon 1.4.
+pub fn instance_id(task_id: &TaskId) -> String {
+    match task_id.as_str().rsplit_once('.') {
+        Some((app, uuid)) => format!("{app}.marathon-{uuid}"),
+        None => task_id.as_str().to_owned(),
+    }
+}
+
+fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
+    json.put("alive", health.alive == Some(true));
+    json.put("consecutiveFailures", health.consecutive_failures);
+    json.put("firstSuccess", health.first_success.map(Timestamp));
+    json.put("lastSuccess", health.last_success.map(Timestamp));
+    json.put("lastFailure", health.last_failure.map(Timestamp));
+    json.put("lastFailureCause", &health.last_failure_cause);
+    json.put("taskId", task.id.as_str());
+    json.put("instanceId", instance_id(&task.id));
+}
+
+fn additions(json: &mut Object<'_>, task: &Task) {
+    json.put("outdated", task.is_outdated);
+    json.put("ready", task.is_ready);
+    json.put("healthy", task.is_healthy());
+    let cause = task.kill.map(|cause| match cause {
+        KillCause::Requested => "requested",
+        KillCause::Scaled => "scaled",
+        KillCause::Removed => "removed",
+        KillCause::Replaced => "replaced",
+        KillCause::Unhealthy => "unhealthy",
+        KillCause::LaunchTimeout => "launchTimeout",
+    });
+    json.put("killCause", cause);
+    let ports = 0..task.definition.app.ports.len();
+    let endpoints = ports.filter_map(|index| task.endpoint(index));
+    json.values(
+        "endpoints",
+        endpoints.map(|(host, port)| format!("{host}:{port}")),
+    );
+}
+
+pub fn readiness(json: &mut Object<'_>, result: &ReadinessResult) {
+    json.put("name", &result.name);
+    json.put("taskId", result.task_id.as_str());
+    json.put("ready", result.ready);
+    if let Some(response) = &result.last_response {
+        json.object("lastResponse", |json| {
+            json.put("status", response.status);
+            json.put("contentType", &response.content_type);
+            json.put("body", &response.body);
+        });
+    }
+}
+
+/// The table for HAProxy scripts. It has a line for each port of each app: the app, the service
+/// port and the address of each running task, separated by tabs.
+pub fn table(apps: &[AppView]) -> String {
+    let mut text = String::new();
+    for view in apps {
+        let app = &view.definition.app;
+        let running = || {
+            view.tasks
+                .values()
+                .filter(|task| task.state() == TaskState::Running)
+        };
+        // Writing to a String cannot fail.
+        if app.ports.is_empty() {
+            let _ = write!(text, "{}\t ", app.id.flat());
+            running().for_each(|task| text.extend(["\t", &task.agent.hostname]));
+            text.push('\n');
+        }
+        for (index, service_port) in app.service_ports().enumerate() {
+            let _ = write!(text, "{}\t{service_port}", app.id.flat());
+            for (host, port) in running().filter_map(|task| task.endpoint(index)) {
+                let _ = write!(text, "\t{host}:{port}");
+            }
+            text.push('\n');
+        }
+    }
+    text
+}
