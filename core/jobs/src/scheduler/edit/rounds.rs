@@ -37,7 +37,13 @@ impl Edit<'_> {
             first: result.round.clone(),
             last: Round::new(),
         });
-        mark.last.clone_from(&result.round);
+        // The runs of a concurrent parent can end in any order. A mark never goes back.
+        let mut last = result.round.clone();
+        for (ancestor, due) in &mut last {
+            let earlier = [&mark.first, &mark.last].map(|round| round.get(ancestor));
+            *due = earlier.into_iter().flatten().copied().fold(*due, Ord::max);
+        }
+        mark.last = last;
     }
 
     /// The marks are removed in the step that opens the run, so each round starts it once.

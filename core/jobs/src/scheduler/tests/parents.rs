@@ -84,6 +84,23 @@ fn rounds_wait_for_a_running_child_and_do_not_pile_up() {
 }
 
 #[test]
+fn a_parent_whose_runs_end_out_of_order_does_not_wait_for_itself() {
+    let mut bench = Bench::new();
+    let mut parent = manual("a");
+    parent.concurrent = true;
+    bench.post(parent);
+    bench.post(child("b", &["a"]));
+    (0..3).for_each(|_| bench.run_now("a"));
+    let tasks = bench.offer();
+    tasks
+        .iter()
+        .rev()
+        .for_each(|one| bench.update(one, Finished));
+    bench.complete(Finished);
+    assert_eq!(bench.status("b").activity(), Activity::Queued);
+}
+
+#[test]
 fn children_choose_the_result_that_they_wait_for() {
     let cases = [
         (After::Success, false, Failed, 0),
