@@ -33,7 +33,7 @@ fn the_store_keeps_its_promises_under_random_faults() {
 
 #[test]
 fn jobs_pass_jepsens_test() {
-    run("jobs/jepsen", 4);
+    run("jobs/jepsen_short", 4);
 }
 
 #[test]

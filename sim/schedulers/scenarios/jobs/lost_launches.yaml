@@ -7,5 +7,5 @@ workload:
 faults:
   - { at: 12s, drop: { from: all frameworks, kind: accept, count: 1 } }
   - { at: 16s, drop: { to: all agents, kind: run, count: 1 } }
-  - { at: 20s, drop: { to: all frameworks, kind: update.finished, count: 1 } }
+  - { at: 20s, drop: { to: all frameworks, kind: update, count: 1 } }
 liveness: { after: 50s }

@@ -110,7 +110,7 @@ impl Model {
         )?;
         let delay = job.retry_delay.filter(|_| job.on_lost == OnLost::Wait);
         let is_hasty = |pair: &&[tepui_jobs::Attempt]| {
-            pair[1].launched.0 - pair[0].launched.0 < delay.map_or(i64::MIN, millis) - CLOCK_ERROR
+            pair[1].launched.0 - pair[0].launched.0 < delay.map_or(0, millis) - CLOCK_ERROR
         };
         let hasty = attempts.windows(2).find(is_hasty);
         require(hasty.is_none(), "jobs.definition-is-obeyed", || {
