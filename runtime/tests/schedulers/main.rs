@@ -6,5 +6,7 @@ mod support;
 mod access;
 mod api;
 mod chronos;
+mod discovery;
 mod failover;
+mod marathon;
 mod site;

@@ -1,0 +1,240 @@
+//! `tepui haproxy` and `tepui dns` in front of a service, while it is upgraded and processes die.
+
+use crate::api::{Api, Reply};
+use crate::site::{Node, Site, leader_of};
+use crate::support::{Running, free_ports, processes_with, tepui, until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+const INSTANCES: usize = 20;
+const CLIENTS: usize = 4;
+/// Longer than the default, because other tests may keep the machine busy.
+const DRAIN: &str = "--task_drain_time=3000";
+
+/// Answers with its version and its port after 30 ms. SIGTERM ends it at once, so a request fails
+/// if the instance is killed before it was removed from HAProxy.
+const SERVER: &str = r#"
+import _socket, _thread, os, sys, time
+def serve(client):
+    try:
+        if client.recv(4096):
+            time.sleep(0.03)
+            client.sendall(f"HTTP/1.0 200 OK\r\n\r\n{sys.argv[1]} {port}".encode())
+    except OSError:
+        pass
+    client.close()
+port = int(os.environ["PORT"])
+listener = _socket.socket()
+listener.setsockopt(_socket.SOL_SOCKET, _socket.SO_REUSEADDR, 1)
+listener.bind(("", port))
+listener.listen(64)
+while True:
+    _thread.start_new_thread(serve, (_socket.socket(fileno=listener._accept()[0]),))
+"#;
+
+fn is_installed(programs: &[&str], flag: &str) -> bool {
+    let runs = |program: &&str| Command::new(program).arg(flag).output().is_ok();
+    let found = programs.iter().any(runs);
+    if !found {
+        println!("skipped: {} is not installed", programs[0]);
+    }
+    found
+}
+
+fn app(version: &str, service_port: u16) -> Value {
+    json!({
+        "id": "/shop/web", "instances": INSTANCES, "cpus": 0.1, "mem": 64,
+        "args": ["/usr/bin/python3", "-IS", "-c", SERVER, version],
+        "portDefinitions": [{ "port": service_port, "name": "http" }],
+        "healthChecks": [{ "protocol": "HTTP", "intervalSeconds": 1, "timeoutSeconds": 20 }],
+        "upgradeStrategy": { "minimumHealthCapacity": 1, "maximumOverCapacity": 0.35 },
+    })
+}
+
+/// One request: when it began and ended, and its answer.
+type Exchange = (Instant, Instant, Reply);
+
+/// Clients that send one request after the other. They use POST, which HAProxy does not send again
+/// once an instance has received it.
+struct Load {
+    exchanges: Arc<Mutex<Vec<Exchange>>>,
+    is_over: Arc<AtomicBool>,
+    clients: Vec<JoinHandle<()>>,
+}
+
+impl Load {
+    fn start(proxy: &Api) -> Load {
+        let (exchanges, is_over) = (
+            Arc::new(Mutex::new(vec![])),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let client = |_| {
+            let (proxy, exchanges, is_over) = (proxy.clone(), exchanges.clone(), is_over.clone());
+            std::thread::spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    let (start, reply) = (Instant::now(), proxy.send("POST", "/", &[], ""));
+                    exchanges
+                        .lock()
+                        .unwrap()
+                        .push((start, Instant::now(), reply));
+                }
+            })
+        };
+        Load {
+            clients: (0..CLIENTS).map(client).collect(),
+            exchanges,
+            is_over,
+        }
+    }
+
+    /// Waits until `count` different instances of this version have answered from now on.
+    fn until_served_by(&self, version: &str, count: usize) {
+        let before = self.exchanges.lock().unwrap().len();
+        until(&format!("{count} instances of {version} answer"), || {
+            let exchanges = self.exchanges.lock().unwrap();
+            let bodies = exchanges[before..].iter().map(|(_, _, reply)| &reply.body);
+            let found: BTreeSet<_> = bodies.filter(|body| body.starts_with(version)).collect();
+            (found.len() >= count).then_some(())
+        });
+    }
+
+    fn finish(mut self) -> Vec<Exchange> {
+        self.is_over.store(true, Ordering::Relaxed);
+        for client in self.clients.drain(..) {
+            client.join().unwrap();
+        }
+        std::mem::take(&mut self.exchanges.lock().unwrap())
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+fn start_haproxy(site: &Site, instances: &[Node], health_port: u16) -> Running {
+    let addresses: Vec<&str> = instances.iter().map(|node| &*node.api.0).collect();
+    let mut command = tepui();
+    command.args([
+        "haproxy",
+        "--ip=127.0.0.1",
+        "--marathon",
+        &addresses.join(","),
+    ]);
+    command.arg(format!("--health_port={health_port}"));
+    command.arg("--output").arg(site.path().join("haproxy.cfg"));
+    Running::start(&mut command, &site.path().join("haproxy.log"))
+}
+
+/// Kills the first agent with all its tasks, as the failure of its host would. Returns its id.
+fn kill_agent(site: &mut Site) -> Value {
+    let mut agent = site.agents.remove(0);
+    let state = agent.api.get("/state").json();
+    let work_dir = format!("{}/", state["flags"]["work_dir"].as_str().unwrap());
+    agent.kill();
+    let processes = processes_with(&work_dir);
+    assert!(processes.iter().any(|(_, line)| line.contains("listener")));
+    for (pid, _) in processes {
+        let _ = kill(Pid::from_raw(pid as i32), Signal::SIGKILL);
+    }
+    state["id"].clone()
+}
+
+/// Waits until the name server lists exactly the ports of these tasks.
+fn until_named(dns_port: u16, tasks: &[Value]) {
+    let expected: BTreeSet<String> = tasks
+        .iter()
+        .map(|one| one["ports"][0].to_string())
+        .collect();
+    until("DNS lists the instances", || {
+        let mut dig = Command::new("dig");
+        dig.args(["@127.0.0.1", "+short", "-p", &dns_port.to_string()]);
+        let output = dig.args(["_web-shop._tcp.marathon.mesos", "SRV"]).output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        let ports = text.lines().filter_map(|line| line.split(' ').nth(2));
+        (ports.map(str::to_owned).collect::<BTreeSet<_>>() == expected).then_some(())
+    });
+}
+
+#[test]
+fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
+    let has_haproxy = is_installed(&["haproxy", "/usr/sbin/haproxy"], "-v");
+    if !has_haproxy || !is_installed(&["/usr/bin/python3"], "-V") {
+        return;
+    }
+    let mut site = Site::start(3, 3);
+    let mut instances = vec![site.service(&[DRAIN]), site.service(&[DRAIN])];
+    let [service_port, health_port, dns_port] = free_ports(3)[..] else {
+        unreachable!("three ports were requested");
+    };
+    let _haproxy = start_haproxy(&site, &instances, health_port);
+    let mut dns = tepui();
+    dns.args([
+        "dns",
+        "--ip=127.0.0.1",
+        &site.master_flag(),
+        &format!("--port={dns_port}"),
+    ]);
+    let _dns = Running::start(&mut dns, &site.path().join("dns.log"));
+    let leader = leader_of(&instances);
+    let api = instances[1 - leader].api.clone();
+    let is_done = |deployments: &Value| *deployments == json!([]);
+    api.post("/v2/apps", &app("v1", service_port)).expect(201);
+    api.until("/v2/deployments", "the service is deployed", is_done);
+    let proxy = Api(format!("127.0.0.1:{service_port}"));
+    until("HAProxy serves", || {
+        (proxy.get("/").status == 200).then_some(())
+    });
+    let load = Load::start(&proxy);
+    load.until_served_by("v1", INSTANCES);
+
+    api.put("/v2/apps/shop/web", &app("v2", service_port))
+        .expect(200);
+    load.until_served_by("v2", 1);
+    assert!(!is_done(&api.get("/v2/deployments").json()));
+    instances[leader].kill();
+    let dying_from = Instant::now();
+    let agent_id = kill_agent(&mut site);
+    let dying_until = Instant::now();
+    let leading_master = site.leading_master();
+    site.masters[leading_master].kill();
+    // The masters would wait for the agent for minutes.
+    let gone = json!({ "type": "MARK_AGENT_GONE",
+                       "mark_agent_gone": { "agent_id": { "value": agent_id } } });
+    until("the agent is marked as gone", || {
+        let reply = site.masters[site.leading_master()]
+            .api
+            .post("/api/v1", &gone);
+        (reply.status == 200).then_some(())
+    });
+    api.until("/v2/deployments", "the upgrade is complete", is_done);
+    load.until_served_by("v2", INSTANCES);
+
+    let exchanges = load.finish();
+    let failed: Vec<_> = exchanges
+        .iter()
+        .filter(|(_, _, reply)| reply.status != 200)
+        .collect();
+    println!("{} requests, {} failed", exchanges.len(), failed.len());
+    for (start, end, reply) in failed {
+        let was_in_flight = *start <= dying_until && dying_from <= *end;
+        assert!(
+            was_in_flight,
+            "{:?} after the kill: {reply:?}",
+            *end - dying_from
+        );
+    }
+    if is_installed(&["dig"], "-v") {
+        let is_whole = |all: &Value| all["tasks"].as_array().unwrap().len() == INSTANCES;
+        let all = api.until("/v2/tasks", "only the new tasks are left", is_whole);
+        until_named(dns_port, all["tasks"].as_array().unwrap());
+    }
+}
