@@ -1,7 +1,7 @@
 //! The hidden `tepui measure`: figures of real clusters on this host, as JSON.
 
 use super::{Failure, process};
-use crate::measure::{append, failover, launch, scheduler, state, tasks};
+use crate::measure::{append, failover, launch, scheduler, services, state, tasks};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,6 +51,15 @@ enum What {
         /// How often the state is read.
         #[arg(long, default_value_t = 30)]
         reads: usize,
+    },
+    /// Measure the steps of the service scheduler with many apps, without a cluster.
+    Services {
+        /// How many apps.
+        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(1..))]
+        apps: u16,
+        /// How many instances each app has.
+        #[arg(long, default_value_t = 10)]
+        instances: u16,
     },
     /// Launch tasks through one master until all of them run at the same time.
     Tasks(tasks::Plan),
@@ -116,6 +125,10 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 };
                 let report = state::measure(&plan).await;
                 failover::write(&report.map_err(Failure::run)?, output)
+            }
+            What::Services { apps, instances } => {
+                let report = services::measure(usize::from(*apps), u32::from(*instances));
+                failover::write(&report, output)
             }
             What::Tasks(plan) => {
                 let report = tasks::measure(*plan).await;

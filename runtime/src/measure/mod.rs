@@ -9,6 +9,7 @@ pub mod master;
 pub mod pages;
 pub mod probe;
 pub mod scheduler;
+pub mod services;
 pub mod state;
 mod synced;
 pub mod tasks;

@@ -2,6 +2,7 @@
 
 mod jobs;
 mod ledger;
+mod services;
 
 use tepui_sim::framework::Schedulers;
 
@@ -13,4 +14,5 @@ pub fn schedulers() -> Schedulers {
         .with_replicated::<jobs::Owners>("jobs")
         .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<ledger::Customers>("ledger")
+        .with_replicated::<services::Deployers>("services")
 }

@@ -92,8 +92,11 @@ impl Services {
         for app in &running.plan.apps {
             let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
             self.touch(&app.id, turn, |service, cx| {
+                if waits.is_ok() {
+                    return service.hand_over();
+                }
                 service.end_action(cx);
-                if waits.is_err() && service.active() != app.after.as_ref() {
+                if service.active() != app.after.as_ref() {
                     service.activate(app.after.clone(), None, cx);
                 }
             });

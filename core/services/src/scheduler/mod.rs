@@ -9,7 +9,7 @@ mod invariants;
 mod read;
 mod requests;
 
-use crate::api::{ActionKind, Answer, Output, Request};
+use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
 use crate::deployments::Deployments;
@@ -240,6 +240,19 @@ impl Replicated for Services {
         let reply = self.handle_request(request, turn)?;
         self.end_step(&[], turn);
         Ok(reply)
+    }
+
+    fn grows_state(request: &Request) -> bool {
+        match request {
+            Request::Change { change, .. } => matches!(
+                change,
+                Change::Apps { .. }
+                    | Change::Group { .. }
+                    | Change::ScaleGroup(..)
+                    | Change::RevertGroup(..)
+            ),
+            other => matches!(other, Request::Subscribe(_)),
+        }
     }
 
     fn on_tick(&mut self, now: Now, step: &mut Writes) {

@@ -78,12 +78,15 @@ impl Service {
         }
     }
 
-    /// Gives up the vacant agents that have sent no offer for a long time.
+    /// Gives up the vacant agents that have sent no offer for a long time, or that the constraints
+    /// rule out now.
     pub fn expire_vacancies(&mut self, cx: &mut Context<'_>) {
-        let expired = self
-            .vacancies
-            .iter()
-            .filter(|(_, end)| **end <= cx.now.mono);
+        let is_ruled_out = |agent_id: &AgentId| {
+            let both = self.tasks.census().zip(cx.shared.pool.agent(agent_id));
+            both.is_some_and(|(census, agent)| !census.admits(agent))
+        };
+        let all = self.vacancies.iter();
+        let expired = all.filter(|(id, end)| **end <= cx.now.mono || is_ruled_out(id));
         let expired: Vec<AgentId> = expired.map(|(agent_id, _)| agent_id.clone()).collect();
         for agent_id in expired {
             self.remove_vacancy(&agent_id, cx);

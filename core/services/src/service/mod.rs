@@ -104,6 +104,11 @@ impl Service {
         self.action = Some((action, now));
     }
 
+    /// Ends the action, because another deployment takes over. Vacant agents still count in it.
+    pub fn hand_over(&mut self) {
+        self.action = None;
+    }
+
     /// Ends the action, because it is finished or its deployment was cancelled.
     pub fn end_action(&mut self, cx: &mut Context<'_>) {
         self.action = None;

@@ -105,6 +105,8 @@ fn environment(task: &Task, config: &Config) -> BTreeMap<String, String> {
         variables.insert(format!("{prefix}{name}"), value);
     }
     variables.insert("MESOS_TASK_ID".into(), task.id.to_string());
+    // Agents of Mesos pass their own variables on to tasks, and published definitions use this one.
+    variables.insert("MESOS_HOSTNAME".into(), task.agent.hostname.clone());
     let mut set =
         |name: &str, value: String| variables.insert(format!("MARATHON_APP_{name}"), value);
     let amount = |amount: Scalar| format!("{:?}", amount.to_f64());

@@ -1,0 +1,295 @@
+//! A scheduler with its store, its clock and some agents.
+
+use super::*;
+use alloc::collections::{BTreeMap, BTreeSet};
+use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
+use tepui_core::invariant::{Cost, check};
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{
+    MasterInfo, Offer, OfferOperation, ResourceOperation, Source, TaskInfo, TaskStatus,
+};
+use tepui_core::resources::{Attributes, Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::Event as MasterEvent;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time, Wall};
+
+pub struct Bench {
+    pub services: Services,
+    pub entries: Entries,
+    pub now: Now,
+    pub agents: usize,
+    /// Added to the next offer of each agent.
+    pub reserved: BTreeMap<AgentId, Resources>,
+    pub launched: Vec<Arc<TaskInfo>>,
+    pub operations: Vec<ResourceOperation>,
+    pub signalled: BTreeSet<TaskId>,
+    pub probes: Vec<Probe>,
+    pub events: Vec<Event>,
+    config: Config,
+    term: u64,
+}
+
+fn restore(config: &Config, now: Now, term: u64, entries: &Entries) -> Services {
+    Services::restore(config, now, term, Rng::from_seed(1, "test"), entries).expect("stored")
+}
+
+fn framework_id() -> FrameworkId {
+    FrameworkId::new("framework").expect("valid")
+}
+
+impl Bench {
+    pub fn new() -> Bench {
+        Bench::with(Config {
+            service_ports: 10_000..=10_009,
+            ..Config::default()
+        })
+    }
+
+    pub fn with(config: Config) -> Bench {
+        let config = Config {
+            role: Role::new("services").expect("valid"),
+            ..config
+        };
+        let now = Now {
+            mono: Time::ZERO,
+            wall: Wall(1_767_225_600_000),
+        };
+        let mut bench = Bench {
+            services: restore(&config, now, 0, &Entries::new()),
+            entries: Entries::new(),
+            now,
+            agents: 3,
+            reserved: BTreeMap::new(),
+            launched: Vec::new(),
+            operations: Vec::new(),
+            signalled: BTreeSet::new(),
+            probes: Vec::new(),
+            events: Vec::new(),
+            config,
+            term: 0,
+        };
+        bench.fail_over();
+        bench
+    }
+
+    /// A new leader starts from what is stored.
+    pub fn fail_over(&mut self) {
+        self.term += 1;
+        self.services = restore(&self.config, self.now, self.term, &self.entries);
+        let master = MasterInfo {
+            id: MasterId(1),
+            address: "master:5050".into(),
+        };
+        self.event(&MasterEvent::Subscribed {
+            framework_id: framework_id(),
+            master,
+        });
+        self.event(&MasterEvent::Reconciled);
+    }
+
+    fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Writes) -> T) -> T {
+        let mut step = Writes::default();
+        let result = act(&mut self.services, self.now, &mut step);
+        assert_eq!(
+            check(Services::INVARIANTS, &self.services, Cost::Linear),
+            []
+        );
+        for (key, value) in step.writes {
+            match value {
+                Some(value) => self.entries.insert(key, value),
+                None => self.entries.remove(&key),
+            };
+        }
+        for call in step.calls {
+            match call {
+                Call::Accept { operations, .. } => {
+                    operations.into_iter().for_each(|o| self.apply(o))
+                }
+                Call::Kill { task_id, .. } => self.signalled.extend([task_id]),
+                _ => {}
+            }
+        }
+        for output in step.outputs {
+            match output {
+                Output::Event(_, event) => self.events.push(event),
+                Output::Probe(probe) => self.probes.push(probe),
+            }
+        }
+        result
+    }
+
+    fn apply(&mut self, operation: OfferOperation) {
+        for task in operation.tasks() {
+            assert!(self.entries.contains_key(&format!("task:{}", task.task_id)));
+            self.launched.push(Arc::clone(task));
+        }
+        if let OfferOperation::Resources { operation, .. } = operation {
+            self.operations.push(operation);
+        }
+    }
+
+    pub fn event(&mut self, event: &MasterEvent) {
+        self.step(|services, now, step| services.on_event(now, event, step));
+    }
+
+    /// A request that is rejected must change nothing.
+    pub fn request(&mut self, request: Request) -> Answer {
+        let before = (self.entries.clone(), self.events.len());
+        let answer = self.step(|services, now, step| services.on_request(now, request, step));
+        assert!(answer.is_ok() || before == (self.entries.clone(), self.events.len()));
+        answer
+    }
+
+    pub fn try_change(&mut self, change: Change, force: bool) -> Result<Changed, Error> {
+        let request = Request::Change {
+            change,
+            force,
+            dry_run: false,
+        };
+        match self.request(request)? {
+            Reply::Changed(changed) => Ok(changed),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub fn change(&mut self, change: Change) -> Arc<Deployment> {
+        self.try_change(change, false).expect("accepted").deployment
+    }
+
+    pub fn deploy(&mut self, app: &App) {
+        self.change(put(app));
+        self.settle();
+        assert_eq!(self.services.deployments(), []);
+    }
+
+    pub fn wait(&mut self, duration: Duration) {
+        let end = self.now.mono + duration;
+        for _ in 0..10_000 {
+            let due = self.services.deadline().filter(|at| *at <= end);
+            let mono = due.unwrap_or(end).max(self.now.mono);
+            let wall = Wall(1_767_225_600_000 + (mono.as_nanos() / 1_000_000) as i64);
+            self.now = Now { mono, wall };
+            if due.is_none() {
+                return;
+            }
+            self.step(|services, now, step| services.on_tick(now, step));
+        }
+        panic!("the deadline does not advance");
+    }
+
+    /// Every agent offers room for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
+    pub fn offer(&mut self) -> Vec<Arc<TaskInfo>> {
+        let role = self.config.role.clone();
+        let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]".parse::<Resources>();
+        let free = free.expect("valid").allocated_to(&role);
+        let offer = |number: usize| {
+            let agent_id = AgentId::new(&format!("agent-{number}")).expect("valid");
+            let reserved = self.reserved.remove(&agent_id).unwrap_or_default();
+            Arc::new(Offer {
+                id: OfferId::new(&format!("offer-{number}")).expect("valid"),
+                framework_id: framework_id(),
+                hostname: agent_id.to_string(),
+                agent_id,
+                port: 5051,
+                role: role.clone(),
+                resources: free.checked_add(&reserved).expect("fits"),
+                attributes: Attributes::parse(&format!("rack:r{}", number % 3)).expect("valid"),
+                domain: None,
+                executor_ids: Vec::new(),
+                unavailability: None,
+            })
+        };
+        let offers = (0..self.agents).map(offer).collect();
+        let before = self.launched.len();
+        self.event(&MasterEvent::Offers(offers));
+        self.launched[before..].to_vec()
+    }
+
+    pub fn report(&mut self, task_id: &TaskId, state: TaskState) {
+        self.report_health(task_id, state, None);
+    }
+
+    pub fn report_health(&mut self, task_id: &TaskId, state: TaskState, healthy: Option<bool>) {
+        let launched = self.launched.iter().find(|task| task.task_id == *task_id);
+        let agent_id = launched.map(|task| task.agent_id.clone());
+        if let Some(task) = launched.filter(|_| state.is_terminal()) {
+            let reserved = self.reserved.entry(task.agent_id.clone()).or_default();
+            *reserved = reserved
+                .checked_add(&task.resources.reserved())
+                .expect("fits");
+        }
+        let status = Arc::new(TaskStatus {
+            task_id: task_id.clone(),
+            state,
+            source: Source::Executor,
+            reason: None,
+            message: "the message".into(),
+            agent_id,
+            executor_id: None,
+            timestamp: self.now.wall,
+            update_id: None,
+            healthy,
+            data: Arc::default(),
+            unreachable_at: None,
+            verbatim: Arc::default(),
+        });
+        self.event(&MasterEvent::Update { status });
+    }
+
+    /// Launches what is missing, and reports it as running.
+    pub fn start(&mut self) -> Vec<TaskId> {
+        let ids: Vec<_> = self.offer().iter().map(|t| t.task_id.clone()).collect();
+        ids.iter()
+            .for_each(|id| self.report(id, TaskState::Running));
+        ids
+    }
+
+    /// Waits for the drain, and ends the tasks that have received a signal.
+    pub fn reap(&mut self) -> usize {
+        self.wait(SECOND);
+        let ids = core::mem::take(&mut self.signalled);
+        ids.iter().for_each(|id| self.report(id, TaskState::Killed));
+        ids.len()
+    }
+
+    pub fn answer_probes(&mut self, status: u16) {
+        for probe in core::mem::take(&mut self.probes) {
+            let outcome = ProbeOutcome::Response(Response {
+                status,
+                ..Response::default()
+            });
+            let id = probe.id;
+            let answer = self.request(Request::Probed(ProbeResult { id, outcome }));
+            assert_eq!(answer, Ok(Reply::Done));
+        }
+    }
+
+    /// Starts and ends tasks until nothing changes any more. All checks pass.
+    pub fn settle(&mut self) {
+        for _ in 0..100 {
+            let started = self.start().len();
+            self.answer_probes(200);
+            if started + self.reap() == 0 {
+                return;
+            }
+        }
+        panic!("the scheduler does not come to rest");
+    }
+
+    pub fn view(&self, id: &str) -> AppView {
+        self.services.app(&path(id)).expect("exists")
+    }
+
+    pub fn task_ids(&self, id: &str) -> Vec<TaskId> {
+        self.view(id).tasks.keys().cloned().collect()
+    }
+
+    pub fn count(&self, id: &str, wanted: impl Fn(&Task) -> bool) -> usize {
+        self.view(id).tasks.values().filter(|t| wanted(t)).count()
+    }
+
+    pub fn why(&self, id: &str) -> String {
+        self.services.why(self.now, &path(id)).unwrap_or_default()
+    }
+}

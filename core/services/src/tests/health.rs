@@ -1,0 +1,111 @@
+//! Health checks and readiness checks.
+
+use super::*;
+
+fn checked(protocol: HealthProtocol) -> App {
+    let check = HealthCheck {
+        protocol,
+        command: Some("true".into()),
+        grace_period: 10 * SECOND,
+        interval: 2 * SECOND,
+        ..HealthCheck::default()
+    };
+    App {
+        health_checks: vec![check],
+        ..app("/web", 1)
+    }
+}
+
+#[test]
+fn failures_count_after_the_grace_period_and_get_the_task_killed() {
+    let mut bench = Bench::new();
+    bench.change(put(&checked(HealthProtocol::Http)));
+    bench.start();
+    for _ in 0..9 {
+        bench.wait(SECOND);
+        bench.answer_probes(500);
+    }
+    assert_eq!(bench.view("/web").counts.unhealthy, 0);
+    for failures in 1..=3 {
+        bench.wait(2 * SECOND);
+        assert_eq!(bench.probes.len(), 1);
+        bench.answer_probes(500);
+        let killed = bench.count("/web", |task| task.kill.is_some());
+        assert_eq!(killed, usize::from(failures == 3));
+    }
+    assert_eq!(bench.reap(), 1);
+    assert!(bench.view("/web").last_failure.is_some());
+    assert_eq!(bench.start().len(), 1);
+    assert_eq!(bench.services.deployments().len(), 1);
+    bench.answer_probes(302);
+    assert_eq!(bench.services.deployments(), []);
+}
+
+#[test]
+fn health_survives_a_failover_and_results_of_the_old_leader_are_ignored() {
+    let mut bench = Bench::new();
+    bench.deploy(&checked(HealthProtocol::Http));
+    bench.wait(2 * SECOND);
+    assert_eq!(bench.probes.len(), 1);
+    bench.fail_over();
+    bench.answer_probes(500);
+    assert_eq!(bench.view("/web").counts.healthy, 1);
+    bench.wait(2 * SECOND);
+    bench.answer_probes(500);
+    assert!(
+        bench
+            .why("/web")
+            .contains("unhealthy (The response had the status 500)")
+    );
+}
+
+#[test]
+fn a_probe_without_a_result_is_repeated() {
+    let mut bench = Bench::new();
+    bench.change(put(&checked(HealthProtocol::Tcp)));
+    bench.start();
+    let port = bench
+        .view("/web")
+        .tasks
+        .values()
+        .next()
+        .expect("one")
+        .host_ports[0];
+    assert_eq!(bench.probes.pop().map(|probe| probe.port), Some(port));
+    bench.wait(25 * SECOND);
+    assert_eq!(bench.probes.len(), 1);
+}
+
+#[test]
+fn the_agent_makes_command_checks() {
+    let mut bench = Bench::new();
+    bench.change(put(&checked(HealthProtocol::Command)));
+    let task = bench.start().remove(0);
+    assert_eq!(
+        (bench.probes.len(), bench.services.deployments().len()),
+        (0, 1)
+    );
+    bench.report_health(&task, TaskState::Running, Some(true));
+    assert_eq!(bench.services.deployments(), []);
+    bench.report_health(&task, TaskState::Killed, Some(false));
+    let is_kill = |event: &Event| matches!(event, Event::UnhealthyKill { .. });
+    assert!(bench.events.iter().any(is_kill));
+    assert_eq!(bench.offer().len(), 1);
+}
+
+#[test]
+fn an_old_task_stays_until_the_new_one_is_ready() {
+    let mut bench = Bench::new();
+    let mut one = app("/web", 1);
+    one.ports[0].name = Some("http-api".into());
+    one.readiness_checks = vec![ReadinessCheck::default()];
+    bench.deploy(&one);
+    bench.change(put(&with_cmd(&one, "two")));
+    bench.start();
+    bench.answer_probes(204);
+    assert!(!bench.services.deployments()[0].readiness[0].1.ready);
+    bench.fail_over();
+    assert_eq!(bench.reap(), 0);
+    bench.answer_probes(200);
+    assert_eq!(bench.reap(), 1);
+}

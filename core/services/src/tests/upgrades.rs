@@ -1,0 +1,173 @@
+//! Replacing tasks by the upgrade strategy.
+
+use super::*;
+
+fn strategy(minimum: u32, over: u32) -> UpgradeStrategy {
+    UpgradeStrategy {
+        minimum_health_capacity: Ratio::percent(minimum),
+        maximum_over_capacity: Ratio::percent(over),
+    }
+}
+
+/// Returns the fewest serving tasks and the most tasks during an upgrade.
+fn extremes(before: u32, after: u32, upgrade: UpgradeStrategy, fails_over: bool) -> (usize, usize) {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", before));
+    let next = App {
+        upgrade,
+        ..with_cmd(&app("/web", after), "two")
+    };
+    bench.change(put(&next));
+    let (mut fewest, mut most) = (usize::MAX, 0);
+    for _ in 0..30 {
+        fewest = fewest.min(bench.count("/web", Task::is_serving));
+        let launched = bench.offer();
+        most = most.max(bench.view("/web").tasks.len());
+        for task in launched {
+            bench.report(&task.task_id, TaskState::Running);
+            fewest = fewest.min(bench.count("/web", Task::is_serving));
+        }
+        if fails_over {
+            bench.fail_over();
+        }
+        bench.reap();
+    }
+    assert_eq!(bench.services.deployments(), []);
+    assert_eq!(
+        bench.count("/web", |task| !task.is_outdated),
+        after as usize
+    );
+    assert_eq!(bench.launched.len(), (before + after) as usize);
+    (fewest, most)
+}
+
+#[test]
+fn upgrades_stay_within_their_limits_and_use_them() {
+    let table = [
+        (10, 10, 100, 100, (10, 20)),
+        (10, 10, 100, 0, (10, 11)),
+        (10, 10, 50, 0, (5, 10)),
+        (10, 10, 50, 20, (5, 12)),
+        (3, 3, 60, 40, (2, 4)),
+        (5, 5, 0, 0, (0, 5)),
+        (1, 1, 100, 100, (1, 2)),
+        (1, 1, 0, 0, (0, 1)),
+        (10, 6, 100, 0, (6, 10)),
+        (6, 10, 100, 0, (6, 11)),
+    ];
+    for (before, after, minimum, over, expected) in table {
+        for fails_over in [false, true] {
+            let found = extremes(before, after, strategy(minimum, over), fails_over);
+            assert_eq!(
+                found, expected,
+                "{before} to {after}, {minimum} % and {over} %"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_rollback_keeps_the_tasks_that_it_returns_to() {
+    let mut bench = Bench::new();
+    let one = app("/web", 3);
+    bench.deploy(&one);
+    let old = bench.task_ids("/web");
+    let upgrade = bench.change(put(&with_cmd(&one, "two")));
+    assert_eq!(bench.offer().len(), 3);
+    bench.fail_over();
+    bench.change(Change::Rollback(upgrade.id.clone()));
+    bench.settle();
+    assert_eq!(bench.task_ids("/web"), old);
+    assert_eq!(bench.launched.len(), 6);
+    assert_eq!(bench.view("/web").definition.app.cmd, one.cmd);
+    assert_eq!(bench.services.deployments(), []);
+}
+
+#[test]
+fn the_rollback_of_a_restart_leaves_no_two_tasks_on_a_unique_host() {
+    let mut bench = Bench::new();
+    let unique = App {
+        constraints: constraint(&["hostname", "UNIQUE"]),
+        ..app("/web", 3)
+    };
+    bench.deploy(&unique);
+    let restart = bench.change(Change::Restart(path("/web")));
+    let new = bench.offer();
+    bench.report(&new[0].task_id, TaskState::Running);
+    bench.change(Change::Rollback(restart.id.clone()));
+    for task in &new[1..] {
+        bench.report(&task.task_id, TaskState::Running);
+    }
+    bench.settle();
+    for agent in ["agent-0", "agent-1", "agent-2"] {
+        assert_eq!(bench.count("/web", |task| task.agent.hostname == agent), 1);
+    }
+}
+
+#[test]
+fn a_forced_scale_continues_the_upgrade_that_it_cancels() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 2));
+    let upgrade = bench.change(put(&with_cmd(&app("/web", 2), "two")));
+    let scale = put(&with_cmd(&app("/web", 3), "two"));
+    let locked = Error::Locked(vec![upgrade.id.clone()]);
+    assert_eq!(bench.try_change(scale.clone(), false), Err(locked));
+    bench.try_change(scale, true).expect("forced");
+    bench.settle();
+    assert_eq!(bench.count("/web", |task| !task.is_outdated), 3);
+    assert_eq!(bench.view("/web").tasks.len(), 3);
+}
+
+#[test]
+fn a_cancelled_upgrade_replaces_no_more_tasks() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 2));
+    let old = bench.task_ids("/web");
+    let upgrade = bench.change(put(&with_cmd(&app("/web", 2), "two")));
+    assert!(bench.request(Request::Cancel(upgrade.id.clone())).is_ok());
+    bench.settle();
+    assert_eq!(bench.task_ids("/web"), old);
+    assert!(bench.why("/web").contains("outdated"));
+    bench.report(&old[0], TaskState::Failed);
+    let command = bench.offer()[0].command.clone();
+    assert_eq!(command.expect("a command task").value, "two");
+}
+
+#[test]
+fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
+    let mut bench = Bench::new();
+    let one = App {
+        every_agent: true,
+        constraints: constraint(&["rack", "UNLIKE", "r2"]),
+        ..app("/logs", 1)
+    };
+    bench.deploy(&one);
+    assert_eq!(bench.view("/logs").counts.running, 2);
+    bench.agents = 6;
+    bench.settle();
+    assert_eq!(bench.view("/logs").counts.running, 4);
+    // A version that fits nowhere costs one task, also after a failover.
+    let huge = App {
+        cpus: tepui_core::resources::Scalar::from_units(1000),
+        ..one.clone()
+    };
+    bench.change(put(&huge));
+    for _ in 0..3 {
+        bench.settle();
+        bench.fail_over();
+        bench.wait(200 * SECOND);
+    }
+    let scaled = App {
+        instances: 2,
+        ..huge
+    };
+    bench.try_change(put(&scaled), true).expect("forced");
+    bench.settle();
+    assert_eq!(bench.view("/logs").counts.running, 3);
+    bench
+        .try_change(put(&with_cmd(&one, "two")), true)
+        .expect("forced");
+    bench.settle();
+    assert_eq!(bench.count("/logs", |task| !task.is_outdated), 4);
+    assert_eq!(bench.services.deployments(), []);
+}

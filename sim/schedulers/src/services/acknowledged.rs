@@ -1,0 +1,98 @@
+//! The changes that were acknowledged, to compare them with what leaders show.
+
+use super::apps::build_of;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_services::{
+    ActionKind, App, AppChange, Change, Changed, Definition, PathId, Services, Version,
+};
+
+type Verdict = Result<(), (&'static str, String)>;
+
+const SURVIVES: &str = "services.acknowledged-changes-survive";
+
+#[derive(Debug, Default)]
+pub(super) struct Acknowledged {
+    apps: BTreeMap<PathId, Arc<Definition>>,
+    version: Version,
+    /// Whether a change may be stored that was not acknowledged.
+    pub is_uncertain: bool,
+}
+
+/// What users set, without what the scheduler fills in.
+fn essence(app: &App) -> impl PartialEq {
+    (
+        app.instances,
+        app.env.clone(),
+        app.labels.clone(),
+        app.upgrade,
+    )
+}
+
+impl Acknowledged {
+    pub fn on_changed(&mut self, change: &Change, changed: &Changed) -> Verdict {
+        let deployment = &changed.deployment;
+        if let Change::Apps { apps, .. } = change {
+            for ((id, change), stored) in apps.iter().zip(&changed.apps) {
+                if matches!(change, AppChange::Replace(app) if essence(app) != essence(&stored.app))
+                {
+                    return Err((SURVIVES, format!("{id} is not stored as it was sent")));
+                }
+            }
+        }
+        let may_restart = matches!(change, Change::Restart(_) | Change::Rollback(_));
+        for app in deployment.apps.iter().filter(|_| !may_restart) {
+            let Some((before, after)) = app.before.as_ref().zip(app.after.as_ref()) else {
+                continue;
+            };
+            let is_same = build_of(&before.app) == build_of(&after.app);
+            let mut actions = deployment.steps.iter().flatten();
+            let replaces = actions.any(|a| a.app == app.id && a.kind == ActionKind::Restart);
+            if is_same && (before.last_config_change_at != after.last_config_change_at) {
+                let found = format!("{} counts as changed", app.id);
+                return Err(("services.no-needless-restart", found));
+            }
+            if !is_same && !replaces && after.app.instances > 0 {
+                return Err((
+                    SURVIVES,
+                    format!("the tasks of {} are not replaced", app.id),
+                ));
+            }
+        }
+        // A later leader may have shown the change before its answer arrived.
+        if deployment.version > self.version {
+            self.version = deployment.version;
+            for app in &deployment.apps {
+                match &app.after {
+                    Some(after) => self.apps.insert(app.id.clone(), Arc::clone(after)),
+                    None => self.apps.remove(&app.id),
+                };
+            }
+        }
+        Ok(())
+    }
+
+    /// Call this only while everything that the leader shows is stored.
+    pub fn compare(&mut self, leader: &Services, is_request_open: bool) -> Verdict {
+        let root = leader.group(&PathId::root()).expect("the root exists");
+        let views = leader.apps(&PathId::root()).into_iter();
+        let apps = views.map(|view| (view.definition.app.id.clone(), view.definition));
+        let apps: BTreeMap<_, _> = apps.collect();
+        let is_ahead = root.version > self.version && (self.is_uncertain || is_request_open);
+        if !is_ahead && (root.version, &apps) != (self.version, &self.apps) {
+            let (shown, expected) = (root.version, self.version);
+            let found = format!("the apps of version {shown} are not those of {expected}");
+            return Err((SURVIVES, found));
+        }
+        (self.apps, self.version, self.is_uncertain) = (apps, root.version, false);
+        let mut locked = BTreeSet::new();
+        for view in leader.deployments() {
+            let mut apps = view.deployment.apps.iter();
+            if let Some(app) = apps.find(|app| !locked.insert(app.id.clone())) {
+                let found = format!("two deployments change {}", app.id);
+                return Err(("services.deployments-are-not-at-war", found));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! The apps that the users deploy, and how their tasks behave.
+//!
+//! Every change that must replace tasks gives an app a new *build*, which tasks have in their
+//! environment. So the checks can tell old tasks from new ones without the scheduler's help.
+
+use std::time::Duration;
+use tepui_core::resources::Scalar;
+use tepui_core::rng::Rng;
+use tepui_services::{
+    App, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
+    UnreachableStrategy, UpgradeStrategy,
+};
+use tepui_workload::{
+    Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
+};
+
+/// `db` has volumes, `solo` never runs twice, and `logs` runs on every agent.
+pub(super) const IDS: [&str; 7] = [
+    "/web",
+    "/shop/db",
+    "/shop/api",
+    "/shop/front",
+    "/solo",
+    "/logs",
+    "/batch/worker",
+];
+
+/// What the tasks of a build do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Behaviour {
+    Good,
+    /// They pass their checks after [`WARM_UP`].
+    Slow,
+    /// They never pass their health check.
+    Sick,
+    /// They never pass their readiness check.
+    Unready,
+    /// They exit after a moment.
+    Crashing,
+    /// They fit on no agent.
+    Huge,
+}
+
+pub(super) const WARM_UP: Duration = Duration::from_secs(2);
+
+impl Behaviour {
+    const ALL: [Behaviour; 6] = [
+        Behaviour::Good,
+        Behaviour::Slow,
+        Behaviour::Sick,
+        Behaviour::Unready,
+        Behaviour::Crashing,
+        Behaviour::Huge,
+    ];
+
+    pub fn draw(rng: &mut Rng) -> Behaviour {
+        match rng.below(3) {
+            0 => pick(rng, &Behaviour::ALL),
+            _ => pick(rng, &Behaviour::ALL[..2]),
+        }
+    }
+
+    pub fn of(app: &App) -> Behaviour {
+        Behaviour::ALL[app.env["BEHAVIOUR"]
+            .parse::<usize>()
+            .expect("users wrote it")]
+    }
+
+    pub fn works(self) -> bool {
+        matches!(self, Behaviour::Good | Behaviour::Slow)
+    }
+}
+
+pub(super) fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
+    items[rng.below(items.len() as u64) as usize].clone()
+}
+
+pub(super) fn path(text: &str) -> PathId {
+    PathId::parse(text).expect("users write valid ids")
+}
+
+pub(super) fn build_of(app: &App) -> &str {
+    &app.env["BUILD"]
+}
+
+fn constraints(parts: &[&str]) -> Vec<Constraint> {
+    vec![Constraint::parse(parts).expect("users write valid constraints")]
+}
+
+fn health_check() -> HealthCheck {
+    HealthCheck {
+        grace_period: Duration::from_secs(5),
+        interval: Duration::from_secs(2),
+        timeout: Duration::from_secs(1),
+        ..HealthCheck::default()
+    }
+}
+
+/// One of [`IDS`], without a build.
+pub(super) fn first(id: &str, rng: &mut Rng) -> App {
+    let mut app = App::new(path(id));
+    app.backoff.max = Duration::from_secs(10);
+    app.health_checks = vec![health_check()];
+    match id {
+        "/shop/db" => {
+            app.container = Some(with_volume());
+            app.constraints = constraints(&["hostname", "UNIQUE"]);
+            app.unreachable = UnreachableStrategy::Disabled;
+        }
+        "/shop/api" => {
+            app.dependencies = vec![path("/shop/db")];
+            app.ports[0].name = Some("http-api".into());
+            app.readiness_checks = vec![ReadinessCheck {
+                interval: Duration::from_secs(1),
+                timeout: Duration::from_millis(500),
+                ..ReadinessCheck::default()
+            }];
+        }
+        "/shop/front" => {
+            app.dependencies = vec![path("/shop/api")];
+            app.constraints = constraints(&["hostname", "UNIQUE"]);
+        }
+        "/solo" => {
+            (app.labels).insert(SINGLE_INSTANCE_LABEL.into(), "true".into());
+            app.unreachable = UnreachableStrategy::Disabled;
+        }
+        "/logs" => app.every_agent = true,
+        "/batch/worker" => app.health_checks.clear(),
+        _ => {}
+    }
+    scale(&mut app, rng);
+    retune(&mut app, rng);
+    app
+}
+
+fn with_volume() -> Container {
+    let space = PersistentVolume {
+        size_mib: 100,
+        ..PersistentVolume::default()
+    };
+    Container {
+        kind: ContainerKind::Mesos,
+        volumes: vec![Volume {
+            container_path: "data".into(),
+            read_only: false,
+            source: VolumeSource::Persistent(space),
+        }],
+        ..Container::default()
+    }
+}
+
+/// The most instances for which the constraints leave room on four agents.
+pub(super) fn instances_max(app: &App) -> u32 {
+    match app.id.as_str() {
+        "/solo" | "/logs" => 1,
+        "/shop/db" | "/shop/front" => 3,
+        _ => 4,
+    }
+}
+
+pub(super) fn scale(app: &mut App, rng: &mut Rng) {
+    let some = 1 + rng.below(u64::from(instances_max(app))) as u32;
+    app.instances = if rng.chance(1, 8) { 0 } else { some };
+}
+
+/// Changes only what tasks cannot see.
+pub(super) fn retune(app: &mut App, rng: &mut Rng) {
+    let may_exceed = !app.is_resident() && !app.is_single_instance();
+    let minimum = pick(rng, &[0, 50, 60, 100, 100]);
+    let over = pick(rng, &[0, 0, 40, 100]);
+    app.upgrade = UpgradeStrategy {
+        minimum_health_capacity: Ratio::percent(minimum * u32::from(!app.is_single_instance())),
+        maximum_over_capacity: Ratio::percent(over * u32::from(may_exceed)),
+    };
+    app.kill_selection = pick(
+        rng,
+        &[KillSelection::YoungestFirst, KillSelection::OldestFirst],
+    );
+    app.labels.insert("note".into(), rng.below(9).to_string());
+    if may_exceed {
+        let inactive_after = Duration::from_secs(pick(rng, &[0, 2]));
+        app.unreachable = UnreachableStrategy::Enabled {
+            inactive_after,
+            expunge_after: inactive_after * 20,
+        };
+    }
+}
+
+/// Changes what tasks can see.
+pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut Rng) {
+    // The resources of an app with volumes cannot change.
+    let is_huge = behaviour == Behaviour::Huge && !app.is_resident();
+    app.cpus = Scalar::from_units(if is_huge { 1_000 } else { 1 });
+    app.env.insert("BUILD".into(), build.to_string());
+    (app.env).insert("BEHAVIOUR".into(), (behaviour as usize).to_string());
+    app.cmd = Some(match behaviour {
+        Behaviour::Crashing => "sleep 0.3; exit 1".into(),
+        _ => "sleep infinity".into(),
+    });
+    if app.id.as_str() == "/batch/worker" {
+        let choices: [&[&str]; 4] = [
+            &["rack", "MAX_PER", "2"],
+            &["rack", "GROUP_BY"],
+            &["rack", "LIKE", "a"],
+            &["rack", "CLUSTER"],
+        ];
+        app.constraints = constraints(pick(rng, &choices));
+    }
+}

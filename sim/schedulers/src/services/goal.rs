@@ -1,0 +1,79 @@
+//! The state that must be reached after the healing.
+
+use super::Context;
+use super::apps::build_of;
+use super::decisions::broken_constraint;
+use std::collections::BTreeSet;
+use tepui_services::{AppView, PathId, Services};
+use tepui_workload::Agent;
+
+/// What differs between the definitions and the processes that really run.
+pub(super) fn difference(cx: &Context<'_>, leader: &Services, agents: usize) -> Option<String> {
+    let mut owned = BTreeSet::new();
+    for view in leader.apps(&PathId::root()) {
+        if let Some(found) = app_difference(cx, &view, agents) {
+            let id = &view.definition.app.id;
+            let now = tepui_core::time::Now {
+                wall: cx.wall(),
+                ..Default::default()
+            };
+            let why = leader.why(now, id).unwrap_or_default();
+            return Some(format!("{id}: {found}. {why}"));
+        }
+        owned.extend(view.tasks.keys().cloned());
+    }
+    if let Some(task_id) = cx.processes().keys().find(|id| !owned.contains(*id)) {
+        return Some(format!("{task_id} runs without an owner"));
+    }
+    let deployment = leader.deployments().pop();
+    deployment.map(|view| format!("deployment {} has not ended", view.deployment.id))
+}
+
+pub(super) fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<String> {
+    let app = &view.definition.app;
+    let wanted = match app.every_agent && app.instances > 0 {
+        true => agents,
+        false => app.instances as usize,
+    };
+    let tasks: Vec<_> = view.tasks.values().filter(|t| !t.is_inactive).collect();
+    let runs = |id| cx.processes().contains_key(id);
+    let serving = tasks
+        .iter()
+        .filter(|t| t.is_serving() && runs(&t.id))
+        .count();
+    if (serving, tasks.len()) != (wanted, wanted) {
+        return Some(format!(
+            "{serving} of {} tasks serve, {wanted} are wanted",
+            tasks.len()
+        ));
+    }
+    let mut others: Vec<&Agent> = Vec::new();
+    for task in tasks.iter().filter(|task| !task.is_outdated) {
+        let variables = &cx.processes()[&task.id].task.command.as_ref()?.environment;
+        if !variables.contains(&("BUILD".into(), build_of(app).into())) {
+            return Some(format!("{} runs another build", task.id));
+        }
+        if let Some(found) = broken_constraint(app, &task.agent, &others) {
+            return Some(found);
+        }
+        others.push(&task.agent);
+    }
+    None
+}
+
+/// What is left after all apps were removed.
+pub(super) fn remains(cx: &Context<'_>) -> Option<String> {
+    if let Some(task_id) = cx.processes().keys().next() {
+        return Some(format!("{task_id} outlives its app"));
+    }
+    let Some(stored) = cx.stored() else {
+        return Some("no master leads".into());
+    };
+    // The last versions of the root group are kept.
+    let is_history = |key: &&String| {
+        let mut kinds = ["definition:", "revision:", "group:"].into_iter();
+        kinds.any(|kind| key.starts_with(kind))
+    };
+    let left = stored.keys().find(|key| !is_history(key));
+    left.map(|key| format!("the entry {key} is still stored"))
+}

@@ -1,0 +1,149 @@
+//! What the users request.
+
+use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
+use std::sync::Arc;
+use tepui_core::rng::Rng;
+use tepui_services::{
+    App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request, Selection, Services,
+};
+
+#[derive(Debug)]
+pub(super) struct Requests {
+    rng: Rng,
+    builds: u64,
+    /// The apps that this run uses. With few of them, changes collide more often.
+    ids: Vec<&'static str>,
+}
+
+pub(super) fn forced(change: Change) -> Request {
+    Request::Change {
+        change,
+        force: true,
+        dry_run: false,
+    }
+}
+
+fn put(apps: Vec<App>) -> Change {
+    let replace = |app: App| (app.id.clone(), AppChange::Replace(Arc::new(app)));
+    Change::Apps {
+        apps: apps.into_iter().map(replace).collect(),
+        mode: Mode::Put,
+    }
+}
+
+impl Requests {
+    pub fn new(mut rng: Rng) -> Requests {
+        let mut ids = IDS.to_vec();
+        rng.shuffle(&mut ids);
+        ids.truncate(1 + rng.below(IDS.len() as u64) as usize);
+        Requests {
+            rng,
+            builds: 0,
+            ids,
+        }
+    }
+
+    fn rebuilt(&mut self, mut app: App, behaviour: Behaviour) -> App {
+        self.builds += 1;
+        apps::rebuild(&mut app, self.builds, behaviour, &mut self.rng);
+        app
+    }
+
+    /// The app as it is stored, or a new one, with some changes.
+    fn changed(&mut self, id: &str, leader: &Services) -> App {
+        let behaviour = Behaviour::draw(&mut self.rng);
+        let Some(view) = leader.app(&path(id)) else {
+            let app = apps::first(id, &mut self.rng);
+            return self.rebuilt(app, behaviour);
+        };
+        let mut app = App::clone(&view.definition.app);
+        if self.rng.chance(1, 3) {
+            apps::scale(&mut app, &mut self.rng);
+        }
+        if self.rng.chance(1, 3) {
+            apps::retune(&mut app, &mut self.rng);
+        }
+        match self.rng.chance(1, 2) {
+            true => self.rebuilt(app, behaviour),
+            false => app,
+        }
+    }
+
+    /// A request that suits the leader's state; `None` if the one that was drawn does not.
+    pub fn draw(&mut self, leader: &Services) -> Option<Request> {
+        let id = pick(&mut self.rng, &self.ids);
+        let change = match self.rng.below(24) {
+            0..10 => put(vec![self.changed(id, leader)]),
+            10 => {
+                let ids = self.ids.clone();
+                put(ids.iter().map(|id| self.changed(id, leader)).collect())
+            }
+            11 | 12 => self.shop(leader),
+            13 => Change::DeleteApp(path(id)),
+            14 | 15 => Change::Restart(path(id)),
+            16 | 17 => Change::Rollback(leader.app(&path(id))?.deployment?),
+            18 => return Some(Request::Cancel(leader.app(&path(id))?.deployment?)),
+            19 => {
+                let version = pick(&mut self.rng, &leader.app_versions(&path(id))?);
+                Change::Apps {
+                    apps: vec![(path(id), AppChange::Revert(version))],
+                    mode: Mode::Update,
+                }
+            }
+            20 => match self.rng.below(3) {
+                0 => Change::ScaleGroup(path("/shop"), Ratio::percent(50)),
+                1 => Change::DeleteGroup(path("/shop")),
+                _ => {
+                    let versions = leader.group_versions(&PathId::root())?;
+                    Change::RevertGroup(PathId::root(), pick(&mut self.rng, &versions))
+                }
+            },
+            21 => Change::KillAndScale(self.task(id, leader)?),
+            _ => {
+                let (tasks, wipe) = (self.task(id, leader)?, self.rng.chance(1, 4));
+                return Some(Request::Kill { tasks, wipe });
+            }
+        };
+        Some(Request::Change {
+            change,
+            force: self.rng.chance(1, 2),
+            dry_run: false,
+        })
+    }
+
+    fn task(&mut self, id: &str, leader: &Services) -> Option<Selection> {
+        let tasks: Vec<_> = leader.app(&path(id))?.tasks.keys().cloned().collect();
+        (!tasks.is_empty()).then(|| Selection::Tasks(vec![pick(&mut self.rng, &tasks)]))
+    }
+
+    fn shop(&mut self, leader: &Services) -> Change {
+        let mut ids = self.ids.clone();
+        ids.retain(|id| id.starts_with("/shop/") && self.rng.chance(7, 8));
+        let group = GroupUpdate {
+            id: path("/shop"),
+            apps: Some(ids.iter().map(|id| self.changed(id, leader)).collect()),
+            groups: None,
+            dependencies: None,
+        };
+        let mode = Mode::Put;
+        Change::Group { group, mode }
+    }
+
+    /// Deploys a good build of every app whose definition, or one of whose tasks, does not work.
+    pub fn repair(&mut self, leader: &Services) -> Option<Request> {
+        let mut repaired = Vec::new();
+        for view in leader.apps(&PathId::root()) {
+            let app = &view.definition.app;
+            let works = |app: &App| Behaviour::of(app).works();
+            // Outdated tasks stay after a cancelled deployment.
+            let is_left = view.deployment.is_none();
+            let are_good = !is_left || view.tasks.values().all(|task| works(&task.definition.app));
+            if !works(app) || !are_good {
+                let mut app = App::clone(app);
+                app.instances = app.instances.min(instances_max(&app));
+                repaired.push(self.rebuilt(app, Behaviour::Good));
+            }
+        }
+        (!repaired.is_empty()).then(|| forced(put(repaired)))
+    }
+}

@@ -1,0 +1,361 @@
+//! Users who change apps at random until the healing. Then they deploy builds that work, wait until
+//! all tasks serve, and remove everything.
+
+use super::acknowledged::Acknowledged;
+use super::apps::{path, pick};
+use super::decisions::Decisions;
+use super::requests::{Requests, forced};
+use super::truth::Truth;
+use super::{Context, goal};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::message::scheduler::Call;
+use tepui_core::model::{FrameworkInfo, OfferOperation, ResourceOperation};
+use tepui_core::resources::{Resources, Role};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_services::{
+    Answer, Change, Config, Error, Event, Output, PathId, ProbeOutcome, ProbeResult, Reply,
+    Request, Response, Selection, Services,
+};
+use tepui_sim::replicated::{Process, Users};
+
+/// After the healing, users wait this long for a volume's agent before they wipe the volume.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// What a scenario may set.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The mean time between two requests.
+    every: Duration,
+    /// How many agents the cluster has; at least four, in the racks `a` and `b`.
+    agents: usize,
+    /// The scenario has no faults, which allows stricter checks.
+    calm: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            every: Duration::from_millis(1_500),
+            agents: 4,
+            calm: false,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Deployers {
+    settings: Settings,
+    rng: Rng,
+    requests: Requests,
+    truth: Truth,
+    acknowledged: Acknowledged,
+    decisions: Decisions,
+    /// The users send one request at a time.
+    open: Option<(u64, Request)>,
+    /// Whether the last request may cancel deployments.
+    may_cancel: bool,
+    healed_at: Option<Duration>,
+    /// Whether all apps have served after the healing.
+    has_converged: bool,
+}
+
+fn volumes(resources: &Resources) -> impl Iterator<Item = String> {
+    let volumes = resources.iter().filter_map(|item| item.kind.volume());
+    volumes.map(|volume| volume.id.to_string())
+}
+
+impl Deployers {
+    fn send(&mut self, cx: &mut Context<'_>, request: Request) {
+        cx.note(|| summary(&request));
+        self.truth.on_request(&request);
+        self.may_cancel = match &request {
+            Request::Change { force, change, .. } => {
+                *force || matches!(change, Change::Rollback(_))
+            }
+            other => matches!(other, Request::Cancel(_)),
+        };
+        self.open = Some((cx.request(request.clone()), request));
+    }
+
+    /// Makes one process crash, or stop answering.
+    fn harm(&mut self, cx: &mut Context<'_>) {
+        let tasks: Vec<&TaskId> = cx.processes().keys().collect();
+        if tasks.is_empty() {
+            return;
+        }
+        let task_id = pick(&mut self.rng, &tasks);
+        match self.truth.lives.get_mut(task_id) {
+            Some(life) if self.rng.chance(1, 2) => life.is_stuck = true,
+            _ => cx.end_process(task_id, self.rng.below(2) as i32),
+        }
+    }
+
+    fn next_request(&mut self, cx: &mut Context<'_>, leader: &Services) -> Option<Request> {
+        let Some(healed_at) = self.healed_at else {
+            if self.rng.chance(1, 6) {
+                self.harm(cx);
+            }
+            return self.requests.draw(leader);
+        };
+        if self.has_converged {
+            let is_empty = leader.statistics().apps == 0;
+            return (!is_empty).then(|| forced(Change::DeleteGroup(PathId::root())));
+        }
+        if let Some(repair) = self.requests.repair(leader) {
+            return Some(repair);
+        }
+        self.has_converged = goal::difference(cx, leader, self.settings.agents).is_none();
+        if self.settings.calm || cx.now() < healed_at + PATIENCE {
+            return None;
+        }
+        // These apps wait for ever for an agent that has come back under another id.
+        self.healed_at = Some(cx.now());
+        let stuck = ["/shop/db", "/solo"].into_iter().find_map(|id| {
+            let view = leader.app(&path(id))?;
+            let is_unreachable = view.tasks.values().any(|t| t.unreachable_since.is_some());
+            let lacks_volume = id == "/shop/db" && goal::app_difference(cx, &view, 0).is_some();
+            (is_unreachable || lacks_volume).then_some(view)
+        })?;
+        cx.probe("services.agent-given-up");
+        self.truth.doomed.extend(stuck.tasks.keys().cloned());
+        self.healed_at = Some(cx.now() - PATIENCE / 2);
+        let (id, host) = (stuck.definition.app.id.clone(), None);
+        let tasks = Selection::App { id, host };
+        Some(Request::Kill { tasks, wipe: true })
+    }
+
+    fn on_accept(&mut self, cx: &mut Context<'_>, operation: &OfferOperation) {
+        for task_id in operation.tasks().iter().map(|task| &task.task_id) {
+            let mut keys = cx.stored().map(|stored| stored.keys());
+            if keys
+                .as_mut()
+                .is_some_and(|keys| !keys.any(|key| key.ends_with(task_id.as_str())))
+            {
+                let found = format!("{task_id} is launched before it is stored");
+                cx.violate("services.no-task-without-owner", found);
+            }
+        }
+        if let OfferOperation::Resources {
+            operation: ResourceOperation::Destroy { volumes: destroyed },
+            ..
+        } = operation
+        {
+            cx.probe("services.volume-destroyed");
+            if let Some(id) = volumes(destroyed).find(|id| self.truth.precious.contains(id)) {
+                cx.violate("services.volumes-are-kept", format!("{id} is destroyed"));
+            }
+        }
+    }
+
+    fn on_kill(&self, cx: &mut Context<'_>, task_id: &TaskId) {
+        let Some(task) = cx.leader().and_then(|leader| leader.task(task_id)) else {
+            cx.probe("services.unknown-task-killed");
+            return;
+        };
+        let life = self.truth.lives.get(task_id);
+        let times = life.and_then(|life| life.announced_at).zip(task.started_at);
+        let Some((announced_at, started_at)) = times.filter(|_| self.settings.calm) else {
+            return;
+        };
+        let drained = cx.now() - announced_at;
+        let had_clients = started_at.0 + 2 < cx.wall().0 - drained.as_millis() as i64;
+        if had_clients && drained < self.config().drain.mul_f64(0.99) {
+            let found = format!("{task_id} is signalled {drained:?} after the announcement");
+            cx.violate("services.tasks-are-drained", found);
+        }
+    }
+
+    /// Volumes become precious once the scheduler has stored that a task ran on them.
+    fn watch_volumes(&mut self, cx: &Context<'_>, leader: &Services) {
+        let db = leader.app(&path("/shop/db"));
+        let Some(db) = db.filter(|_| !self.truth.may_lose_volumes) else {
+            self.truth.precious.clear();
+            return;
+        };
+        if cx.is_stored() {
+            let serving = db.tasks.values().filter(|task| task.is_serving());
+            let processes = serving.filter_map(|task| cx.processes().get(&task.id));
+            let used = processes.flat_map(|process| volumes(&process.task.resources));
+            self.truth.precious.extend(used);
+        }
+    }
+}
+
+fn summary(request: &Request) -> String {
+    let text = format!("user: {request:?}");
+    text.chars().take(160).collect()
+}
+
+impl Users for Deployers {
+    type Logic = Services;
+    type Settings = Settings;
+
+    fn new(settings: &Settings, rng: Rng) -> Deployers {
+        Deployers {
+            settings: settings.clone(),
+            requests: Requests::new(rng.fork("requests")),
+            rng,
+            truth: Truth {
+                is_calm: settings.calm,
+                ..Truth::default()
+            },
+            acknowledged: Acknowledged::default(),
+            decisions: Decisions::default(),
+            open: None,
+            may_cancel: false,
+            healed_at: None,
+            has_converged: false,
+        }
+    }
+
+    fn config(&self) -> Config {
+        Config {
+            role: Role::new("services").expect("it is a role"),
+            // Few ports and versions, so that both are reused.
+            service_ports: 10_000..=10_019,
+            versions_max: 5,
+            launch_timeout: Duration::from_secs(30),
+            ..Config::default()
+        }
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        info.roles = vec![self.config().role];
+        info.capabilities.task_killing_state = true;
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, _token: u64) {
+        cx.wake_after(
+            self.rng
+                .between(Duration::from_millis(20), 2 * self.settings.every),
+            0,
+        );
+        let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
+            return;
+        };
+        if cx.is_stored()
+            && let Err((promise, found)) = self.acknowledged.compare(leader, false)
+        {
+            cx.violate(promise, found);
+        }
+        if let Some(request) = self.next_request(cx, leader) {
+            self.send(cx, request);
+        }
+    }
+
+    fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        let Some((_, request)) = self.open.take_if(|(open, _)| *open == id) else {
+            return;
+        };
+        match (request, result) {
+            (Request::Change { change, .. }, Ok(Ok(Reply::Changed(changed)))) => {
+                if let Err((promise, found)) = self.acknowledged.on_changed(&change, &changed) {
+                    cx.violate(promise, found);
+                }
+            }
+            (_, Ok(Err(Error::Locked(_)))) => cx.probe("services.locked"),
+            (_, Err(Failure::UnknownOutcome)) => self.acknowledged.is_uncertain = true,
+            _ => {}
+        }
+    }
+
+    fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        match output {
+            Output::Probe(probe) => {
+                let outcome = match self.truth.probe(cx, &probe.id.task_id, probe.id.check) {
+                    true => ProbeOutcome::Response(Response {
+                        status: 200,
+                        ..Response::default()
+                    }),
+                    false => ProbeOutcome::Failed("The connection was refused.".into()),
+                };
+                let id = probe.id;
+                cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
+            }
+            Output::Event(_, Event::DeploymentFailed(deployment, _)) if !self.may_cancel => {
+                let found = format!("{} is cancelled without force", deployment.id);
+                cx.violate("services.deployments-are-not-at-war", found);
+            }
+            Output::Event(..) => {}
+        }
+    }
+
+    fn on_call(&mut self, cx: &mut Context<'_>, term: u64, call: &Call) {
+        match call {
+            // The masters reject the calls of earlier terms.
+            _ if cx.term() != Some(term) => {}
+            Call::Accept { operations, .. } => {
+                operations.iter().for_each(|o| self.on_accept(cx, o))
+            }
+            Call::Kill { task_id, .. } => self.on_kill(cx, task_id),
+            _ => {}
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, _term: u64) {
+        let Some(leader) = cx.leader() else { return };
+        self.decisions.on_leader(leader);
+        if !leader.deployments().is_empty() {
+            cx.probe("services.failover-in-deployment");
+        }
+        if let Err((promise, found)) = self.acknowledged.compare(leader, self.open.is_some()) {
+            cx.violate(promise, found);
+        }
+    }
+
+    fn on_handled(&mut self, cx: &mut Context<'_>) {
+        if let Some(leader) = cx.leader() {
+            self.decisions.on_step(cx, leader, &mut self.truth);
+            self.watch_volumes(cx, leader);
+        }
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let task = &process.task;
+        if let Some(life) = self.truth.lives.get_mut(&task.task_id) {
+            life.has_started = true;
+        }
+        let is_solo = |id: &TaskId| PathId::of_task(id) == Some(path("/solo"));
+        for (id, other) in cx.processes().iter().filter(|(id, _)| **id != task.task_id) {
+            let mut theirs = volumes(&other.task.resources);
+            if theirs.any(|one| volumes(&task.resources).any(|own| own == one)) {
+                let found = format!("{} and {id} have one volume", task.task_id);
+                cx.violate("services.volumes-are-kept", found);
+            }
+            // With faults, users may give up a task that still runs.
+            let is_listed = cx.leader().is_some_and(|leader| leader.task(id).is_some());
+            let is_own = cx
+                .leader()
+                .is_some_and(|leader| leader.task(&task.task_id).is_some());
+            if is_solo(id)
+                && is_solo(&task.task_id)
+                && (self.settings.calm || (is_listed && is_own))
+            {
+                let found = format!("{} starts beside {id}", task.task_id);
+                cx.violate("services.never-more-than-allowed", found);
+            }
+        }
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, _status: Option<i32>) {
+        if let Some(life) = self.truth.lives.get_mut(&process.task.task_id) {
+            life.ended_at = Some(cx.now());
+        }
+    }
+
+    fn on_healed(&mut self, cx: &mut Context<'_>) {
+        self.healed_at = Some(cx.now());
+        (self.truth.lives.values_mut()).for_each(|life| life.is_stuck = false);
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        if self.has_converged {
+            return goal::remains(cx);
+        }
+        let difference = goal::difference(cx, cx.leader()?, self.settings.agents);
+        difference.or_else(|| Some("the users have not seen all apps serve".into()))
+    }
+}
