@@ -1,6 +1,8 @@
 //! Simulated users of services and jobs, and the checks of their promises.
 
+mod jobs;
 mod ledger;
+mod services;
 
 use tepui_sim::framework::Schedulers;
 
@@ -9,5 +11,8 @@ use tepui_sim::framework::Schedulers;
 pub fn schedulers() -> Schedulers {
     Schedulers::new()
         .run_by("tepui sim run")
+        .with_replicated::<jobs::Owners>("jobs")
+        .with_replicated::<jobs::Burst>("job_burst")
         .with_replicated::<ledger::Customers>("ledger")
+        .with_replicated::<services::Deployers>("services")
 }
