@@ -282,7 +282,7 @@ fn a_disk_that_refuses_is_named_and_nothing_is_acknowledged() {
     let path = folder.path().join("snapshot");
     let (file, _) = ReplacedFile::open(&path, Arc::new(Notify::new())).unwrap();
     folder.close().unwrap();
-    file.replace(WriteSequence(1), &"lost");
+    file.replace(WriteSequence(1), "lost");
     let error = loop {
         match file.durable() {
             Ok(durable) => assert_eq!(durable, WriteSequence(0)),
@@ -293,7 +293,7 @@ fn a_disk_that_refuses_is_named_and_nothing_is_acknowledged() {
         error.contains("cannot create") && error.contains("snapshot.new"),
         "{error}"
     );
-    file.replace(WriteSequence(2), &"never tried again");
+    file.replace(WriteSequence(2), "never tried again");
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn a_replaced_file_is_one_version_or_the_next() {
     let (file, content) = ReplacedFile::open(&path, Arc::new(Notify::new())).unwrap();
     assert_eq!(content, Content::Missing);
     for n in 1..=3 {
-        file.replace(WriteSequence(n), &format!("version {n}"));
+        file.replace(WriteSequence(n), format!("version {n}"));
     }
     while file.durable().unwrap() < WriteSequence(3) {
         std::thread::yield_now();

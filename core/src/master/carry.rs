@@ -83,11 +83,7 @@ impl MasterNode {
             log::Effect::InstallSnapshot { through, state } => {
                 self.on_install(through, &state, out);
             }
-            log::Effect::TakeSnapshot { through } => {
-                assert_eq!(through, self.applied, "a snapshot is of what was applied");
-                let state = snapshot::encode(&self.registry, &self.config.registry.format);
-                self.feed_log(out.now, log::Input::SnapshotTaken { through, state });
-            }
+            log::Effect::TakeSnapshot { through } => self.take_snapshot(through, out),
             log::Effect::Elected { ballot, through } => {
                 assert_eq!(
                     through, self.applied,
@@ -148,6 +144,18 @@ impl MasterNode {
             });
         }
         registrar.on_applied(out.now, batch, outcome, &mut self.registrar_fx);
+    }
+
+    fn take_snapshot(&mut self, through: Position, out: &mut Out<'_>) {
+        assert_eq!(through, self.applied, "a snapshot is of what was applied");
+        if self.registry.schedulers().is_empty() {
+            let state = snapshot::encode(&self.registry, &self.config.registry.format);
+            self.feed_log(out.now, log::Input::SnapshotTaken { through, state });
+        } else {
+            // Encoding the entries of schedulers can take longer than the leader's lease.
+            let registry = snapshot::Frozen::new(&self.registry);
+            out.fx.push(Effect::EncodeSnapshot { through, registry });
+        }
     }
 
     /// Replaces the registry by a snapshot, from the disk or from a peer.

@@ -4,6 +4,7 @@ use crate::ids::{MasterId, Peer};
 use crate::log;
 use crate::message::{agent, operator, scheduler};
 use crate::model::MasterInfo;
+use crate::registry::snapshot::Frozen;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -65,5 +66,14 @@ pub enum Effect {
         id: operator::RequestId,
         /// The answer, or why the request was refused.
         answer: Result<operator::Answer, operator::Refusal>,
+    },
+    /// Encode a snapshot without blocking the master, and send
+    /// [`Input::SnapshotEncoded`](super::Input::SnapshotEncoded) then. No second one is requested
+    /// before that.
+    EncodeSnapshot {
+        /// The last position of the log that the registry contains.
+        through: log::Position,
+        /// The registry.
+        registry: Frozen,
     },
 }

@@ -3,6 +3,7 @@ use crate::ids::{MasterId, Peer};
 use crate::log;
 use crate::message::{agent, operator, scheduler};
 use crate::model::MasterInfo;
+use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 /// The inputs of a master.
@@ -67,5 +68,13 @@ pub enum Input {
         id: operator::RequestId,
         /// The request.
         request: operator::Request,
+    },
+    /// The result of an [`Effect::EncodeSnapshot`](super::Effect::EncodeSnapshot).
+    SnapshotEncoded {
+        /// As in the effect.
+        through: log::Position,
+        /// The encoded registry.
+        #[serde(with = "crate::wire::bytes")]
+        state: Arc<[u8]>,
     },
 }

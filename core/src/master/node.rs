@@ -364,6 +364,9 @@ impl Machine for MasterNode {
             Input::FromScheduler { peer, message } => self.on_scheduler(peer, message, out),
             Input::Disconnected { peer } => self.on_disconnected(now, peer),
             Input::Operator { id, request } => self.on_operator(id, request, out),
+            Input::SnapshotEncoded { through, state } => {
+                self.feed_log(now, log::Input::SnapshotTaken { through, state });
+            }
             Input::Persisted { lane, up_to } => {
                 self.feed_log(now, log::Input::Persisted { lane, up_to });
             }

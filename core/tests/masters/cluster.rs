@@ -229,6 +229,11 @@ impl Cluster {
         said.any(|said| said.effect == Effect::Close { peer })
     }
 
+    /// Whether the master has a snapshot on its disk.
+    pub fn has_snapshot(&self, id: MasterId) -> bool {
+        self.hosts[&id].disk.snapshot.is_some()
+    }
+
     /// How many disks have a record that contains these bytes.
     pub fn disks_holding(&self, bytes: &[u8]) -> usize {
         let holds = |action: &Action| match action {
@@ -324,6 +329,11 @@ impl Cluster {
         let effects: Vec<Effect> = self.fx.drain().collect();
         for effect in effects {
             match effect {
+                Effect::EncodeSnapshot { through, registry } => {
+                    let state = registry.encode();
+                    let input = Input::SnapshotEncoded { through, state };
+                    self.schedule(DISK_DELAY, from, Event::Input(input));
+                }
                 Effect::ToMaster { to, message } => {
                     assert_ne!(to, from, "nobody sends to himself");
                     if !(self.lost)(from, to, &message) && self.hosts[&to].node.is_some() {

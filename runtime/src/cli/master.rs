@@ -446,6 +446,7 @@ fn ports(
     MasterPorts {
         journal,
         snapshot,
+        encoded: Arc::default(),
         masters,
         wakers: Arc::clone(wakers),
         agents: Links::with_queue_max(AGENT_QUEUE_MAX),

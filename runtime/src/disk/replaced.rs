@@ -23,11 +23,15 @@ const WAITING_MAX: usize = 16;
 /// record cannot be mistaken for a journal's.
 const FILE: u64 = 0;
 
+/// The number of a version, and a function that returns its content.
+type Version = (u64, Box<dyn FnOnce() -> Vec<u8> + Send>);
+
 /// Writes versions of one file. After a crash the file contains the last durable version, or a
 /// later one.
 #[derive(Debug)]
 pub struct ReplacedFile {
-    versions: Option<SyncSender<(u64, Vec<u8>)>>,
+    versions: Option<SyncSender<Version>>,
+    progress: Arc<Notify>,
     durable: Arc<AtomicU64>,
     failed: Arc<Mutex<Option<DiskError>>>,
     thread: Option<JoinHandle<()>>,
@@ -58,7 +62,7 @@ impl ReplacedFile {
             path: path.to_owned(),
             durable: Arc::clone(&durable),
             failed: Arc::clone(&failed),
-            progress,
+            progress: Arc::clone(&progress),
         };
         let thread = thread::Builder::new()
             .name(String::from("snapshot"))
@@ -66,6 +70,7 @@ impl ReplacedFile {
             .map_err(tried("cannot start a thread for", path))?;
         let file = ReplacedFile {
             versions: Some(versions),
+            progress,
             durable,
             failed,
             thread: Some(thread),
@@ -73,12 +78,17 @@ impl ReplacedFile {
         Ok((file, content))
     }
 
-    /// Queues the next version for writing.
-    pub fn replace<T: Serialize>(&self, sequence: WriteSequence, value: &T) {
-        let bytes = encode(value);
+    /// What is notified when [`ReplacedFile::durable`] changes.
+    #[must_use]
+    pub fn progress(&self) -> Arc<Notify> {
+        Arc::clone(&self.progress)
+    }
+
+    /// Queues the next version for writing. The file's thread encodes it, because it may be large.
+    pub fn replace<T: Serialize + Send + 'static>(&self, sequence: WriteSequence, value: T) {
         if let Some(versions) = &self.versions {
             // If the thread has ended, `failed` contains the reason.
-            let _ = versions.send((sequence.0, bytes));
+            let _ = versions.send((sequence.0, Box::new(move || encode(&value))));
         }
     }
 
@@ -120,13 +130,13 @@ struct Replacer {
 }
 
 impl Replacer {
-    fn replace_until_closed(&self, waiting: &Receiver<(u64, Vec<u8>)>) {
+    fn replace_until_closed(&self, waiting: &Receiver<Version>) {
         while let Ok(mut version) = waiting.recv() {
             // Only the latest version is needed.
             while let Ok(later) = waiting.try_recv() {
                 version = later;
             }
-            match write(&self.path, &version.1) {
+            match write(&self.path, &version.1()) {
                 Ok(()) => self.durable.store(version.0, Ordering::Release),
                 Err(error) => {
                     *self.failed.lock() = Some(error);

@@ -70,7 +70,7 @@ impl Ports<log::Node> for LogPorts {
                 lane: Lane::Snapshot,
                 sequence,
                 write,
-            } => self.snapshot.replace(sequence, &write),
+            } => self.snapshot.replace(sequence, write),
             Effect::Elected { .. } => self.leads.store(true, Ordering::Release),
             Effect::Demoted { .. } => self.leads.store(false, Ordering::Release),
             Effect::Appended { token, .. } => self.answer(token, true),

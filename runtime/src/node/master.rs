@@ -23,6 +23,7 @@ use tepui_core::master::{Effect, Input, MasterNode, Notice, leading};
 use tepui_core::message::operator::RequestId;
 use tepui_core::message::{agent, scheduler};
 use tepui_core::model::MasterInfo;
+use tepui_core::registry::snapshot::Frozen;
 use tepui_core::time::Now;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle as Runtime;
@@ -38,6 +39,8 @@ pub struct MasterPorts {
     pub journal: Wal,
     /// The file with the latest snapshot. Each one replaces the one before.
     pub snapshot: ReplacedFile,
+    /// A snapshot that a thread has encoded, until it is passed to the state machine.
+    pub encoded: Arc<Mutex<Option<Input>>>,
     /// Links to the other masters.
     pub masters: MasterLinks<log::Message>,
     /// Makes the link to a master reconnect without delay.
@@ -68,6 +71,26 @@ pub struct MasterPorts {
     pub told_log: WriteSequence,
     /// The last write to `snapshot` that was reported to the state machine as durable.
     pub told_snapshot: WriteSequence,
+}
+
+impl MasterPorts {
+    /// Encodes a snapshot in a thread of its own.
+    fn encode(&self, through: log::Position, registry: Frozen) -> ControlFlow<Ended> {
+        let (encoded, progress) = (Arc::clone(&self.encoded), self.snapshot.progress());
+        let thread = std::thread::Builder::new().name(String::from("encoder"));
+        let started = thread.spawn(move || {
+            let state = registry.encode();
+            *encoded.lock() = Some(Input::SnapshotEncoded { through, state });
+            progress.notify_one();
+        });
+        match started {
+            Ok(_) => ControlFlow::Continue(()),
+            Err(error) => {
+                let why = format!("cannot start a thread to encode a snapshot: {error}");
+                ControlFlow::Break(Ended::Failed(why))
+            }
+        }
+    }
 }
 
 impl Ports<MasterNode> for MasterPorts {
@@ -107,7 +130,8 @@ impl Ports<MasterNode> for MasterPorts {
                 lane: Lane::Snapshot,
                 sequence,
                 write,
-            } => self.snapshot.replace(sequence, &write),
+            } => self.snapshot.replace(sequence, write),
+            Effect::EncodeSnapshot { through, registry } => return self.encode(through, registry),
             Effect::Membership(members) => {
                 let members = members.iter();
                 self.masters
@@ -170,7 +194,7 @@ impl Ports<MasterNode> for MasterPorts {
             let lane = Lane::Snapshot;
             return Ok(Some(Input::Persisted { lane, up_to }));
         }
-        Ok(None)
+        Ok(self.encoded.lock().take())
     }
 }
 

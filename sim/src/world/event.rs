@@ -236,7 +236,7 @@ pub enum Delivery {
     },
     /// An agent is shut down for good.
     Shutdown,
-    /// The state machine of a `log` cluster has taken a snapshot.
+    /// A snapshot of the registry, or of the state machine of a `log` cluster, is encoded.
     SnapshotTaken {
         /// The last position of the log that the snapshot covers.
         through: log::Position,

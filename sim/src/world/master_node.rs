@@ -4,10 +4,14 @@ use super::log_node::{lane_number, lane_of};
 use super::{Delivery, Payload, World};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
+use std::time::Duration;
 use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
 use tepui_core::master::{Effect, Input, Notice};
 use tepui_core::message::operator::{Answer, Refusal, RequestId};
+
+/// The longest time that the encoding of a snapshot takes.
+const ENCODING_MAX: Duration = Duration::from_millis(500);
 
 impl World {
     pub(super) fn step_master(&mut self, index: NodeIndex, delivery: Delivery) {
@@ -20,6 +24,7 @@ impl World {
                 up_to,
             },
             Delivery::Disconnected { peer } => Input::Disconnected { peer },
+            Delivery::SnapshotTaken { through, state } => Input::SnapshotEncoded { through, state },
             Delivery::ChangeMasters { token, change } => Input::ChangeMasters { token, change },
             Delivery::Operator { id, request } => {
                 self.observer.on_operator_request(id, &request);
@@ -120,6 +125,11 @@ impl World {
                 sequence,
                 write,
             } => self.persist_master(index, lane_number(lane), sequence, write),
+            Effect::EncodeSnapshot { through, registry } => {
+                let at = self.now + self.streams.disk.between(Duration::ZERO, ENCODING_MAX);
+                let state = registry.encode();
+                self.plan_local(at, index, Delivery::SnapshotTaken { through, state });
+            }
             Effect::Membership(_) => {}
             Effect::Notice(Notice::Log(notice)) => {
                 self.observer.on_log_notice(self.now, index, &notice);

@@ -8,13 +8,13 @@ use super::schedulers::{self, SchedulerRecords};
 use super::tombstones::Tombstones;
 use crate::ids::AgentId;
 use crate::time::Wall;
-use crate::wire::{DecodeError, Format};
+use crate::wire::{self, DecodeError, Format};
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
 /// Why a snapshot was rejected. The registry was not changed.
@@ -77,6 +77,39 @@ pub fn encode(registry: &Registry, format: &Format) -> Arc<[u8]> {
         cluster: registry.cluster,
         schedulers: Cow::Borrowed(&registry.schedulers),
     }))
+}
+
+/// A copy of the registry that is yet to be encoded as a snapshot. It shares the values of
+/// replicated schedulers with the original.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Frozen(Arc<Registry>);
+
+impl Frozen {
+    /// Copies the registry.
+    #[must_use]
+    pub fn new(registry: &Registry) -> Frozen {
+        Frozen(Arc::new(registry.clone()))
+    }
+
+    /// Encodes the snapshot, in the format of this release.
+    #[must_use]
+    pub fn encode(&self) -> Arc<[u8]> {
+        encode(&self.0, &Format::PRESENT)
+    }
+}
+
+impl Serialize for Frozen {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        wire::bytes::serialize(&self.encode(), serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Frozen {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Frozen, D::Error> {
+        let bytes: Vec<u8> = wire::bytes::deserialize(deserializer)?;
+        let registry = decode(&bytes, &Format::PRESENT).map_err(serde::de::Error::custom)?;
+        Ok(Frozen(Arc::new(registry)))
+    }
 }
 
 /// Decodes a snapshot. Rejects states that no sequence of operations can produce.

@@ -36,6 +36,21 @@ fn a_step_of_twenty_megabytes_appears_at_once_and_reaches_the_next_leader() {
 }
 
 #[test]
+fn large_writes_are_replaced_by_a_snapshot_that_a_restarted_master_reads() {
+    let mut bench = Bench::start(1, 1, |_| {});
+    for _ in 0..9 {
+        assert_eq!(bench.ask(0, entries("large", 8, 1 << 20)), Ok(8));
+    }
+    let master = bench.cluster.serving()[0];
+    let before = bench.cluster.node(master).registry().schedulers().clone();
+    bench.run_until(|bench| bench.cluster.has_snapshot(master));
+    bench.cluster.kill(master);
+    bench.cluster.restart(master);
+    bench.cluster.elect();
+    assert!(*bench.cluster.node(master).registry().schedulers() == before);
+}
+
+#[test]
 fn a_step_that_was_cut_short_leaves_nothing() {
     let mut bench = Bench::start(1, 2, |_| {});
     let (_, before) = bench.stored();
@@ -186,8 +201,10 @@ fn two_hundred_thousand_entries() {
     let took = bench.run_until(|bench| bench.instances[1].node.term() == Some(2));
     lap(&format!("fail over, in {took:?} of simulated time"));
     let registry = bench.cluster.node(bench.cluster.serving()[0]).registry();
-    let bytes = snapshot::encode(registry, &Format::PRESENT);
-    lap("encode a snapshot");
+    let frozen = snapshot::Frozen::new(registry);
+    lap("copy the registry, which blocks the master");
+    let bytes = frozen.encode();
+    lap("encode the copy");
     let decoded = snapshot::decode(&bytes, &Format::PRESENT);
     lap("decode it");
     assert!(decoded.as_ref() == Ok(registry));
