@@ -46,7 +46,6 @@ impl SchedulerDriver {
     /// The master with this ballot has accepted the instance. Returns false, and closes the
     /// connection, if a later master has accepted it before.
     pub(super) fn on_joined(&mut self, ballot: Ballot, cx: &mut Context<'_>) -> bool {
-        self.on_any_message(cx);
         let is_current = self.is_taken_by(ballot, cx);
         if is_current && !self.has_joined {
             self.has_joined = true;

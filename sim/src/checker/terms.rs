@@ -5,6 +5,7 @@ use super::Broken;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::{Call, ToMaster};
+use tepui_core::model::OfferOperation;
 use tepui_core::registry::Registry;
 
 /// The terms of all replicated schedulers.
@@ -31,7 +32,7 @@ impl TermChecker {
     /// Called when the leader of `term` sends a call.
     pub fn on_call(&mut self, name: &str, term: u64, message: &ToMaster) {
         if let Call::Accept { operations, .. } = &message.call {
-            for task in operations.iter().flat_map(|operation| operation.tasks()) {
+            for task in operations.iter().flat_map(OfferOperation::tasks) {
                 let launch = (name.to_owned(), term);
                 self.launches.insert(task.task_id.clone(), launch);
             }

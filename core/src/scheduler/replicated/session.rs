@@ -139,14 +139,13 @@ impl Session {
                 None
             }
         };
-        match &message {
-            Some(ToInstance::Standby { ballot, .. } | ToInstance::Lead { ballot, .. }) => {
-                if !driver.on_joined(*ballot, &mut cx) {
-                    return None;
-                }
-            }
-            Some(_) => driver.on_any_message(&mut cx),
-            None => {}
+        if message.is_some() {
+            driver.on_any_message(&mut cx);
+        }
+        if let Some(ToInstance::Standby { ballot, .. } | ToInstance::Lead { ballot, .. }) = &message
+            && !driver.on_joined(*ballot, &mut cx)
+        {
+            return None;
         }
         if let Some(ToInstance::Pong { number }) = message {
             self.pings.on_pong(number);

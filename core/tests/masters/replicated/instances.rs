@@ -185,6 +185,7 @@ fn an_instance_of_one_scheduler_too_many_exits() {
 /// Prints how long the state machines take for a large state, without network and disk.
 #[test]
 #[ignore = "a measurement: run it with --ignored --nocapture"]
+#[expect(clippy::disallowed_types, reason = "it measures time")]
 fn two_hundred_thousand_entries() {
     use tepui_core::registry::snapshot;
     use tepui_core::wire::Format;
