@@ -16,14 +16,14 @@ use table::{Row, Verdict};
 /// The flags of `tepui import`.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
-#[command(group = ArgGroup::new("source").args(["marathon", "chronos"]).multiple(true).required(true))]
+#[command(group = ArgGroup::new("source").multiple(true).required(true))]
 pub struct Flags {
     /// The Marathon to read, as http://[USER:PASSWORD@]HOST:8080; or a file with its answer to GET
     /// /v2/groups or /v2/apps.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", group = "source")]
     marathon: Option<String>,
     /// The Chronos to read, as http://[USER:PASSWORD@]HOST:4400; or a file with its list of jobs.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", group = "source")]
     chronos: Option<String>,
     /// The `tepui service` that receives the applications.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]

@@ -42,6 +42,8 @@ impl Filter {
 pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let (group, filter) = (existing("Group", group)?, Filter::of(&call.query)?);
     let embed = Embed::of_lists().with(&call.query);
+    let status = call.query.text("status").filter(|_| embed.tepui);
+    let status = status.map(str::to_owned);
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
     let read = call.read(move |services, now| {
@@ -54,6 +56,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let (context, mut apps) = read.await??;
     aside(context.size(&apps), move || {
         apps.retain(|view| filter.matches(&view.definition.app));
+        apps.retain(|view| status.as_ref().is_none_or(|s| s == context.status(view)));
         let page = apps.iter().skip(offset).take(limit);
         let body =
             write::object(|json| json.objects(key, page, |json, view| context.app(json, view)));

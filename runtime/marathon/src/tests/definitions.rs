@@ -26,7 +26,7 @@ fn samples() -> Vec<Value> {
             "id": "/a/full", "args": ["run", ""], "user": "nobody", "env": { "A": "\"é\n" },
             "instances": 3, "cpus": 0.125, "mem": 1.5, "disk": 7, "gpus": 1, "role": "web",
             "executor": "/bin/own", "constraints": [["hostname", "UNIQUE"], ["r", "MAX_PER", "2"]],
-            "fetch": [{ "uri": "http://h/a.tgz", "extract": false, "destPath": "b", "cache": true }],
+            "fetch": [{ "uri": "/a.tgz", "extract": false, "destPath": "b", "cache": true }],
             "portDefinitions": [{ "port": 80, "name": "www", "labels": { "k": "v" } }, {}],
             "requirePorts": true, "acceptedResourceRoles": ["*"], "dependencies": ["/db"],
             "labels": { "TEPUI_EVERY_AGENT": "true" }, "backoffSeconds": 1.14, "backoffFactor": 2,
@@ -50,7 +50,8 @@ fn samples() -> Vec<Value> {
             "portMappings": [mapping],
         }}),
         json!({ "id": "user", "ipAddress": { "networkName": "n", "labels": { "k": "v" } },
-            "container": { "docker": { "image": "i", "network": "USER", "portMappings": [mapping] } } }),
+            "container": { "docker": { "image": "i", "network": "USER",
+                "portMappings": [mapping] } } }),
         json!({ "id": "address", "cmd": "x", "ipAddress": {
             "networkName": "n", "discovery": { "ports": [{ "number": 80, "name": "www" }] } } }),
         json!({ "id": "two", "cmd": "x", "networks": [{ "name": "m" }, { "name": "n" }] }),

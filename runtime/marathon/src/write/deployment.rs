@@ -55,8 +55,8 @@ pub fn running(json: &mut Object<'_>, view: &DeploymentView) {
     json.put("totalSteps", deployment.steps.len());
 }
 
-/// The plan in events. Marathon's `original` and `target` contain all apps of the cluster. Here they
-/// contain those that the deployment changes.
+/// The plan in events. Marathon's `original` and `target` contain all apps of the cluster. Here
+/// they contain those that the deployment changes.
 pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bool) {
     json.put("id", deployment.id.as_str());
     json.put("version", Timestamp::from(deployment.version));

@@ -105,17 +105,22 @@ impl Context {
         }
     }
 
+    /// An app's state in one word. It is `waiting` or `delayed` only with `embed=tepui`.
+    pub fn status(&self, view: &AppView) -> &'static str {
+        let unsettled = self.unsettled.get(&view.definition.app.id);
+        match unsettled.and_then(|unsettled| unsettled.queued) {
+            Some(queued) => queued,
+            None if view.deployment.is_some() => "deploying",
+            None if view.definition.app.instances == 0 => "suspended",
+            None => "running",
+        }
+    }
+
     /// How far an app is from its definition, and why.
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
         let unsettled = self.unsettled.get(&app.id);
-        let status = match unsettled.and_then(|unsettled| unsettled.queued) {
-            Some(queued) => queued,
-            None if view.deployment.is_some() => "deploying",
-            None if app.instances == 0 => "suspended",
-            None => "running",
-        };
-        json.put("status", status);
+        json.put("status", self.status(view));
         json.put("why", unsettled.map(|unsettled| &unsettled.why));
         json.put("everyAgent", app.every_agent);
         let current = view.tasks.values().filter(|task| !task.is_outdated);

@@ -1,0 +1,138 @@
+//! `tepui import`.
+
+use super::settled;
+use crate::site::Site;
+use crate::support::tepui;
+use serde_json::{Value, json};
+
+/// The answer to `GET /v2/groups`, with apps in the forms of three versions of Marathon.
+const GROUPS: &str = r#"{
+  "id": "/", "version": "2016-05-22T08:27:11.469Z", "pods": [{"id": "/pod"}], "dependencies": [],
+  "apps": [
+    {"id": "/v0-13", "cmd": "", "args": null, "user": null, "instances": 0, "executor": "",
+     "uris": ["/a.tgz"], "storeUrls": [], "ports": [10001], "acceptedResourceRoles": null,
+     "container": {"type": "DOCKER", "volumes": [], "docker": {"image": "i", "network": "BRIDGE",
+       "portMappings": [{"containerPort": 80, "hostPort": 0, "servicePort": 10001}]}},
+     "healthChecks": [{"protocol": "TCP", "path": "/", "portIndex": 0, "ignoreHttp1xx": false}],
+     "version": "2016-05-22T08:27:11.469Z"},
+    {"id": "/secret", "cmd": "x", "secrets": {"s": {"source": "p"}}}
+  ],
+  "groups": [
+    {"id": "/empty", "apps": [], "groups": []},
+    {"id": "/v1-4", "dependencies": ["/v1-9"], "apps": [
+      {"id": "/v1-4/web", "cmd": "sleep 600", "instances": 2, "cpus": 0.1, "uris": [], "fetch": [],
+       "ports": [10002], "portDefinitions": [{"port": 10002, "protocol": "tcp", "labels": {}}],
+       "ipAddress": null, "residency": null, "secrets": {}, "container": null,
+       "unreachableStrategy": {"inactiveAfterSeconds": 300, "expungeAfterSeconds": 600}}]},
+    {"id": "/v1-9", "enforceRole": false, "apps": [
+      {"id": "/v1-9/db", "cmd": "sleep 600", "instances": 1, "cpus": 0.1, "role": "slave_public",
+       "networks": [{"mode": "host"}], "portDefinitions": [{"port": 10003, "name": "default"}]}]}
+  ]
+}"#;
+
+fn jobs() -> Value {
+    let job = |name, key: &str, value| json!({ "name": name, "command": "true", key: value });
+    json!([
+        job("a-child", "parents", json!(["nightly"])),
+        job(
+            "nightly",
+            "schedule",
+            json!("R/2099-01-01T00:00:00.000Z/P1D")
+        ),
+        job("broken", "schedule", json!("tomorrow")),
+        job("orphan", "parents", json!(["broken"])),
+    ])
+}
+
+/// The exit code, and the rows of the table with single spaces.
+fn import(flags: &[&str]) -> (Option<i32>, Vec<String>) {
+    let output = tepui().arg("import").args(flags).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let row = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    (output.status.code(), text.lines().map(row).collect())
+}
+
+#[track_caller]
+fn assert_rows(rows: &[String], starts: &[&str]) {
+    for start in starts {
+        assert!(
+            rows.iter().any(|row| row.starts_with(start)),
+            "{start}: {rows:#?}"
+        );
+    }
+}
+
+#[test]
+fn definitions_are_checked_imported_suspended_and_resumed() {
+    let site = Site::start(1, 1);
+    let (service, cron) = (site.service(&[]), site.cron(&[]));
+    let file = |flag: &str, content: &str| {
+        std::fs::write(site.path().join(flag), content).unwrap();
+        format!("--{flag}={}", site.path().join(flag).display())
+    };
+    let flags = [
+        file("marathon", GROUPS),
+        file("chronos", &jobs().to_string()),
+        format!("--to_service=http://{}", service.api.0),
+        format!("--to_cron=http://{}", cron.api.0),
+    ];
+    let flags = flags.each_ref().map(String::as_str);
+    let with = |flag| import(&[&flags[..], &[flag]].concat());
+
+    let (code, rows) = with("--dry_run");
+    assert_eq!(code, Some(1), "{rows:#?}");
+    let refused = [
+        "app /secret refused secrets: Feature secrets is not enabled.",
+        "pod /pod refused",
+        "job broken refused",
+        "job orphan refused its parent 'broken' does not exist here",
+    ];
+    assert_rows(&rows, &refused);
+    assert_rows(
+        &rows,
+        &[
+            "app /v0-13 to create",
+            "7 to create, 0 to resume, 0 unchanged, 4 refused",
+        ],
+    );
+    assert_eq!(service.api.get("/v2/groups").json()["groups"], json!([]));
+    assert_eq!(cron.api.get("/scheduler/jobs").json(), json!([]));
+
+    let (_, rows) = with("--suspended");
+    assert_rows(&rows, &refused);
+    assert_rows(
+        &rows,
+        &["app /v1-4/web created suspended; 2 instances", "7 created"],
+    );
+    assert_eq!(
+        settled(&service.api, "v1-4/web", 0)["ports"],
+        json!([10002])
+    );
+    assert_eq!(
+        service.api.get("/v2/groups/v1-4").json()["dependencies"],
+        json!(["/v1-9"])
+    );
+    assert_eq!(
+        cron.api.get("/scheduler/job/nightly").json()["disabled"],
+        true
+    );
+
+    let (_, rows) = with("--resume");
+    assert_rows(&rows, &["0 created, 4 resumed, 3 unchanged, 4 refused"]);
+    let (web, db) = (
+        settled(&service.api, "v1-4/web", 2),
+        settled(&service.api, "v1-9/db", 1),
+    );
+    assert!(web["tasks"][0]["stagedAt"].as_str() >= db["tasks"][0]["startedAt"].as_str());
+    assert_eq!(
+        cron.api.get("/scheduler/job/nightly").json()["disabled"],
+        false
+    );
+
+    // From servers instead of files: each is its own source here.
+    let marathon = format!("--marathon=http://{}", service.api.0);
+    let chronos = format!("--chronos=http://{}/", cron.api.0);
+    let (code, rows) = import(&[&marathon, &chronos, flags[2], flags[3]]);
+    assert_eq!(code, Some(0), "{rows:#?}");
+    assert_rows(&rows, &["0 created, 0 resumed, 7 unchanged, 0 refused"]);
+}
