@@ -51,9 +51,12 @@ impl Services {
             Event::Reconciled => self.on_informed(),
             Event::Update { status } => self.on_status(status, turn),
             Event::LaunchDropped { task_ids } => {
+                let why = "The launch was not sent: the connection to the master had ended.";
                 for task_id in task_ids {
                     if let Some(id) = PathId::of_task(task_id) {
-                        self.touch(&id, turn, |service, cx| service.on_dropped(task_id, cx));
+                        self.touch(&id, turn, |service, cx| {
+                            service.give_up(task_id, TaskState::Dropped, why, cx)
+                        });
                     }
                 }
             }

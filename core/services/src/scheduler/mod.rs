@@ -162,12 +162,14 @@ impl Services {
             let app = TaskId::new(&key).ok().and_then(|id| PathId::of_task(&id));
             let claim =
                 |service: &mut Service, cx: &mut Context<'_>| service.claim(&key, &agent_id, cx);
-            if app.and_then(|app| self.with(&app, turn, claim)) != Some(true) {
+            if app.and_then(|app| self.touch(&app, turn, claim)) != Some(true) {
                 self.shared.pool.release(&key, &agent_id);
                 // The operation may be lost. The next offer shows whether it was.
                 self.shared.sweep(turn.now);
             }
         }
+        // A reservation may have become idle.
+        self.steer(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
         for id in queue {
             if self.budget == 0 {

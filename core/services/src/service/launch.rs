@@ -29,7 +29,9 @@ impl Service {
     pub(super) fn update_queue(&mut self, active: &Definition, cx: &mut Context<'_>) {
         let is_woken = core::mem::take(&mut self.is_woken);
         let is_everywhere = active.app.every_agent && active.app.instances > 0;
-        if self.missing == 0 && !is_everywhere {
+        // The volume of an unreachable task may be offered under another agent id.
+        let seeks_volume = active.app.is_resident() && self.tasks.unreachable() > 0;
+        if self.missing == 0 && !is_everywhere && !seeks_volume {
             self.dequeue(cx.shared);
             return;
         }

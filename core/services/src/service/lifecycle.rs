@@ -96,8 +96,10 @@ impl Service {
             // Kills are not repeated while a task is unreachable.
             send_kill(&task, cx.now, cx.shared);
         }
-        if matches!(task.reported, TaskState::Starting | TaskState::Running) {
-            self.confirm_reservation(&task, cx);
+        if matches!(task.reported, TaskState::Starting | TaskState::Running)
+            && let Some(key) = &task.reservation
+        {
+            self.confirm(key, cx);
         }
         if before.is_inactive && !task.is_inactive {
             self.find_misplaced(cx);
@@ -148,11 +150,11 @@ impl Service {
         cx.emit(Event::Status { task, message });
     }
 
-    /// The launch was not sent, so the task is replaced at once.
-    pub fn on_dropped(&mut self, task_id: &TaskId, cx: &mut Context<'_>) {
-        if let Some(task) = self.remove_task(task_id, TaskState::Dropped, cx) {
-            let message = "The launch was not sent, because the connection to the master ended.";
-            let message = message.into();
+    /// Forgets a task that cannot be running, without a status. It is replaced at once.
+    pub fn give_up(&mut self, task_id: &TaskId, state: TaskState, why: &str, cx: &mut Context<'_>) {
+        cx.shared.kills.remove(task_id);
+        if let Some(task) = self.remove_task(task_id, state, cx) {
+            let message = why.into();
             cx.emit(Event::Status { task, message });
         }
     }

@@ -208,8 +208,9 @@ impl Service {
     /// The counts for the constraints. `None` only without an active version.
     fn census(&mut self) -> Option<&mut Census> {
         if self.tasks.census().is_none() {
+            let agents = self.resident_agents();
             let census = self.tasks.build_census(&self.active.as_ref()?.app);
-            self.reservations.agents().for_each(|on| census.add(on));
+            agents.iter().for_each(|agent| census.add(agent));
         }
         self.tasks.census_mut()
     }

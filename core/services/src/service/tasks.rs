@@ -90,6 +90,7 @@ pub struct TaskSet {
     /// Ordered by the time of the launch. No set is empty.
     classes: BTreeMap<Class, BTreeSet<(Wall, TaskId)>>,
     counts: Counts,
+    unreachable: usize,
     /// Built when it is first needed, so that a new leader does not compile all constraints.
     census: Option<Box<(Census, Counted)>>,
 }
@@ -114,6 +115,10 @@ impl TaskSet {
 
     pub fn counts(&self) -> Counts {
         self.counts
+    }
+
+    pub fn unreachable(&self) -> usize {
+        self.unreachable
     }
 
     pub fn insert(&mut self, task: Arc<Task>) {
@@ -166,6 +171,7 @@ impl TaskSet {
         let counts = &mut self.counts;
         match task.state() {
             TaskState::Staging | TaskState::Starting => change(&mut counts.staged),
+            TaskState::Unreachable => change(&mut self.unreachable),
             TaskState::Running => {
                 change(&mut counts.running);
                 match task.is_healthy() {

@@ -39,19 +39,15 @@ impl Reservations {
         self.all.insert(key, reservation);
     }
 
-    pub fn agents(&self) -> impl Iterator<Item = &Agent> {
-        self.all.values().map(|reservation| &*reservation.agent)
-    }
-
     /// Those without a task, in the order in which they are used.
     pub fn idle(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Arc<Agent>)> {
         self.idle.iter().map(|(_, key)| (key, &self.all[key].agent))
     }
 
-    fn occupy(&mut self, key: &Arc<str>) {
-        for is_stopped in [false, true] {
-            self.idle.remove(&(is_stopped, Arc::clone(key)));
-        }
+    /// Returns whether the reservation was idle.
+    fn occupy(&mut self, key: &Arc<str>) -> bool {
+        let mut remove = |is_stopped| self.idle.remove(&(is_stopped, Arc::clone(key)));
+        remove(false) || remove(true)
     }
 }
 
@@ -104,22 +100,72 @@ impl Service {
         self.store_reservation(key, cx);
     }
 
-    /// Call this when a reservation is seen. Returns whether the app owns it.
-    pub fn claim(&mut self, key: &str, agent_id: &AgentId, cx: &mut Context<'_>) -> bool {
-        let reservation = self.reservations.all.get_mut(key);
-        let Some(reservation) = reservation.filter(|one| one.agent.id == *agent_id) else {
+    /// Call this when a reservation is offered. Returns whether the app owns it.
+    pub fn claim(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) -> bool {
+        let Some(reservation) = self.reservations.all.get(key) else {
             return false;
         };
-        if !core::mem::replace(&mut reservation.is_confirmed, true) {
-            self.store_reservation(key, cx);
+        if reservation.agent.id != *agent_id {
+            self.follow(key, agent_id, cx);
         }
+        self.confirm(key, cx);
         true
     }
 
-    pub(super) fn confirm_reservation(&mut self, task: &Task, cx: &mut Context<'_>) {
-        if let Some(key) = &task.reservation {
-            self.claim(key, &task.agent.id, cx);
+    /// An agent that was removed, for example for a maintenance, registers under a new id and still
+    /// has its volumes.
+    fn follow(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
+        let mut tasks = self.tasks.all().values();
+        if let Some(task) = tasks.find(|task| task.reservation.as_ref() == Some(key)) {
+            // The master reports the task soon. One that is unreachable has ended with the old id.
+            if task.unreachable_since.is_none() {
+                return;
+            }
+            let message = "The task's agent has registered under a new id.";
+            self.give_up(&task.id.clone(), TaskState::Gone, message, cx);
         }
+        let reservation = self.reservations.all.get_mut(key);
+        let Some((reservation, agent)) = reservation.zip(cx.shared.pool.agent(agent_id)) else {
+            return;
+        };
+        let before = core::mem::replace(&mut reservation.agent, Arc::clone(agent));
+        if let Some(census) = self.tasks.census_mut() {
+            census.remove(&before);
+            census.add(agent);
+        }
+        self.store_reservation(key, cx);
+        self.is_woken = true;
+    }
+
+    /// Records that a reservation exists.
+    pub(super) fn confirm(&mut self, key: &str, cx: &mut Context<'_>) {
+        let reservation = self.reservations.all.get_mut(key);
+        if reservation.is_some_and(|one| !core::mem::replace(&mut one.is_confirmed, true)) {
+            self.store_reservation(key, cx);
+        }
+    }
+
+    /// Where the instances of an app with volumes are: its reservations, and the tasks that are
+    /// still ending on wiped ones.
+    pub(super) fn resident_agents(&self) -> Vec<Arc<Agent>> {
+        if !self.is_resident() {
+            return Vec::new();
+        }
+        let all = &self.reservations.all;
+        let is_wiped =
+            |task: &&Arc<Task>| task.reservation.iter().any(|key| !all.contains_key(key));
+        let ending = self.tasks.all().values().filter(is_wiped);
+        let reserved = all.values().map(|reservation| &reservation.agent);
+        reserved
+            .chain(ending.map(|task| &task.agent))
+            .cloned()
+            .collect()
+    }
+
+    fn is_resident(&self) -> bool {
+        self.active
+            .as_ref()
+            .is_some_and(|one| one.app.is_resident())
     }
 
     /// Call this after a task was removed.
@@ -131,6 +177,11 @@ impl Service {
         let Some(reservation) = self.reservations.all.get_mut(key) else {
             // It was wiped, and can be destroyed now that the task has ended.
             cx.shared.sweep(cx.now);
+            if self.is_resident()
+                && let Some(census) = self.tasks.census_mut()
+            {
+                census.remove(&task.agent);
+            }
             return;
         };
         reservation.is_stopped = task.kill == Some(KillCause::Scaled);
@@ -160,10 +211,12 @@ impl Service {
         let Some(reservation) = self.reservations.all.remove(name) else {
             return;
         };
-        self.reservations.occupy(name);
-        if let Some(census) = self.tasks.census_mut() {
+        if self.reservations.occupy(name)
+            && let Some(census) = self.tasks.census_mut()
+        {
             census.remove(&reservation.agent);
         }
+        self.is_woken = true;
         cx.step.delete(key(RESERVATION, name));
         cx.shared.sweep(cx.now);
     }

@@ -29,7 +29,7 @@ pub(super) fn difference(cx: &Context<'_>, leader: &Services, agents: usize) -> 
     deployment.map(|view| format!("deployment {} has not ended", view.deployment.id))
 }
 
-pub(super) fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<String> {
+fn app_difference(cx: &Context<'_>, view: &AppView, agents: usize) -> Option<String> {
     let app = &view.definition.app;
     let wanted = match app.every_agent && app.instances > 0 {
         true => agents,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{FrameworkInfo, OfferOperation, ResourceOperation};
+use tepui_core::model::{FrameworkInfo, OfferOperation, ResourceOperation, TaskState};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
@@ -21,8 +21,8 @@ use tepui_services::{
 };
 use tepui_sim::replicated::{Process, Users};
 
-/// After the healing, users wait this long for a volume's agent before they wipe the volume.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// After the healing, users wait this long for an unreachable task before they kill it.
+const PATIENCE: Duration = Duration::from_secs(45);
 
 /// What a scenario may set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -111,20 +111,15 @@ impl Deployers {
         if self.settings.calm || cx.now() < healed_at + PATIENCE {
             return None;
         }
-        // These apps wait for ever for an agent that has come back under another id.
-        self.healed_at = Some(cx.now());
-        let stuck = ["/shop/db", "/solo"].into_iter().find_map(|id| {
-            let view = leader.app(&path(id))?;
-            let is_unreachable = view.tasks.values().any(|t| t.unreachable_since.is_some());
-            let lacks_volume = id == "/shop/db" && goal::app_difference(cx, &view, 0).is_some();
-            (is_unreachable || lacks_volume).then_some(view)
-        })?;
+        // `/solo` waits for ever for an agent that has come back under another id.
+        let solo = leader.app(&path("/solo"))?;
+        let lost = solo
+            .tasks
+            .values()
+            .find(|t| t.unreachable_since.is_some())?;
         cx.probe("services.agent-given-up");
-        self.truth.doomed.extend(stuck.tasks.keys().cloned());
-        self.healed_at = Some(cx.now() - PATIENCE / 2);
-        let (id, host) = (stuck.definition.app.id.clone(), None);
-        let tasks = Selection::App { id, host };
-        Some(Request::Kill { tasks, wipe: true })
+        let tasks = Selection::Tasks(vec![lost.id.clone()]);
+        Some(Request::Kill { tasks, wipe: false })
     }
 
     fn on_accept(&mut self, cx: &mut Context<'_>, operation: &OfferOperation) {
@@ -278,6 +273,12 @@ impl Users for Deployers {
             Output::Event(_, Event::DeploymentFailed(deployment, _)) if !self.may_cancel => {
                 let found = format!("{} is cancelled without force", deployment.id);
                 cx.violate("services.deployments-are-not-at-war", found);
+            }
+            // The operator has declared the agent's volumes lost.
+            Output::Event(_, Event::Status { task, .. })
+                if task.reported == TaskState::GoneByOperator =>
+            {
+                self.truth.precious.clear();
             }
             Output::Event(..) => {}
         }
