@@ -67,16 +67,15 @@ pub fn check(session: &mut Session<'_, '_>) -> Result<bool, Failure> {
     }
 }
 
-/// Tells the user if no master leads: then a list can be old.
-pub fn warn(session: &mut Session<'_, '_>) -> Result<(), Failure> {
-    // The overview would say so too, but takes longer to make.
-    let masters: Masters = session.view("masters")?;
-    if !masters.items.is_empty() && masters.items.iter().all(|row| !row.master.leads) {
-        session.hint(format_args!(
-            "No master leads, so this can be old: see `tepui status`."
-        ));
+/// Reads a path that needs a leader. Without one, the failure names the masters that are silent.
+pub fn get(session: &mut Session<'_, '_>, path: &str) -> Result<Vec<u8>, Failure> {
+    match session.get(path) {
+        Err(failure) if failure.code == code::NO_MASTER => {
+            check(session)?;
+            session.get(path)
+        }
+        answer => answer,
     }
-    Ok(())
 }
 
 /// Looks for a master that follows a leader, and makes it the session's. Without one, returns what

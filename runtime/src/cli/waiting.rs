@@ -1,9 +1,16 @@
 //! What `tepui execute` prints while its tasks wait for an offer that is large enough.
 
 use super::{leader_page, report};
+use crate::http::ui::ASKS_FOR_LABEL;
 use crate::net::find::Masters;
 use std::time::Duration;
+use tepui_commands::{command_line, plain};
+use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Range, Ranges, Resource, Resources, Role, Value};
+use tepui_mesos::convert::framework;
+use tepui_mesos::v1;
+use tepui_page::encoded;
+use tepui_page::view::{Cause, Why};
 use tepui_plan::fit::explain::why_waiting;
 use tepui_plan::input::Wanted;
 
@@ -34,6 +41,37 @@ pub(super) fn misspelt(resources: &Resources) -> Option<String> {
         Some(format!("no agent has '{name}'; did you mean '{near}'?"))
     });
     mistakes.next()
+}
+
+/// Adds the label from which `tepui why` reads what the framework waits for.
+///
+/// # Errors
+/// If the description is invalid.
+pub(super) fn announce(info: &FrameworkInfo, needs: &Resources) -> Result<FrameworkInfo, String> {
+    let label = v1::Label {
+        key: Some(ASKS_FOR_LABEL.to_owned()),
+        value: Some(needs.to_string()),
+    };
+    let labelled = v1::FrameworkInfo {
+        labels: Some(v1::Labels {
+            labels: vec![label],
+        }),
+        ..framework::to_v1(info)
+    };
+    framework::to_core(&labelled).map_err(|error| error.to_string())
+}
+
+/// What the allocator holds back although there is room, with the commands that would help. `why`
+/// is the leader's answer.
+fn held_back(why: &[u8]) -> Option<Vec<String>> {
+    let why: Why = serde_json::from_slice(why).ok()?;
+    // Agents that are set aside, quotas, and unanswered offers. The planner explains the rest.
+    let is_policy = |cause: &&Cause| ["A4", "C1", "C2", "D4"].contains(&cause.id.as_str());
+    let cause = why.causes.first().filter(is_policy)?;
+    let remedies = cause.remedies.iter().filter(|one| !one.command.is_empty());
+    let commands = remedies.map(|one| format!("would help: {}", command_line(&one.command)));
+    let sentence = plain(&cause.text).into_owned();
+    Some(std::iter::once(sentence).chain(commands).collect())
 }
 
 /// Why no agent has these ports free; `None` if one has. `agents` is what `/slaves` returns.
@@ -111,8 +149,22 @@ impl Waiting {
                 return Ok(vec![reason]);
             }
         }
+        let (role, shape) = (encoded(&self.role), self.shape());
+        let why = ask("", &format!("/tepui/v1/why?role={role}&shape={shape}"));
+        if let Some(lines) = why.ok().and_then(|why| held_back(&why)) {
+            return Ok(lines);
+        }
         let masters = self.masters.addresses().join(",");
         why_waiting(&masters, &self.wanted()?, &self.role, &ask)
+    }
+
+    /// The amounts of one task, as in `cpus=1,mem=64`.
+    fn shape(&self) -> String {
+        let amounts = self.resources.iter().filter_map(|item| match &item.value {
+            Value::Scalar(amount) => Some(format!("{}={}", item.name(), amount.to_f64())),
+            _ => None,
+        });
+        amounts.collect::<Vec<_>>().join(",")
     }
 
     /// The ports that the tasks need, as agents list them.

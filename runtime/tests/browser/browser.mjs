@@ -84,13 +84,13 @@ export async function ask(what, master) {
 }
 
 /** Runs a script with a browser. */
-export async function run(script) {
+export async function run(script, patienceMs = 300_000) {
   // Chromium refuses to run as root with its sandbox.
   const args = process.getuid() === 0 ? ["--no-sandbox"] : [];
   setTimeout(() => {
     console.log("the script did not end in time");
     process.exit(1);
-  }, 300_000).unref();
+  }, patienceMs).unref();
   const browser = await chromium.launch({ executablePath: program(), args });
   try {
     await script(browser);

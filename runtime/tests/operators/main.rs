@@ -1,5 +1,6 @@
 //! The web interface, its JSON API and the daily commands, on real masters and agents.
 
+mod advice;
 #[path = "../support/mod.rs"]
 mod support;
 mod watching;
@@ -80,8 +81,13 @@ fn any_master_shows_the_cluster_and_steers_it() {
         &["quota", "set", "web", "--limit", "cpus=2", "--yes"],
     );
     assert!(cluster.says(other, &["roles"]).contains("web"));
+    history_survives(&mut cluster);
+}
 
-    // The page survives its leader, and so does what happened: all masters copy it.
+/// The page survives its leader, and so does what happened: all masters copy it.
+fn history_survives(cluster: &mut Cluster) {
+    let leader = cluster.leader();
+    let other = (leader + 1) % 3;
     until("another master has copied it", || {
         let history = cluster.get(other, "/tepui/v1/history")?;
         history

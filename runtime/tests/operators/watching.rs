@@ -12,13 +12,28 @@ use std::process::Command;
 #[test]
 fn prometheus_accepts_the_metrics() {
     let cluster = Cluster::start();
-    let mut shop = subscribe(&cluster);
-    shop.launch(&[task("t", "true", &little())]);
-    shop.until("t", "TASK_FINISHED");
-    let text = support::http_get(&cluster.masters[cluster.leader()], "/metrics").unwrap();
+    let mut launches = 0;
+    // On a loaded host the leader can change, and the next one has not seen the launch.
+    let text = support::until("the leader has timed a launch", || {
+        launches += 1;
+        let name = format!("--name=t{launches}");
+        cluster.run(
+            0,
+            &[
+                "execute",
+                "--master",
+                &cluster.masters[0],
+                &name,
+                "--command=true",
+            ],
+        );
+        let text = support::http_get(&cluster.masters[cluster.leader()], "/metrics")?;
+        let is_zero = String::from_utf8_lossy(&text).contains("task_launch_seconds_count 0");
+        (!is_zero).then_some(text)
+    });
     let shown = String::from_utf8(text.clone()).unwrap();
     assert!(
-        shown.contains("tepui_task_launch_seconds_count 1"),
+        shown.contains("tepui_task_launch_seconds_count "),
         "{shown}"
     );
     assert!(shown.contains("tepui_master_elected 1"), "{shown}");

@@ -189,6 +189,11 @@ fn report(
     let at = session.now().clock();
     if is_drained(now.state) {
         session.say(format_args!("{at} {host} is drained"))?;
+    } else if now.tasks == 0 && before.tasks > 0 {
+        session.say(format_args!(
+            "{at} {host}: all tasks have ended. It is drained when their schedulers have \
+             acknowledged that; `tepui frameworks` shows those that are away"
+        ))?;
     } else if now.tasks != before.tasks {
         session.say(format_args!(
             "{at} {host}: {} left",

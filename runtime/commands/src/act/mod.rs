@@ -4,6 +4,7 @@ pub mod agents;
 pub mod maintenance;
 pub mod others;
 pub mod roles;
+pub mod schedulers;
 
 use crate::failure::{Failure, code};
 use crate::session::Session;

@@ -79,21 +79,15 @@ fn amounts(text: &str) -> Result<Option<Named>, Failure> {
         if value == "none" {
             return Ok((name.to_string(), None));
         }
-        let factor = match value.chars().next_back() {
-            Some('g' | 'G') if is_size => 1024.0,
-            Some('t' | 'T') if is_size => 1024.0 * 1024.0,
-            _ => 1.0,
+        let number = match is_size {
+            true => tepui_page::query::mebibytes(value),
+            false => value.parse().ok(),
         };
-        let digits = if is_size {
-            value.trim_end_matches(['m', 'M', 'g', 'G', 't', 'T'])
-        } else {
-            value
-        };
-        let number: f64 = digits.parse().map_err(|_| wrong(part))?;
+        let number = number.ok_or_else(|| wrong(part))?;
         if !number.is_finite() || number < 0.0 {
             return Err(wrong(part));
         }
-        Ok((name.to_string(), Some(number * factor)))
+        Ok((name.to_string(), Some(number)))
     });
     Ok(Some(parts.collect::<Result<Named, Failure>>()?))
 }

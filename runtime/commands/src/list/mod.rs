@@ -242,7 +242,7 @@ fn once<R: DeserializeOwned>(
             limit,
             after: after.as_deref(),
         };
-        let body = session.get(&path(kind.path, &asked))?;
+        let body = leader::get(session, &path(kind.path, &asked))?;
         let page: Page<'_> = session.parsed(&body)?;
         let items = &page.items[..page.items.len().min(left)];
         let total = page.total.unwrap_or(page.items.len());
@@ -266,9 +266,6 @@ fn once<R: DeserializeOwned>(
                     "{shown} of {total} {}: see --limit",
                     kind.things
                 ));
-            }
-            if matches!(format, Format::Table | Format::Wide) {
-                leader::warn(session)?;
             }
             return Ok(());
         }

@@ -5,6 +5,7 @@ pub mod frameworks;
 pub mod masters;
 pub mod offers;
 pub mod roles;
+pub mod schedulers;
 pub mod tasks;
 
 use crate::failure::Failure;

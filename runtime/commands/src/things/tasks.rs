@@ -296,6 +296,8 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
         format!("{} ({})", short(&row.hostname), detail.agent_address),
     );
     facts.add("resources", resources(&row.resources));
+    let used = detail.used.as_ref().map(resources);
+    facts.add("really uses", used.unwrap_or_default());
     facts.add("ports", ports(&row.ports));
     facts.add(
         "health",
@@ -317,12 +319,12 @@ pub fn show(session: &mut Session<'_, '_>, task: &TaskRow, is_json: bool) -> Res
     let runs = detail.runs.iter().take(4);
     let runs = runs.map(|run| format!("{} {}", short(&run.task_id), run.state.names()[0]));
     facts.add("others", runs.collect::<Vec<_>>().join(", "));
-    let words = ["logs", &row.task_id, "--stderr"];
-    let has_failed = row.state.family() == Family::Bad;
-    facts.add(
-        "output",
-        command(if has_failed { &words } else { &words[..2] }),
-    );
+    let flags: &[&str] = match row.state.family() {
+        Family::Bad => &["--stderr"],
+        _ => &[],
+    };
+    let logs = tepui_page::view::arguments("logs", &row.task_id, flags);
+    facts.add("output", command(&logs));
     // Mesos adds statistics to some messages. They must not push the rest off the screen.
     // The row has only the first line of the message.
     let mut statuses = detail.statuses.iter().rev();

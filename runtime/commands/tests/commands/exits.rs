@@ -213,8 +213,8 @@ fn without_a_leader_commands_say_who_is_silent() {
     assert_eq!((ran.code, ran.out.matches("silent").count()), (4, 2));
     assert!(ran.errors.contains(text), "{}", ran.errors);
     let ran = leaderless(Size::Small).run(&["tasks"]);
-    assert_eq!(ran.code, 0);
-    assert!(ran.errors.contains("No master leads"), "{}", ran.errors);
+    assert_eq!(ran.code, 4);
+    assert!(ran.errors.contains(text), "{}", ran.errors);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod form;
 mod preview;
+mod room;
 
 pub use form::read;
 pub use preview::{Preview, preview};

@@ -228,33 +228,22 @@ fn drain(
         if tasks == 0 {
             return vec!["No task runs there.".to_string()];
         }
-        let mut elsewhere = cluster.totals().free.without(&cluster.totals().aside);
-        for agent in agents {
-            elsewhere = elsewhere.without(&agent.free);
-        }
         let end = if tasks == 1 {
             "1 task ends".to_string()
         } else {
             format!("{tasks} tasks end")
         };
-        vec![
-            format!("{end}: {of}. Their schedulers may start them elsewhere."),
-            format!(
-                "They use {} CPUs and {}. Free on other agents: {} CPUs and {}.",
-                cpus(used.cpus).0,
-                mib(used.mem).0,
-                cpus(elsewhere.cpus).0,
-                mib(elsewhere.mem).0
-            ),
-        ]
+        let ends = format!("{end}: {of}. Their schedulers may start them elsewhere.");
+        [vec![ends], super::room::elsewhere(agents, used, cluster)].concat()
     })?;
     preview
         .effects
         .push("No new tasks start there until you reactivate it.".to_string());
     if let Some(grace) = grace {
+        let grace = span(grace.saturating_mul(1000));
         preview
             .effects
-            .push(format!("Each task has {} to end.", span(grace * 1000)));
+            .push(format!("Each task has {grace} to end."));
     }
     if mark_gone {
         preview

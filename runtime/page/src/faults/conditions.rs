@@ -217,11 +217,12 @@ fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
     for app in failing.iter().take(LISTED) {
         let mut text = format!("{} failed {} times in 10 min", app.app, app.count);
         if let Some(status) = app.newest.filter(|status| !status.message.is_empty()) {
-            text += &format!(": {}", start(&status.message, 200));
+            let line = status.message.lines().next().unwrap_or_default();
+            text += &format!(": {}", start(line, 200));
         }
         let filter = format!("state:bad since:10m {}", link::term("app", app.app));
-        let command = ["tasks", app.app, "--state", "failed"];
-        let at = (path(link::list("tasks", &filter)), &command as &[&str]);
+        let command = crate::view::arguments("tasks", app.app, &["--state", "failed"]);
+        let at = (path(link::list("tasks", &filter)), &command[..]);
         found.add(app.count, Some(app.first), text, at);
     }
 }

@@ -58,7 +58,8 @@ impl Finder {
             severity: self.condition.severity,
             count,
             since,
-            text,
+            // A name with a line break must not cut the sentence short.
+            text: text.replace(['\n', '\r'], " "),
             page: at.0,
             command: at.1.iter().map(ToString::to_string).collect(),
         });

@@ -1,7 +1,11 @@
 use super::Amounts;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// What the executors of one agent really use with their tasks, by framework and executor id.
+pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;
 
 /// What an agent is doing, as operators see it. The first that applies, from below.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -99,8 +103,6 @@ pub struct Agent {
     pub total: Amounts,
     /// Neither in use nor offered.
     pub free: Amounts,
-    /// What tasks and executors really use, as the agent last measured it.
-    pub measured: Option<Amounts>,
     /// Reserved amounts of each role.
     pub reserved: Arc<[(Arc<str>, Amounts)]>,
     /// All other resources, as in `ports:[31000-32000]`.

@@ -1,6 +1,6 @@
 use super::{
-    Agent, AgentState, Amounts, Event, Framework, FrameworkState, Master, Offer, Role, Tally, Task,
-    Tasks, Window,
+    Agent, AgentState, Amounts, Event, Framework, FrameworkState, Master, Measured, Offer, Role,
+    Tally, Task, Tasks, Window,
 };
 use crate::time::Moment;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -85,6 +85,8 @@ pub struct Cluster {
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host. Lists of tasks need it for each task.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,
+    /// The newest measurement of each agent that has one.
+    pub(super) measured: HashMap<Arc<str>, Measured>,
     pub(super) agent_states: [u32; AgentState::ALL.len()],
     pub(super) frameworks: BTreeMap<Arc<str>, Framework>,
     pub(super) roles: BTreeMap<Arc<str>, Role>,
@@ -99,6 +101,27 @@ pub struct Cluster {
 
 /// Reading.
 impl Cluster {
+    /// What all tasks and executors of an agent really use, if it was measured.
+    #[must_use]
+    pub fn really_used_on(&self, agent_id: &str) -> Option<Amounts> {
+        let mut sum = Amounts::ZERO;
+        for used in self.measured.get(agent_id)?.values() {
+            sum += *used;
+        }
+        Some(sum)
+    }
+
+    /// What a task really uses, if it was measured. That includes other tasks of its executor.
+    #[must_use]
+    pub fn really_used_by(&self, task: &Task) -> Option<Amounts> {
+        let measured = self
+            .measured
+            .get(&task.agent_id)
+            .filter(|_| task.occupies)?;
+        let ids = (task.framework_id.clone(), Arc::from(task.executor()));
+        measured.get(&ids).copied()
+    }
+
     #[must_use]
     pub fn agent(&self, id: &str) -> Option<&Agent> {
         self.agents.get(id)
@@ -200,7 +223,9 @@ impl Cluster {
 impl Cluster {
     /// Adds an agent, or replaces the one with the same id.
     pub fn put_agent(&mut self, agent: Agent) {
+        let measured = self.measured.remove_entry(&agent.id);
         self.remove_agent(&agent.id.clone());
+        self.measured.extend(measured);
         self.agent_states[agent.state as usize] += 1;
         if agent.state != AgentState::Gone {
             self.totals.add(&agent);
@@ -212,11 +237,20 @@ impl Cluster {
     pub fn remove_agent(&mut self, id: &str) -> Option<Agent> {
         let agent = self.agents.remove(id)?;
         self.hosts.remove(id);
+        self.measured.remove(id);
         self.agent_states[agent.state as usize] -= 1;
         if agent.state != AgentState::Gone {
             self.totals.remove(&agent);
         }
         Some(agent)
+    }
+
+    /// Replaces the measurement of an agent. Unknown agents are ignored.
+    pub fn put_measured(&mut self, agent_id: &Arc<str>, measured: Option<Measured>) {
+        match measured.filter(|_| self.agents.contains_key(agent_id)) {
+            Some(measured) => self.measured.insert(Arc::clone(agent_id), measured),
+            None => self.measured.remove(agent_id),
+        };
     }
 
     /// Adds a framework, or replaces the one with the same id.

@@ -12,7 +12,7 @@ mod others;
 mod task;
 mod tasks;
 
-pub use agent::{Agent, AgentState, Executor, Volume};
+pub use agent::{Agent, AgentState, Executor, Measured, Volume};
 pub use amounts::{Amounts, milli};
 pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};

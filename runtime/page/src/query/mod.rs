@@ -20,7 +20,7 @@ mod text;
 mod value;
 
 pub use list::{Asked, Found, LIMIT, LIMIT_MAX, find};
-pub use parse::{Problem, Query};
+pub use parse::{Problem, Query, mebibytes};
 pub use text::{contains, natural, start};
 pub use value::{Field, Kind, Row, Value};
 

@@ -116,7 +116,7 @@ impl AgentRow {
             given: cluster.used_on(agent),
             offered: cluster.offered_on(&agent.id),
             free: agent.free,
-            used: agent.measured,
+            used: cluster.really_used_on(&agent.id),
             attributes: Pairs(agent.attributes.clone()),
             region: agent.region.clone(),
             zone: agent.zone.clone(),

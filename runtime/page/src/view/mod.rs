@@ -29,7 +29,7 @@ pub use role::{RoleDetail, RoleRow, role, roles};
 pub use search::{PageLink, Search, search};
 pub use task::{Run, TaskDetail, TaskRow, task, tasks};
 pub use timeline::timeline;
-pub use why::{Cause, Fit, Remedy, Shape, Stops, Why, WhyQuestion, WrongAgents};
+pub use why::{Cause, Fit, Remedy, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 
 use crate::query::{Asked, Field, Found, Problem, Row, find};
 use crate::time::Moment;

@@ -44,6 +44,9 @@ pub struct TaskDetail {
     pub agent_address: Arc<str>,
     /// Whether the agent can be asked for the task's files.
     pub agent_answers: bool,
+    /// What the task really uses, if it was measured.
+    #[serde(default)]
+    pub used: Option<crate::model::Amounts>,
     pub labels: Pairs,
     /// Oldest first.
     pub statuses: Arc<[Status]>,
@@ -245,6 +248,7 @@ pub fn task(cluster: &Cluster, framework_id: &str, task_id: &str) -> Option<Task
         executor_id: Arc::from(task.executor()),
         agent_address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
         agent_answers: agent.is_some_and(|agent| !agent.state.is_away()),
+        used: cluster.really_used_by(task),
         labels: Pairs(task.labels.clone()),
         statuses: task.statuses.clone(),
         unacknowledged_since: task.unacknowledged_since,

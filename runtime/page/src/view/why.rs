@@ -12,7 +12,7 @@ pub struct WhyQuestion {
     pub role: String,
     /// An application, or a task's id.
     pub app: String,
-    /// As in `cpus=1,mem=2048,constraint=rack:LIKE:r7`.
+    /// As in `cpus=1,mem=2g,ports=80`.
     pub shape: String,
 }
 
@@ -61,6 +61,16 @@ pub struct Remedy {
     /// Arguments for `tepui`; empty if no command helps.
     #[serde(default)]
     pub command: Vec<String>,
+}
+
+/// The arguments of `tepui VERB NAME FLAGS`. Frameworks choose the names, so one that looks like a
+/// flag is set apart.
+#[must_use]
+pub fn arguments<'a>(verb: &'a str, name: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
+    match name.starts_with('-') {
+        true => [&[verb], flags, &["--", name]].concat(),
+        false => [&[verb, name], flags].concat(),
+    }
 }
 
 /// How many tasks of one shape to place.

@@ -108,9 +108,11 @@ pub async fn read(mirror: &Mirror, place: &Place, part: Part) -> Result<Text, St
                 .data
         }
     };
+    // The agent leaves out a character that the end of the part cuts. The next part begins with it.
+    let is_exact = !text.contains(char::REPLACEMENT_CHARACTER);
     Ok(Text {
         offset,
-        length,
+        length: if is_exact { text.len() as u64 } else { length },
         size,
         text,
     })

@@ -1,17 +1,20 @@
 //! Questions that take a while to answer: why something waits, and how much more fits.
 
+mod remedies;
+mod shape;
+
 use crate::http::client;
 use crate::http::master::MasterHttp;
+use shape::{like, of_resources, of_text};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::allocator::{Cause as CoreCause, Explanation, Finding, Remedy, Wanted};
+use tepui_core::allocator::{Cause as CoreCause, Explanation, Finding, Wanted};
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::Waiting;
-use tepui_core::resources::{Quantities, Resources, Role};
+use tepui_core::resources::Role;
 use tepui_core::time::Wall;
-use tepui_page::model::{Amounts, Cluster, Family, Framework, FrameworkState, Task, TaskState};
-use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents};
+use tepui_page::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
+use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tepui_plan::fit::explain::{fit_now, in_the_way};
 use tokio::sync::Semaphore;
 
@@ -63,61 +66,24 @@ pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, Str
     });
     let (explanation, now) = explained.await.flatten().ok_or_else(lost)?;
     let explanation = explanation.ok_or("This framework has ended.")?;
-    let found: BTreeSet<&str> = explanation
-        .findings
-        .iter()
-        .map(|found| found.cause.code())
-        .collect();
-    let found: BTreeSet<&str> = found.into_iter().filter_map(words).collect();
-    // Whose turn it is matters only if there is something to offer.
-    let turn = words("C3").filter(|_| explanation.agents_ready == 0);
-    let ruled_out = explanation.ruled_out().filter_map(words);
-    let ruled_out = ruled_out.filter(|words| !found.contains(words) && Some(*words) != turn);
-    let mut ruled_out: Vec<String> = ruled_out.map(str::to_owned).collect();
-    ruled_out.dedup();
-    let wants_more = !matches!(explanation.main().cause, CoreCause::Suppressed { .. });
-    if let Some(framework) = framework.as_ref().filter(|_| !wants_more) {
-        let running = master.mirror.read(|cluster| {
-            let tasks = cluster.tasks().of_framework(&framework.id);
-            tasks
-                .filter(|task| task.state == TaskState::Running)
-                .count()
+    let is_content = matches!(explanation.main().cause, CoreCause::Suppressed { .. });
+    if let Some(framework) = framework.as_ref().filter(|_| is_content)
+        && let Some(cause) = master.mirror.read(|all| has_all(framework, all)).flatten()
+    {
+        causes.push(cause);
+        return Ok(Why {
+            asked,
+            causes,
+            ..Why::default()
         });
-        if let Some(running @ 1..) = running {
-            causes.push(Cause {
-                id: String::from("B3"),
-                stops: Stops::All,
-                text: format!(
-                    "{} wants no more offers, and {running} of its tasks run. Probably it has all \
-                     that it needs.",
-                    framework.name
-                ),
-                agents: 0,
-                remedies: Vec::new(),
-            });
-            return Ok(Why {
-                asked,
-                causes,
-                ..Why::default()
-            });
-        }
     }
     let (ready, agents) = (explanation.agents_ready, explanation.agents);
     let is_stopped = explanation.findings.iter().any(|found| found.stops_all);
     if has_shape && ready > 0 && !is_stopped {
-        let what = if newest.is_some() { "One more" } else { "It" };
-        causes.push(Cause {
-            id: String::from("G1"),
-            stops: Stops::Some,
-            text: format!("{what} would start now: {ready} of {agents} agents have room for it."),
-            agents: 0,
-            remedies: Vec::new(),
-        });
+        causes.push(would_start(newest.is_some(), ready, agents));
     } else {
-        let main = explanation.main();
-        let others = explanation.findings.iter().filter(|other| *other != main);
-        let found = std::iter::once(main).chain(others);
-        causes.extend(found.map(|found| cause(&explanation, found, now)));
+        let shown = |all: &Cluster| in_order(&explanation, framework.as_ref(), has_shape, all, now);
+        causes.extend(master.mirror.read(shown).ok_or_else(lost)?);
     }
     let offers = framework.as_ref().map(|framework| &framework.offers);
     Ok(Why {
@@ -126,9 +92,77 @@ pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, Str
             .filter(|_| newest.is_none())
             .and_then(|offers| offers.last_offered_at),
         causes,
-        ruled_out,
+        ruled_out: ruled_out(&explanation, has_shape),
         is_asking: false,
     })
+}
+
+/// The answer for a framework that suppresses offers. `None` if none of its tasks runs.
+fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
+    let tasks = cluster.tasks().of_framework(&framework.id);
+    let running = tasks.filter(|task| task.state == TaskState::Running);
+    let (name, running) = (&framework.name, running.count());
+    (running > 0).then(|| Cause {
+        id: String::from("B3"),
+        stops: Stops::All,
+        text: format!(
+            "{name} wants no more offers, and {running} of its tasks run. Probably it has all that \
+             it needs."
+        ),
+        agents: 0,
+        remedies: Vec::new(),
+    })
+}
+
+fn would_start(is_another: bool, ready: usize, agents: usize) -> Cause {
+    let what = if is_another { "One more" } else { "It" };
+    Cause {
+        id: String::from("G1"),
+        stops: Stops::Some,
+        text: format!("{what} would start now: {ready} of {agents} agents have room for it."),
+        agents: 0,
+        remedies: Vec::new(),
+    }
+}
+
+/// All findings with their remedies, the main one first.
+fn in_order(
+    explanation: &Explanation,
+    waiting: Option<&Framework>,
+    has_shape: bool,
+    cluster: &Cluster,
+    now: Wall,
+) -> Vec<Cause> {
+    let main = explanation.main();
+    // "Nothing is in the way" is no further cause.
+    let is_other = |other: &&Finding| *other != main && other.cause.code() != "G1";
+    let others = explanation.findings.iter().filter(is_other);
+    let each = std::iter::once(main).chain(others).map(|found| {
+        let all = found.remedies.iter();
+        let all = all.flat_map(|remedy| remedies::shown(remedy, waiting, cluster));
+        Cause {
+            remedies: all.collect(),
+            ..cause(explanation, found, has_shape, now)
+        }
+    });
+    each.collect()
+}
+
+/// The checks that found nothing. Without a shape, those that depend on it were not made.
+fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
+    let found = explanation.findings.iter();
+    let found: BTreeSet<&str> = found.filter_map(|one| words(one.cause.code())).collect();
+    let was_checked = |code: &&str| match *code {
+        // Whose turn it is matters only if there is something to offer.
+        "C3" => explanation.agents_ready > 0,
+        "C1" | "C2" | "D2" | "E1" | "E2" | "E3" | "E4" | "E5" => has_shape,
+        _ => true,
+    };
+    let checks = explanation.ruled_out().filter(was_checked);
+    let checks = checks.filter_map(words).filter(|one| !found.contains(one));
+    let mut checks: Vec<String> = checks.map(str::to_owned).collect();
+    checks.dedup();
+    checks
 }
 
 /// What a check that found nothing was about, in a few words.
@@ -154,14 +188,8 @@ fn words(code: &str) -> Option<&'static str> {
     })
 }
 
-fn cause(explanation: &Explanation, found: &Finding, now: Wall) -> Cause {
-    let remedies = found
-        .remedies
-        .iter()
-        .map(|remedy| tepui_page::view::Remedy {
-            text: remedy.to_string(),
-            command: command(remedy),
-        });
+/// A finding, without its remedies.
+fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall) -> Cause {
     Cause {
         id: found.cause.code().to_owned(),
         stops: match found.stops_all {
@@ -169,7 +197,7 @@ fn cause(explanation: &Explanation, found: &Finding, now: Wall) -> Cause {
             false => Stops::Some,
         },
         text: match found.cause {
-            CoreCause::Filtered { .. } => format!(
+            CoreCause::Filtered { .. } if !has_shape => format!(
                 "{} Schedulers refuse offers that are too small for their tasks: ask with --shape \
                  whether that is so.",
                 explanation.sentence(found, now)
@@ -177,29 +205,7 @@ fn cause(explanation: &Explanation, found: &Finding, now: Wall) -> Cause {
             _ => explanation.sentence(found, now),
         },
         agents: found.agents,
-        remedies: remedies.collect(),
-    }
-}
-
-/// The arguments of `tepui` that do it. Empty if no command can.
-fn command(remedy: &Remedy) -> Vec<String> {
-    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-    match remedy {
-        Remedy::Reactivate { agents } => {
-            let ids = agents.iter().map(|id| id.as_str());
-            words(&["reactivate"].into_iter().chain(ids).collect::<Vec<_>>())
-        }
-        Remedy::RaiseLimits { role, to } => {
-            let limits = to
-                .iter()
-                .map(|(name, limit)| format!("{name}={}", limit.to_f64()));
-            let limits = limits.collect::<Vec<_>>().join(",");
-            words(&["quota", "set", role.as_str(), "--limit", &limits])
-        }
-        Remedy::SetWeight { role, to } => {
-            words(&["weights", "set", role.as_str(), &to.to_f64().to_string()])
-        }
-        _ => Vec::new(),
+        remedies: Vec::new(),
     }
 }
 
@@ -218,8 +224,11 @@ fn understand(cluster: &Cluster, question: &WhyQuestion) -> Result<Understood, S
         (role, _) => role,
     };
     let wanted = match question.shape.as_str() {
-        // It probably waits for more of the same.
+        // Unless it says what it waits for, that is probably more of the same.
         "" => framework.and_then(|framework| {
+            if !framework.asks_for.is_empty() {
+                return of_resources(&framework.asks_for).ok();
+            }
             let tasks = cluster.tasks().of_framework(&framework.id);
             let newest = tasks.max_by_key(|task| task.changed_at);
             newest.map(like)
@@ -331,7 +340,9 @@ fn state_of(task: &Task) -> Cause {
     let remedies = match task.state.family() {
         Family::Bad => vec![tepui_page::view::Remedy {
             text: String::from("Read what it wrote last."),
-            command: ["logs", id, "--stderr"].map(str::to_owned).to_vec(),
+            command: (arguments("logs", id, &["--stderr"]).into_iter())
+                .map(str::to_owned)
+                .collect(),
         }],
         _ => Vec::new(),
     };
@@ -342,56 +353,6 @@ fn state_of(task: &Task) -> Cause {
         agents: 0,
         remedies,
     }
-}
-
-fn like(task: &Task) -> Wanted {
-    let Amounts {
-        cpus,
-        gpus,
-        mem,
-        disk,
-    } = task.resources;
-    let mut amounts = Quantities::default();
-    for (name, milli) in [("cpus", cpus), ("gpus", gpus), ("mem", mem), ("disk", disk)] {
-        if milli > 0 {
-            amounts.add_milli(&Arc::from(name), milli);
-        }
-    }
-    Wanted {
-        amounts,
-        more_ports: task.ports.len() as u64,
-        ..Wanted::default()
-    }
-}
-
-/// A shape such as `cpus=1,mem=2048`.
-fn of_text(text: &str) -> Result<Wanted, String> {
-    let (mut list, mut models) = (Vec::new(), Vec::new());
-    for part in text.split(',') {
-        match part.split_once('=') {
-            Some(("model", names)) => models.extend(names.split('|').map(str::to_owned)),
-            Some((name @ ("cpus" | "gpus" | "mem" | "disk"), value)) => {
-                list.push(format!("{name}:{value}"));
-            }
-            Some(("ports", ports)) => {
-                let ranges: Vec<String> = ports
-                    .split('|')
-                    .map(|port| format!("{port}-{port}"))
-                    .collect();
-                list.push(format!("ports:[{}]", ranges.join(",")));
-            }
-            _ => {
-                let hint = "write for example cpus=1,mem=2048,gpus=1,model=A100";
-                return Err(format!("'{part}' is not understood: {hint}."));
-            }
-        }
-    }
-    let resources = Resources::parse(&list.join(";"), &Role::any());
-    let resources = resources.map_err(|error| format!("{error}."))?;
-    Ok(Wanted {
-        gpu_models: models,
-        ..Wanted::exactly(&resources)
-    })
 }
 
 /// Each question reads the whole state, and needs a thread until it is answered.

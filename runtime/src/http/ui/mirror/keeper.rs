@@ -7,6 +7,7 @@ use super::{Mirror, Update};
 use crate::http::master::MasterHttp;
 use crate::http::ui::disks::Disks;
 use crate::http::ui::now;
+use crate::http::ui::usage::Usage;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -50,6 +51,7 @@ pub struct Keeper {
     /// is no news for others, so these are read again.
     awaiting: BTreeSet<(FrameworkId, TaskId)>,
     disks: Disks,
+    usage: Usage,
 }
 
 impl Keeper {
@@ -66,6 +68,7 @@ impl Keeper {
             seen: 0,
             awaiting: BTreeSet::new(),
             disks: Disks::default(),
+            usage: Usage::default(),
         }
     }
 
@@ -444,6 +447,7 @@ impl Keeper {
             forgotten,
         } = settled;
         self.disks.describe(&mut masters);
+        self.update.agents += self.usage.update(cluster);
         let is_new = cluster.masters != masters || cluster.maintenance != maintenance;
         (cluster.masters, cluster.maintenance) = (masters, maintenance);
         let are_new = !roles.iter().eq(cluster.roles().values());

@@ -45,7 +45,7 @@ struct Shared {
     is_all_wanted: AtomicBool,
     /// Whether what changed is being read.
     is_reading: AtomicBool,
-    /// How often somebody wanted that.
+    /// How often a reader requested that.
     wanted: AtomicU64,
     /// Up to which of these wishes it was read.
     reads: watch::Sender<u64>,

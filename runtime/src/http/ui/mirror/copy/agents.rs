@@ -99,7 +99,6 @@ fn described(info: &AgentInfo, texts: &mut Texts) -> Agent {
         registered_at: Moment(0),
         total: Amounts::ZERO,
         free: Amounts::ZERO,
-        measured: None,
         reserved: Arc::default(),
         others: texts.share(""),
         executors: Arc::default(),

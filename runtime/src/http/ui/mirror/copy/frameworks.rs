@@ -1,14 +1,16 @@
 //! Frameworks and their offers, as pages show them.
 
 use super::{Texts, amounts, moment, short};
+use crate::http::ui::ASKS_FOR_LABEL;
 use std::sync::Arc;
 use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
 use tepui_core::model::{FrameworkInfo, Offer};
 use tepui_core::time::Wall;
-use tepui_mesos::convert::framework::capabilities_to_v1;
+use tepui_mesos::convert::framework::{capabilities_to_v1, to_v1};
 use tepui_page::model::{
     self, Amounts, Cluster, Framework, FrameworkState, OfferHistory, PastOffer,
 };
+use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND, span};
 
 /// A framework, without its offers.
@@ -99,6 +101,8 @@ fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
         principal: texts.share(short(info.principal.as_deref().unwrap_or_default())),
         hostname: texts.share(short(&info.hostname)),
         webui_url: texts.share(short(info.webui_url.as_deref().unwrap_or_default())),
+        asks_for: texts.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
+        api: label(info, Api::LABEL).and_then(|name| Api::named(&name)),
         roles,
         suppressed: Arc::default(),
         capabilities,
@@ -108,6 +112,12 @@ fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
         ends_at: None,
         offers: OfferHistory::default(),
     }
+}
+
+fn label(info: &FrameworkInfo, key: &str) -> Option<String> {
+    let mut labels = to_v1(info).labels?.labels.into_iter();
+    let label = labels.find(|label| label.key.as_deref() == Some(key));
+    label?.value
 }
 
 /// An offer that a framework has not answered. `since` is when it was seen first.

@@ -1,0 +1,50 @@
+//! Whether other agents have room for the tasks of those that are drained.
+
+use crate::html::{cpus, mib};
+use crate::model::{Agent, AgentState, Amounts, Cluster};
+use std::collections::{BTreeSet, HashMap};
+
+/// Compares `used`, the resources of the tasks on `drained`, with the room on other agents.
+pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) -> Vec<String> {
+    let room = room(drained, cluster);
+    let mut sentences = vec![format!(
+        "They use {} CPUs and {}. Free on other agents: {} CPUs and {}.",
+        cpus(used.cpus).0,
+        mib(used.mem).0,
+        cpus(room.cpus).0,
+        mib(room.mem).0
+    )];
+    if !used.without(&room).is_zero() {
+        sentences.push(String::from("That is too little: some of them will wait."));
+    }
+    sentences
+}
+
+/// What is free or offered on the other agents in use, and not reserved for unrelated roles.
+fn room(drained: &[&Agent], cluster: &Cluster) -> Amounts {
+    let drained: BTreeSet<&str> = drained.iter().map(|agent| &*agent.id).collect();
+    let mut roles = BTreeSet::new();
+    let mut in_use: HashMap<(&str, &str), Amounts> = HashMap::new();
+    for task in cluster.tasks().iter().filter(|task| task.occupies) {
+        if drained.contains(&*task.agent_id) {
+            roles.insert(&*task.role);
+        }
+        *in_use.entry((&task.agent_id, &task.role)).or_default() += task.resources;
+    }
+    let mut room = Amounts::ZERO;
+    for agent in cluster.agents().values() {
+        if agent.state != AgentState::InUse || drained.contains(&*agent.id) {
+            continue;
+        }
+        let mut free = agent.free;
+        free += cluster.offered_on(&agent.id);
+        for (role, reserved) in agent.reserved.iter() {
+            if !roles.contains(&**role) {
+                let used = in_use.get(&(&*agent.id, &**role));
+                free = free.without(&reserved.without(used.unwrap_or(&Amounts::ZERO)));
+            }
+        }
+        room += free;
+    }
+    room
+}

@@ -1,0 +1,65 @@
+//! What would help, with the names that people use and with commands to paste.
+
+use tepui_core::allocator::Remedy;
+use tepui_page::model::{Cluster, Framework};
+use tepui_page::view;
+
+/// One remedy of the allocator, as one or several that a command each carries out. `waiting` is the
+/// framework that was asked about.
+pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) -> Vec<view::Remedy> {
+    let with = |text: String, words: &[&str]| view::Remedy {
+        text,
+        command: words.iter().map(|word| (*word).to_owned()).collect(),
+    };
+    let one = |words: &[&str]| vec![with(remedy.to_string(), words)];
+    match remedy {
+        Remedy::Reactivate { agents } => {
+            let ids = agents.iter().map(|id| id.as_str());
+            one(&["reactivate"].into_iter().chain(ids).collect::<Vec<_>>())
+        }
+        Remedy::RaiseLimits { role, to } => {
+            let limits = listed(to.iter().map(|(name, limit)| (&**name, limit.to_f64())));
+            one(&["quota", "set", role.as_str(), "--limit", &limits])
+        }
+        Remedy::LowerGuarantees { roles } => {
+            let each = roles.iter().map(|(role, to)| {
+                let amounts = ["cpus", "mem", "disk", "gpus"].into_iter();
+                let amounts = listed(amounts.map(|name| (name, to.milli(name) as f64 / 1e3)));
+                let text = format!("Lower the guarantee of role {role} to what it has.");
+                with(
+                    text,
+                    &["quota", "set", role.as_str(), "--guarantee", &amounts],
+                )
+            });
+            each.collect()
+        }
+        Remedy::SetWeight { role, to } => {
+            one(&["weights", "set", role.as_str(), &to.to_f64().to_string()])
+        }
+        Remedy::Rescind { frameworks } => {
+            let each = frameworks.iter().map(|id| {
+                let name = cluster.framework(id.as_str());
+                let name = name.map_or(id.as_str(), |framework| &*framework.name);
+                let text = format!("Take back the offers of {name}, or set --offer_timeout.");
+                // To name one offer is enough: the leader takes back all of its framework.
+                let offers = cluster.offers().values();
+                let held = offers.filter(|offer| *offer.framework_id == *id.as_str());
+                match held.min_by_key(|offer| (offer.since, &offer.id)) {
+                    Some(offer) => with(text, &["rescind", &offer.id]),
+                    None => with(text, &[]),
+                }
+            });
+            each.collect()
+        }
+        Remedy::ForgetFilters => match waiting {
+            Some(framework) => one(&["forget-filters", &framework.id]),
+            None => one(&[]),
+        },
+        _ => one(&[]),
+    }
+}
+
+fn listed<'a>(amounts: impl Iterator<Item = (&'a str, f64)>) -> String {
+    let each = amounts.map(|(name, amount)| format!("{name}={amount}"));
+    each.collect::<Vec<_>>().join(",")
+}

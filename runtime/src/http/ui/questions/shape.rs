@@ -1,0 +1,67 @@
+//! What one task needs, as the allocator is asked about it.
+
+use std::sync::Arc;
+use tepui_core::allocator::Wanted;
+use tepui_core::resources::{Quantities, Resources, Role};
+use tepui_page::model::{Amounts, Task};
+use tepui_page::query::mebibytes;
+
+const EXAMPLE: &str = "write for example cpus=1,mem=2g,gpus=1,model=A100,ports=80|443";
+
+/// As much as this task has.
+pub fn like(task: &Task) -> Wanted {
+    let Amounts {
+        cpus,
+        gpus,
+        mem,
+        disk,
+    } = task.resources;
+    let mut amounts = Quantities::default();
+    for (name, milli) in [("cpus", cpus), ("gpus", gpus), ("mem", mem), ("disk", disk)] {
+        if milli > 0 {
+            amounts.add_milli(&Arc::from(name), milli);
+        }
+    }
+    Wanted {
+        amounts,
+        more_ports: task.ports.len() as u64,
+        ..Wanted::default()
+    }
+}
+
+/// Resources as Mesos writes them, such as `cpus:1;mem:2048`.
+pub fn of_resources(text: &str) -> Result<Wanted, String> {
+    let resources = Resources::parse(text, &Role::any());
+    let resources = resources.map_err(|error| format!("{error}."))?;
+    Ok(Wanted::exactly(&resources))
+}
+
+/// A shape such as `cpus=1,mem=2048`.
+pub fn of_text(text: &str) -> Result<Wanted, String> {
+    let (mut list, mut models) = (Vec::new(), Vec::new());
+    for part in text.split(',') {
+        let wrong = || format!("'{part}' is not understood: {EXAMPLE}.");
+        match part.split_once('=').ok_or_else(wrong)? {
+            ("model", names) => models.extend(names.split('|').map(str::to_owned)),
+            (name @ ("cpus" | "gpus"), value) => list.push(format!("{name}:{value}")),
+            (name @ ("mem" | "disk"), value) => {
+                list.push(format!("{name}:{}", mebibytes(value).ok_or_else(wrong)?));
+            }
+            ("ports", ports) => {
+                let ranges = ports.split('|').map(|port| format!("{port}-{port}"));
+                list.push(format!("ports:[{}]", ranges.collect::<Vec<_>>().join(",")));
+            }
+            ("constraint", _) => {
+                return Err(String::from(
+                    "Schedulers apply constraints, masters do not. Ask the page Capacity or \
+                     `tepui plan fit` about this shape.",
+                ));
+            }
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(Wanted {
+        gpu_models: models,
+        ..of_resources(&list.join(";"))?
+    })
+}
