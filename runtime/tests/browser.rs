@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use support::cluster::Cluster;
 use support::framework::{Framework, amount, task};
+use support::{Running, free_ports, tepui, until};
 use tepui_page::routes::{Method, ROUTES};
 
 /// The scripts also read this file.
@@ -67,6 +68,34 @@ fn launch(cluster: &Cluster) -> Framework {
     shop
 }
 
+/// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
+/// tasks.
+fn schedule(cluster: &Cluster) -> [Running; 2] {
+    let (folder, leader) = (cluster.folder.path(), cluster.leader());
+    let running = [("service", "apps"), ("cron", "jobs")].map(|(scheduler, list)| {
+        let mut command = tepui();
+        command.arg(scheduler);
+        command.arg(format!("--master={}", cluster.masters.join(",")));
+        command.arg(format!("--http_port={}", free_ports(1)[0]));
+        let running = Running::start(&mut command, &folder.join(format!("{scheduler}.log")));
+        until("the scheduler answers", || {
+            cluster.get(leader, &format!("/tepui/v1/{list}"))?["total"].as_u64()
+        });
+        running
+    });
+    let hostile = "</textarea><img src=x onerror=window.hit=1>";
+    for definition in [
+        json!({ "id": "/store/web", "cmd": hostile, "cpus": 64 }),
+        json!({ "name": "export", "command": hostile, "schedule": "R/2100-01-01T02:00:00Z/PT6H" }),
+        json!({ "name": "report", "command": hostile, "parents": ["export"] }),
+    ] {
+        let file = folder.join("definition.json");
+        std::fs::write(&file, definition.to_string()).unwrap();
+        cluster.says(leader, &["run", file.to_str().unwrap(), "--no-wait"]);
+    }
+    running
+}
+
 /// Runs a script, and kills or starts masters when it asks for that.
 fn run(script: &str, cluster: &mut Cluster, about: &Value) {
     let mut node = Command::new("node")
@@ -111,7 +140,12 @@ fn operators_find_and_do_everything_in_a_browser() {
         "framework": shop.id,
         "routes": routes.map(|route| route.path).collect::<Vec<_>>(),
     });
+    let schedulers = schedule(&cluster);
     run("pages.mjs", &mut cluster, &about);
+    drop(schedulers);
+    for name in ["marathon", "chronos"] {
+        cluster.says(cluster.leader(), &["teardown", name, "--yes"]);
+    }
     run("hostile.mjs", &mut cluster, &about);
     run("steer.mjs", &mut cluster, &about);
 }

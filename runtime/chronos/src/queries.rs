@@ -104,8 +104,12 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let offset = parameter(asked, "offset", 0, usize::MAX)?;
     let limit = parameter(asked, "limit", 1_000, 10_000)?;
     let part = asked.get("name").unwrap_or_default().to_owned();
+    let last = asked.get("status").unwrap_or_default().to_owned();
     let read = move |jobs: &Jobs, now: Now| {
-        let is_chosen = |one: &&Arc<JobStatus>| one.job().name.as_str().contains(&part);
+        let is_chosen = |one: &&Arc<JobStatus>| {
+            let has_status = last.is_empty() || status::last_result(one) == last;
+            has_status && one.job().name.as_str().contains(&part)
+        };
         let chosen: Vec<_> = jobs.jobs().filter(is_chosen).collect();
         let page = chosen.iter().skip(offset).take(limit);
         let page = page.map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));

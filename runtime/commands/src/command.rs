@@ -1,14 +1,16 @@
 //! The commands, as the command line names them.
 
+use crate::act::schedulers as scheduled;
 use crate::act::{agents as change, maintenance, others, roles as quota};
 use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
-use crate::things::{agents, frameworks, masters, offers, roles, tasks};
+use crate::things::{agents, frameworks, masters, offers, roles, schedulers, tasks};
 use crate::world::Surroundings;
 use crate::{check, completion, events, files, logs, program, raw, search, status, top, why};
 use clap::Subcommand;
 use tepui_page::act::Act;
+use tepui_page::schedulers::Change;
 
 /// The daily commands of operators.
 #[derive(Clone, Debug, Subcommand)]
@@ -16,6 +18,14 @@ use tepui_page::act::Act;
 pub enum Command {
     /// Show what is wrong, who leads, and what is used.
     Status(Box<status::Flags>),
+    /// List the apps of `tepui service`; or show everything about one.
+    #[command(alias = "app")]
+    Apps(Box<schedulers::Apps>),
+    /// List the jobs of `tepui cron`; or show everything about one. Times are in UTC.
+    #[command(alias = "job")]
+    Jobs(Box<schedulers::Jobs>),
+    #[command(flatten)]
+    Scheduled(Scheduled),
     /// List tasks, running or ended; or show everything about one.
     #[command(alias = "task")]
     Tasks(Box<tasks::Flags>),
@@ -46,6 +56,7 @@ pub enum Command {
     /// Show the output of a task, or of all instances of an application together.
     Logs(Box<logs::Flags>),
     /// List the files of a task.
+    #[command(visible_alias = "files")]
     Ls(Box<files::List>),
     /// Show a file of a task.
     Cat(Box<files::Show>),
@@ -91,6 +102,56 @@ pub enum Command {
     Man(program::Manual),
 }
 
+/// The commands that change apps and jobs.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Scheduled {
+    /// Create or change an app, a group or a job from a file; or run a job or a command now.
+    Run(Box<scheduled::run::Flags>),
+    /// Set the number of an app's instances.
+    Scale(Box<scheduled::Scale>),
+    /// Replace all instances of an app, as its upgrade strategy allows.
+    Restart(Box<scheduled::OfApp>),
+    /// Take back the last change of an app.
+    Rollback(Box<scheduled::Rollback>),
+    /// Remove an app or a job, and end its tasks.
+    Destroy(Box<scheduled::Destroy>),
+    /// Start no new runs of a job.
+    Disable(Box<scheduled::OfJob>),
+    /// Start the runs of a disabled job again.
+    Enable(Box<scheduled::OfJob>),
+    /// End the open runs of a job, without retries.
+    Abort(Box<scheduled::OfJob>),
+}
+
+impl Scheduled {
+    fn to(&self) -> &To {
+        let common = match self {
+            Scheduled::Run(flags) => &flags.common,
+            Scheduled::Scale(flags) => &flags.of.common,
+            Scheduled::Restart(flags) => &flags.common,
+            Scheduled::Rollback(flags) => &flags.of.common,
+            Scheduled::Destroy(flags) => &flags.of.common,
+            Scheduled::Disable(flags) | Scheduled::Enable(flags) | Scheduled::Abort(flags) => {
+                &flags.common
+            }
+        };
+        &common.of.to
+    }
+
+    fn run(&self, at: &mut Session<'_, '_>) -> Result<(), Failure> {
+        match self {
+            Scheduled::Run(flags) => scheduled::run::run(at, flags),
+            Scheduled::Scale(flags) => scheduled::scale(at, flags),
+            Scheduled::Restart(flags) => scheduled::restart(at, flags),
+            Scheduled::Rollback(flags) => scheduled::rollback(at, flags),
+            Scheduled::Destroy(flags) => scheduled::destroy(at, flags),
+            Scheduled::Disable(one) => scheduled::of_job(at, one, |job| Change::Disable { job }),
+            Scheduled::Enable(one) => scheduled::of_job(at, one, |job| Change::Enable { job }),
+            Scheduled::Abort(one) => scheduled::of_job(at, one, |job| Change::Abort { job }),
+        }
+    }
+}
+
 /// Runs a command and returns the exit code of the process.
 pub fn run(command: &Command, around: &mut Surroundings<'_>) -> u8 {
     if let Command::Check(flags) = command {
@@ -124,6 +185,9 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
     }
     match command {
         Command::Status(flags) => with(around, &flags.to, |at| status::run(at, flags)),
+        Command::Apps(flags) => with(around, &flags.of.to, |at| schedulers::apps(at, flags)),
+        Command::Jobs(flags) => with(around, &flags.of.to, |at| schedulers::jobs(at, flags)),
+        Command::Scheduled(command) => with(around, command.to(), |at| command.run(at)),
         Command::Tasks(flags) => with(around, &flags.to, |at| tasks::run(at, flags)),
         Command::Agents(flags) => with(around, &flags.to, |at| agents::run(at, flags)),
         Command::Frameworks(flags) => with(around, &flags.to, |at| frameworks::run(at, flags)),

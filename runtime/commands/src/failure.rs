@@ -36,7 +36,8 @@ Exit codes:
   124  the time of --timeout is over
   130  ended by ctrl-C
   141  the reader of the output closed it
-Other codes: `execute` and `exec` end with their command's code, `check` with those of Nagios.";
+Other codes: `execute`, `exec` and `run` end with their command's code,
+`check` with those of Nagios.";
 
 /// Why a command ends.
 #[derive(Clone, Debug, PartialEq, Eq)]

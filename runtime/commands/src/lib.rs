@@ -50,5 +50,6 @@ mod world;
 
 pub use command::{Command, run};
 pub use failure::{EXIT_CODES, code};
+pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;
 pub use world::{Reply, Request, Screen, Surroundings, Unreachable, World};

@@ -13,7 +13,7 @@ use tepui_page::view::{FrameworkRow, RoleRow, Stops, TaskRow, Why, WhyQuestion};
 /// Flags of `tepui why`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A framework, a role, an application or a task. The flags say which, if several have the
+    /// A framework, a role, an app, a job or a task. The flags say which, if several have the
     /// name.
     name: Option<String>,
     /// A framework's name or id.
@@ -25,7 +25,7 @@ pub struct Flags {
     /// An application, or a task's id.
     #[arg(long)]
     app: Option<String>,
-    /// What a task would need, as in cpus=1,mem=2048,constraint=rack:LIKE:r7.
+    /// What a task would need, as in cpus=1,mem=2g,gpus=1,model=A100,ports=80.
     #[arg(long)]
     shape: Option<String>,
     /// Write one JSON object, and nothing else.
@@ -38,7 +38,11 @@ pub struct Flags {
 /// Finds out what kind of thing has the name.
 fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failure> {
     let count = |session: &mut Session<'_, '_>, list: &str, field: &str| {
-        let filter = term(field, '=', name);
+        let mut filter = term(field, '=', name);
+        if list == "frameworks" {
+            // An ended framework waits for nothing. Its tasks may have the same name.
+            filter.push_str(" state:live");
+        }
         let asked = Asked {
             filter: &filter,
             limit: 1,
@@ -77,6 +81,14 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
 }
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    // A scheduler has the reasons that the master lacks: constraints, delays, health, schedules.
+    let others = [&flags.framework, &flags.role, &flags.app, &flags.shape];
+    if let Some(name) = &flags.name
+        && others.iter().all(|flag| flag.is_none())
+        && crate::things::schedulers::why(session, name, flags.json)?
+    {
+        return Ok(());
+    }
     let mut question = match &flags.name {
         Some(name) => named(session, name)?,
         None => WhyQuestion::default(),

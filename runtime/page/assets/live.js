@@ -4,6 +4,7 @@
 import { adjust, show } from "./times.js";
 
 const AGAIN_MS = 1000;
+const POLL_MS = 3000;
 
 /** @typedef {{ createHTML(text: string): string }} Policy */
 /** @type {Policy} */
@@ -165,6 +166,8 @@ export function start() {
   // Forms and results stay as the reader saw them.
   if (!document.querySelector("main [data-live]")) return;
   listen();
+  // The stream does not report what only a scheduler stores, such as health and definitions.
+  if (document.querySelector("[data-poll]")) setInterval(() => document.hidden || refresh(), POLL_MS);
   document.addEventListener("visibilitychange", () => {
     if (!document.hidden) {
       refresh();

@@ -5,7 +5,7 @@ const old = /^#\/(agents|frameworks)\/([^/?]+)/.exec(location.hash);
 if (old) location.replace(`/ui/${old[1]}/${old[2]}`);
 
 const modules = ["./settings.js", "./times.js", "./keys.js", "./search.js", "./map.js", "./tail.js",
-  "./live.js"];
+  "./editor.js", "./live.js"];
 for (const name of modules) {
   import(name).then((module) => module.start()).catch((error) => console.error(name, error));
 }

@@ -121,6 +121,12 @@ fn serve(world: &World, mut stream: TcpStream) -> Option<()> {
         given: None,
     };
     let mut answered = answer(&cluster, &request);
+    let mut replies = Vec::new();
+    while let Answer::Needs(Need::Calls(calls)) = &answered {
+        replies.extend(calls.calls.iter().map(|call| Ok(sample::reply(call))));
+        let given = Some(&Given::Replies(replies.clone()));
+        answered = answer(&cluster, &Request { given, ..request });
+    }
     let result;
     if let Answer::Needs(need) = &answered {
         if matches!(need, Need::Stream { .. }) {

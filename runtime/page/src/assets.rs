@@ -28,9 +28,11 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 const ALL: &[Asset] = assets! {
     "style.css": "text/css; charset=utf-8",
+    "schedulers.css": "text/css; charset=utf-8",
     "icon.svg": "image/svg+xml",
     "theme.js": SCRIPT,
     "main.js": SCRIPT,
+    "editor.js": SCRIPT,
     "keys.js": SCRIPT,
     "live.js": SCRIPT,
     "map.js": SCRIPT,

@@ -12,6 +12,7 @@
 //! | [`query`] | filters, order and paging of lists; one language for pages, API and command line |
 //! | [`faults`] | the conditions that need an operator |
 //! | [`view`] | what each page shows, as data; pages and JSON are written from it |
+//! | [`schedulers`] | apps and jobs, read and changed through their schedulers' APIs |
 //! | `pages`, `templates/` | the same as HTML |
 //! | `assets/` | scripts and style, embedded into the program |
 //! | [`routes`] | every address, with the right that it needs |
@@ -33,9 +34,11 @@ pub mod query;
 pub mod rights;
 pub mod routes;
 pub mod sample;
+pub mod schedulers;
 pub mod time;
 pub mod view;
 
 pub use answer::{
     Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Text, answer,
 };
+pub use html::link::encoded;

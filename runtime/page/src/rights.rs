@@ -37,6 +37,11 @@ pub enum Verb {
     UpdateMaintenanceSchedules,
     StartMaintenances,
     StopMaintenances,
+    ViewApps,
+    UpdateApps,
+    ViewJobs,
+    UpdateJobs,
+    RunJobs,
 }
 
 impl Verb {
@@ -65,6 +70,11 @@ impl Verb {
             Verb::UpdateMaintenanceSchedules => "update_maintenance_schedules",
             Verb::StartMaintenances => "start_maintenances",
             Verb::StopMaintenances => "stop_maintenances",
+            Verb::ViewApps => "view_apps",
+            Verb::UpdateApps => "update_apps",
+            Verb::ViewJobs => "view_jobs",
+            Verb::UpdateJobs => "update_jobs",
+            Verb::RunJobs => "run_jobs",
         }
     }
 }
@@ -83,6 +93,8 @@ pub enum Object {
     Role(String),
     Offer(String),
     Machine(String),
+    App(String),
+    Job(String),
 }
 
 impl fmt::Display for Object {
@@ -98,6 +110,8 @@ impl fmt::Display for Object {
             Object::Role(name) => write!(f, "role {name}"),
             Object::Offer(id) => write!(f, "offer {id}"),
             Object::Machine(host) => write!(f, "machine {host}"),
+            Object::App(id) => write!(f, "app {id}"),
+            Object::Job(name) => write!(f, "job {name}"),
         }
     }
 }

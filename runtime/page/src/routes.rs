@@ -2,6 +2,7 @@
 //! `/tepui/v1`.
 
 use crate::answer::{Answer, Context, Refusal};
+use crate::pages::schedulers::{apps, change, define, jobs};
 use crate::pages::{act, agents, files, frameworks, map, others, overview, roles, tasks, why};
 use crate::rights::{Object, Verb};
 
@@ -48,6 +49,13 @@ const fn get(
 }
 
 impl Route {
+    const fn posted(self) -> Route {
+        Route {
+            method: Method::Post,
+            ..self
+        }
+    }
+
     /// Whether any master can answer, also while none leads.
     #[must_use]
     pub fn is_known_without_leader(&self) -> bool {
@@ -102,6 +110,20 @@ pub const ROUTES: &[Route] = &[
     ),
     get("masters", Verb::ViewMasters, all, others::masters),
     get("timeline", Verb::ViewTimeline, all, others::timeline),
+    get("apps", Verb::ViewApps, all, apps::list),
+    get("apps/*", Verb::ViewApps, app, apps::one),
+    get("deployments", Verb::ViewApps, all, apps::deployments),
+    get("jobs", Verb::ViewJobs, all, jobs::list),
+    get("jobs/*", Verb::ViewJobs, job, jobs::one),
+    get("calendar", Verb::ViewJobs, all, jobs::calendar),
+    get("graph", Verb::ViewJobs, all, jobs::graph),
+    // These also ask for the right to make the change that they describe or make.
+    get("define/app", Verb::ViewApps, app, define::app),
+    get("define/app", Verb::ViewApps, app, define::app).posted(),
+    get("define/job", Verb::ViewJobs, job, define::job),
+    get("define/job", Verb::ViewJobs, job, define::job).posted(),
+    get("change", Verb::ViewCluster, all, change::change),
+    get("change", Verb::ViewCluster, all, change::change).posted(),
     // Both also ask for the right to make the change itself, for each thing that it names.
     get("act", Verb::ViewCluster, all, act::form),
     Route {
@@ -128,6 +150,22 @@ fn agent(context: &Context<'_>) -> Object {
 
 fn framework(context: &Context<'_>) -> Object {
     Object::Framework(context.name(0).to_string())
+}
+
+/// The app in the path, or else in the query.
+fn app(context: &Context<'_>) -> Object {
+    match (context.name(0), context.parameters.get("app")) {
+        ("", "") => Object::All,
+        ("", id) | (id, _) => Object::App(crate::schedulers::absolute(id)),
+    }
+}
+
+/// The job in the path, or else in the query.
+fn job(context: &Context<'_>) -> Object {
+    match (context.name(0), context.parameters.get("job")) {
+        ("", "") => Object::All,
+        ("", name) | (name, _) => Object::Job(name.to_string()),
+    }
 }
 
 fn role(context: &Context<'_>) -> Object {

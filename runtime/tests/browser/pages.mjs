@@ -61,6 +61,16 @@ async function addresses() {
     maintenance: "/maintenance",
     masters: "/masters",
     timeline: "/timeline",
+    apps: "/apps",
+    "apps/*": "/apps/store%2Fweb",
+    deployments: "/deployments",
+    jobs: "/jobs",
+    "jobs/*": "/jobs/export",
+    calendar: "/calendar?from=2100-01-01",
+    graph: "/graph",
+    "define/app": "/define/app?app=/store/web",
+    "define/job": "/define/job",
+    change: "/change?do=destroy&app=/store/web",
     ...Object.fromEntries(
       Object.entries(acts).map(([name, fields]) => [`act ${name}`, `/act?do=${name}&${fields}`]),
     ),
@@ -114,6 +124,22 @@ async function walk(browser, left) {
   }
 }
 
+/** Each side of the editor follows the other, and its form leads to the new job. */
+async function edit(browser) {
+  const page = await open(browser);
+  await page.goto(at(master, "/define/job"));
+  await page.waitForLoadState("networkidle");
+  await page.fill("[name=name]", "typed");
+  await page.fill("[name=schedule]", "R/2100-01-01T02:30:00Z/P1D");
+  await page.waitForSelector("[data-next]:has-text('2100-01-02T02:30')");
+  const job = JSON.parse(await page.inputValue("[name=definition]"));
+  await page.fill("[name=definition]", JSON.stringify({ ...job, command: "date" }));
+  await page.waitForFunction(() => document.querySelector("[name=command]").value === "date");
+  await page.click("text=Review…");
+  await page.click("button:text-is('Create')");
+  await page.waitForSelector("h1:text-is('typed')");
+}
+
 await run(async (browser) => {
   const all = await addresses();
   for (const route of cluster.routes ?? []) {
@@ -121,4 +147,5 @@ await run(async (browser) => {
   }
   const left = Object.entries(all).entries();
   await Promise.all([1, 2, 3].map(() => walk(browser, left)));
+  await edit(browser);
 });

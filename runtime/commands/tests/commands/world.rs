@@ -12,10 +12,10 @@ use tepui_commands::{
 use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller, DenyAll, Policy};
 use tepui_page::routes::Method;
-use tepui_page::sample;
 use tepui_page::time::Moment;
 use tepui_page::view::{Cause, Remedy, Stops, Why, WhyQuestion};
 use tepui_page::{Answer, Entry, Given, Need, Part, Text, answer};
+use tepui_page::{sample, schedulers};
 
 /// The command line of the real program, as far as this package has it.
 #[derive(Debug, Parser)]
@@ -86,6 +86,8 @@ pub struct Fake {
     /// What happens while a command sleeps, with the number of the pause.
     pub on_sleep: Option<fn(&mut Fake, usize)>,
     pub sleeps: usize,
+    /// How the schedulers of apps and jobs answer.
+    pub scheduler: fn(&schedulers::Call) -> schedulers::Reply,
     /// What the user types into the whole terminal, if there is one.
     pub keys: Option<VecDeque<Vec<u8>>>,
 }
@@ -110,6 +112,7 @@ impl Fake {
             has_files: true,
             on_sleep: None,
             sleeps: 0,
+            scheduler: sample::reply,
             keys: None,
         }
     }
@@ -120,6 +123,15 @@ impl Fake {
                 self.acts
                     .push(serde_json::to_string(&act).expect("it has only texts as keys"));
                 Given::Acted(Ok("Done.".to_string()))
+            }
+            Need::Calls(calls) => {
+                let changes = calls.calls.iter().filter(|call| call.done.is_some());
+                let sent =
+                    changes.map(|call| format!("{} {} {}", call.method, call.path, call.body));
+                self.acts
+                    .extend(sent.map(|line| line.trim_end().to_string()));
+                let replies = calls.calls.iter().map(|call| Ok((self.scheduler)(call)));
+                Given::Replies(replies.collect())
             }
             Need::Why(question) => Given::Why(Ok(why(&question))),
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
@@ -280,9 +292,10 @@ impl World for Fake {
                 }
                 Answer::Needs(need) => need,
             };
-            match self.done(need) {
-                Ok(result) => given = Some(result),
-                Err(reply) => return Ok(reply),
+            match (self.done(need), &mut given) {
+                (Ok(Given::Replies(more)), Some(Given::Replies(all))) => all.extend(more),
+                (Ok(result), _) => given = Some(result),
+                (Err(reply), _) => return Ok(reply),
             }
         }
     }

@@ -17,8 +17,10 @@ pub enum Refusal {
     Filter(Problem),
     /// A form or its JSON is not valid.
     Invalid(String),
-    /// What an agent or the leader answered.
+    /// What an agent answered.
     Failed(String),
+    /// Why the leader did not carry out a change.
+    Rejected(String),
     /// The caller lacks this right.
     Denied(Verb, Object),
 }
@@ -145,6 +147,7 @@ impl<'a> Context<'a> {
             Refusal::NotFound(text, next) => self.message(404, text, next),
             Refusal::Invalid(text) => self.message(400, text, "Go back, and change it."),
             Refusal::Failed(text) => self.message(502, text, ""),
+            Refusal::Rejected(text) => self.message(409, text, ""),
             Refusal::Denied(verb, object) => self.denied(*verb, object),
             Refusal::Filter(problem) if self.is_json => json(
                 400,

@@ -1,4 +1,5 @@
 use crate::act::Act;
+use crate::schedulers::{Calls, Reply};
 use crate::view::{Fit, Shape, Why, WhyQuestion};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub enum Need {
     Why(WhyQuestion),
     /// Ask the planner how many tasks of a shape fit: [`Given::Fit`].
     Fit(Shape),
+    /// Send requests to a scheduler: [`Given::Replies`]. Up to two more such needs can follow.
+    Calls(Calls),
 }
 
 /// The result of a [`Need`].
@@ -31,6 +34,8 @@ pub enum Given {
     Acted(Result<String, String>),
     Why(Result<Why, String>),
     Fit(Result<Fit, String>),
+    /// The replies to all calls of this request so far, in order; or why one has none.
+    Replies(Vec<Result<Reply, String>>),
 }
 
 /// A file or folder in the sandbox of an executor's newest run.

@@ -4,11 +4,13 @@ mod amounts;
 mod escape;
 pub mod link;
 mod sign;
+mod status;
 mod when;
 
 pub use amounts::{bar, bytes, cell, count, cpus, mib, percent, share, units};
 pub use escape::{Escape, whole};
 pub use sign::sign;
+pub use status::status;
 pub use when::{ago, away, exact, moment, since};
 
 /// A small value, or a reference to one: templates pass both.

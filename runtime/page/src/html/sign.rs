@@ -10,6 +10,29 @@ pub struct Sign {
     word: &'static str,
 }
 
+impl Sign {
+    pub const fn new(shape: &'static str, family: Family, word: &'static str) -> Sign {
+        Sign {
+            shape,
+            family,
+            word,
+        }
+    }
+
+    /// The id of its symbol.
+    pub const fn shape(&self) -> &'static str {
+        self.shape
+    }
+
+    pub const fn class(&self) -> &'static str {
+        self.family.class()
+    }
+
+    pub const fn word(&self) -> &'static str {
+        self.word
+    }
+}
+
 /// What has a sign.
 pub trait Signed {
     fn sign(&self) -> Sign;

@@ -175,7 +175,7 @@ pub fn act(context: &Context<'_>) -> Result<Answer, Refusal> {
     allowed(context, &act)?;
     match context.request.given {
         Some(Given::Acted(Ok(text))) => return Ok(Answer::Done(done(context, text, &act))),
-        Some(Given::Acted(Err(error))) => return Err(Refusal::Failed(error.clone())),
+        Some(Given::Acted(Err(error))) => return Err(Refusal::Rejected(error.clone())),
         _ => {}
     }
     let preview = act::preview(&act, context.cluster).map_err(Refusal::Invalid)?;

@@ -54,7 +54,7 @@ pub fn why(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = match context.request.given {
         _ if question == WhyQuestion::default() => None,
         Some(Given::Why(Ok(view))) => Some(view),
-        Some(Given::Why(Err(error))) => return Err(Refusal::Failed(error.clone())),
+        Some(Given::Why(Err(error))) => return Err(Refusal::Invalid(error.clone())),
         _ => return Ok(Answer::Needs(Need::Why(question))),
     };
     if context.is_json && view.is_none() {
@@ -83,7 +83,7 @@ pub fn capacity(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = match context.request.given {
         _ if asked.shape.is_empty() => None,
         Some(Given::Fit(Ok(view))) => Some(view),
-        Some(Given::Fit(Err(error))) => return Err(Refusal::Failed(error.clone())),
+        Some(Given::Fit(Err(error))) => return Err(Refusal::Invalid(error.clone())),
         _ => return Ok(Answer::Needs(Need::Fit(asked))),
     };
     let overview = overview(context.cluster, context.request.now);

@@ -54,7 +54,6 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
             registered_at: ago(8 * DAY),
             total,
             free: total,
-            measured: None,
             reserved: Arc::default(),
             others: others.clone(),
             executors: Arc::default(),

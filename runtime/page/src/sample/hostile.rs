@@ -45,6 +45,7 @@ pub fn add(cluster: &mut Cluster) {
     for (index, mut framework) in frameworks.into_iter().enumerate() {
         framework.name = name(index);
         framework.webui_url = "javascript:alert(document.cookie)//".into();
+        framework.api = None;
         framework.roles = [name(index)].into();
         cluster.put_framework(framework);
     }

@@ -4,7 +4,10 @@ mod agents;
 mod hostile;
 mod others;
 mod random;
+mod schedulers;
 mod tasks;
+
+pub use schedulers::reply;
 
 use crate::model::{About, Cluster};
 use crate::time::{DAY, HOUR, MINUTE, Moment};

@@ -125,15 +125,18 @@ fn ports(framework: usize, number: usize) -> Arc<[Port]> {
 
 /// Puts the agents back, with what their tasks really use.
 fn measure(cluster: &mut Cluster, agents: Vec<Agent>) {
-    for mut agent in agents {
+    for agent in agents {
         let given = agent.total.without(&agent.free);
-        agent.measured = Some(Amounts {
+        let used = Amounts {
             cpus: given.cpus * 4 / 10,
             mem: given.mem * 7 / 10,
             disk: given.disk / 3,
             gpus: given.gpus,
-        });
+        };
+        let id = agent.id.clone();
         cluster.put_agent(agent);
+        let all = (Arc::default(), Arc::default());
+        cluster.put_measured(&id, Some([(all, used)].into()));
     }
 }
 
@@ -211,6 +214,8 @@ fn framework(cluster: &Cluster, index: usize, id: &Arc<str>, has_trouble: bool) 
         user: "root".into(),
         principal: name.into(),
         hostname: format!("scheduler-{index}.example").into(),
+        asks_for: Arc::default(),
+        api: crate::schedulers::Api::named(name),
         webui_url: format!("http://{name}.example:8080/").into(),
         suppressed: if name == "chronos" {
             roles.clone()

@@ -57,7 +57,7 @@ fn crawl(size: Size, pages: usize) {
 }
 
 /// Looks at a page, and returns the addresses of ours that it links to.
-fn check(address: &str, response: &Response) -> Vec<String> {
+pub fn check(address: &str, response: &Response) -> Vec<String> {
     let short = tepui_page::query::start(address, 200);
     if response.status == 303 {
         return vec![response.header("location").unwrap().to_string()];

@@ -5,6 +5,7 @@ mod data;
 mod forms;
 mod html;
 mod rights;
+mod schedulers;
 
 use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller, Policy};
@@ -61,6 +62,7 @@ impl<'a> Asked<'a> {
     fn answer(self, cluster: &Cluster) -> Response {
         match self.send(cluster, None) {
             Answer::Done(response) => response,
+            Answer::Needs(Need::Calls(_)) => schedulers::exchange(self, cluster, sample::reply).0,
             Answer::Needs(need) => match self.send(cluster, given(&need).as_ref()) {
                 Answer::Done(response) => response,
                 // The stream and downloads have no second call.
@@ -74,7 +76,7 @@ impl<'a> Asked<'a> {
 fn given(need: &Need) -> Option<Given> {
     let hostile = "<script>alert(1)</script>\u{202e}\0".to_string();
     Some(match need {
-        Need::Stream { .. } | Need::Download(_) => return None,
+        Need::Stream { .. } | Need::Download(_) | Need::Calls(_) => return None,
         Need::Folder(_) => Given::Folder(Ok(vec![Entry {
             name: hostile,
             is_folder: false,

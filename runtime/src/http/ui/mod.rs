@@ -13,8 +13,10 @@ mod files;
 mod forward;
 mod mirror;
 mod questions;
+mod schedulers;
 mod stream;
 pub mod timeline;
+mod usage;
 
 pub use mirror::Mirror;
 
@@ -37,6 +39,9 @@ use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller};
 use tepui_page::time::Moment;
 use tepui_page::{Answer, Given, Need, assets, routes};
+
+/// The label by which a framework tells the resources of its next task, so that `why` can use them.
+pub const ASKS_FOR_LABEL: &str = "tepui.asks_for";
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -160,10 +165,21 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
             Answer::Needs(_) => ending(),
         };
     }
-    match leader_soon(&master).await {
-        LeaderView::Other(leader) => forward::pass_on(&master.leader, &leader, &asked).await,
-        LeaderView::Unknown => without_leader(&master, &asked).await,
-        LeaderView::ThisMaster => lead(&master, &asked).await,
+    let leader = leader_soon(&master).await;
+    let answer = answer_under(&master, &leader, &asked).await;
+    // A read that failed because the leader changed is repeated once. A change may be done already.
+    let is_lost = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
+    if is_lost && asked.method == routes::Method::Get && master.leader.view() != leader {
+        return answer_under(&master, &leader_soon(&master).await, &asked).await;
+    }
+    answer
+}
+
+async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {
+    match leader {
+        LeaderView::Other(leader) => forward::pass_on(&master.leader, leader, asked).await,
+        LeaderView::Unknown => without_leader(master, asked).await,
+        LeaderView::ThisMaster => lead(master, asked).await,
     }
 }
 
@@ -205,7 +221,7 @@ fn now() -> Moment {
 
 /// Answers as the leader.
 async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
-    let mut given = None;
+    let (mut given, mut replies) = (None, Vec::new());
     let is_change = asked.method == routes::Method::Post;
     let mut turn = match is_change {
         true => Some(master.mirror.turn().await),
@@ -249,6 +265,12 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
                 });
                 let ended = |_| Err(String::from("This master is ending. Try again."));
                 Given::Acted(acting.await.unwrap_or_else(ended))
+            }
+            Need::Calls(calls) => {
+                // A slow scheduler must not hold up changes of the cluster.
+                drop(turn.take());
+                replies.extend(schedulers::call(&master.mirror, &asked.caller, calls).await);
+                Given::Replies(replies.clone())
             }
             Need::Why(question) => Given::Why(questions::why(master, &question).await),
             Need::Fit(shape) => Given::Fit(questions::fit(master, &shape).await),

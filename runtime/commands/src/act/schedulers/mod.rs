@@ -1,0 +1,222 @@
+//! Changes of apps and jobs.
+
+pub mod run;
+mod wait;
+
+use super::{Consent, agree, description, would};
+use crate::failure::{Failure, code};
+use crate::session::Session;
+use crate::things::schedulers::Scheduler;
+use crate::things::write_json;
+use clap::Args;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::time::Duration;
+use tepui_page::schedulers::{AppDetail, Change, Done, Planned};
+
+/// Flags of every change of an app or a job.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Common {
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    pub of: Scheduler,
+}
+
+/// Flags of changes that take time.
+#[derive(Clone, Copy, Debug, Default, Args)]
+#[command(next_help_heading = "Change")]
+pub struct Patience {
+    /// Replace a deployment of the same app that is under way.
+    #[arg(long)]
+    force: bool,
+    /// Return once the scheduler has accepted the change.
+    #[arg(long)]
+    no_wait: bool,
+    /// Stop waiting after this time, with exit code 124. The change goes on.
+    #[arg(long, value_name = "TIME", value_parser = span, conflicts_with = "no_wait")]
+    timeout: Option<Duration>,
+}
+
+fn span(text: &str) -> Result<Duration, &'static str> {
+    let millis = tepui_page::time::parse_span(text).ok_or("write a time such as 90s or 5m")?;
+    Ok(Duration::from_millis(millis))
+}
+
+/// Flags of `tepui restart`, and of other changes of one app.
+#[derive(Clone, Debug, Default, Args)]
+pub struct OfApp {
+    /// The app's whole id.
+    #[arg(value_name = "ID")]
+    app: String,
+    #[command(flatten)]
+    patience: Patience,
+    #[command(flatten)]
+    pub common: Common,
+}
+
+/// Flags of `tepui scale`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Scale {
+    #[command(flatten)]
+    pub of: OfApp,
+    /// How many instances. 0 suspends the app.
+    #[arg(help_heading = "Arguments")]
+    instances: u32,
+}
+
+/// Flags of `tepui rollback`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Rollback {
+    /// A version, as `tepui apps ID` lists them. Without it: the deployment that is under way is
+    /// rolled back, or else the version before the current one is deployed.
+    #[arg(long = "to", value_name = "VERSION")]
+    earlier: Option<String>,
+    #[command(flatten)]
+    pub of: OfApp,
+}
+
+/// Flags of `tepui destroy`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Destroy {
+    /// The name is that of a job.
+    #[arg(long)]
+    job: bool,
+    #[command(flatten)]
+    pub of: OfApp,
+}
+
+/// Flags of changes of one job.
+#[derive(Clone, Debug, Default, Args)]
+pub struct OfJob {
+    /// The job's whole name.
+    job: String,
+    #[command(flatten)]
+    pub common: Common,
+}
+
+pub fn scale(session: &mut Session<'_, '_>, flags: &Scale) -> Result<(), Failure> {
+    let (app, instances) = (flags.of.app.clone(), flags.instances);
+    of_app(session, &flags.of, &Change::Scale { app, instances })
+}
+
+pub fn restart(session: &mut Session<'_, '_>, flags: &OfApp) -> Result<(), Failure> {
+    let app = flags.app.clone();
+    of_app(session, flags, &Change::Restart { app })
+}
+
+pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), Failure> {
+    let app = flags.of.app.clone();
+    let view: AppDetail = session.view(&flags.of.common.of.path("apps", &app))?;
+    let mut versions = view.versions.into_iter();
+    let before = versions.find(|version| *version < view.app.version);
+    let change = match (flags.earlier.clone(), view.deployment, before) {
+        (Some(version), ..) | (None, None, Some(version)) => Change::Revert { app, version },
+        (None, Some(one), _) => Change::Rollback { deployment: one.id },
+        (None, None, None) => {
+            let text = format!("{} has no earlier version", session.shown(&app));
+            return Err(Failure::new(code::FAILED, text));
+        }
+    };
+    of_app(session, &flags.of, &change)
+}
+
+pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {
+    let name = flags.of.app.clone();
+    let change = match flags.job {
+        true => Change::DeleteJob { job: name },
+        false => Change::Destroy { app: name },
+    };
+    of_app(session, &flags.of, &change)
+}
+
+pub fn of_job(
+    session: &mut Session<'_, '_>,
+    flags: &OfJob,
+    change: fn(String) -> Change,
+) -> Result<(), Failure> {
+    let change = change(flags.job.clone());
+    make(session, &change, &flags.common, false).map(drop)
+}
+
+fn of_app(session: &mut Session<'_, '_>, flags: &OfApp, change: &Change) -> Result<(), Failure> {
+    deploy(session, change, &flags.common, flags.patience)
+}
+
+/// Makes a change, and waits for its deployment if it has one.
+fn deploy(
+    session: &mut Session<'_, '_>,
+    change: &Change,
+    common: &Common,
+    patience: Patience,
+) -> Result<(), Failure> {
+    match make(session, change, common, patience.force)? {
+        Some(done) if !patience.no_wait => wait::deployment(session, &common.of, &done, patience),
+        _ => Ok(()),
+    }
+}
+
+/// Sends a change. `beside` has the keys that are no part of the change itself.
+fn send<T: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    change: &Change,
+    of: &Scheduler,
+    mut beside: serde_json::Value,
+) -> Result<T, Failure> {
+    let fields = json!(change);
+    for (key, value) in fields.as_object().into_iter().flatten() {
+        beside[key] = value.clone();
+    }
+    beside["framework"] = json!(of.framework.as_deref().unwrap_or_default());
+    let answer = session.post("change", &beside.to_string());
+    answer.map_err(|failure| match failure.code {
+        // The flags are right: the scheduler has rejected the change.
+        code::USAGE => Failure::new(code::FAILED, failure.message),
+        _ => failure,
+    })
+}
+
+/// Makes a change, if the user agrees. `None` after a dry run.
+fn make(
+    session: &mut Session<'_, '_>,
+    change: &Change,
+    Common { consent, of }: &Common,
+    force: bool,
+) -> Result<Option<Done>, Failure> {
+    let planned: Planned = send(
+        session,
+        change,
+        of,
+        json!({ "force": force, "dry_run": true }),
+    )?;
+    let preview = &planned.preview;
+    if consent.dry_run {
+        let text = description(session, preview, &would(&preview.title));
+        return report(session, *consent, &planned, &text).map(|()| None);
+    }
+    if !planned.only_adds || session.target.is_protected {
+        agree(session, preview, *consent)?;
+    }
+    let beside = json!({ "force": force, "expect": preview.expect });
+    let done: Done = send(session, change, of, beside)?;
+    let text = session.shown(&done.done);
+    match change {
+        // Standard output is for the output of the run.
+        Change::RunJob { .. } if !consent.json => session.hint(format_args!("{text}")),
+        _ => report(session, *consent, &done, &text)?,
+    }
+    Ok(Some(done))
+}
+
+fn report(
+    session: &mut Session<'_, '_>,
+    consent: Consent,
+    view: &impl Serialize,
+    text: &str,
+) -> Result<(), Failure> {
+    match consent.json {
+        true => write_json(session, json!(view).to_string().as_bytes()),
+        false => session.say(format_args!("{text}")),
+    }
+}

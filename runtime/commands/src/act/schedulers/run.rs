@@ -1,0 +1,178 @@
+//! `tepui run`: a definition from a file, a job that exists, or one command.
+
+use super::{Common, Patience, deploy, make, report, send, wait};
+use crate::failure::{Failure, code};
+use crate::files;
+use crate::session::{API, Session, encoded};
+use crate::text::plain_line;
+use crate::world::Request;
+use clap::{ArgGroup, Args};
+use serde_json::{Value, json};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use tepui_page::schedulers::{Change, Done};
+
+/// The most bytes of a definition. Masters accept no longer requests.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The most bytes of a run's standard error that are shown.
+const ERROR_BYTES_MAX: u64 = 1 << 20;
+
+/// Flags of `tepui run`.
+#[derive(Clone, Debug, Default, Args)]
+#[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
+pub struct Flags {
+    /// JSON with Marathon's definition of an app or a group, or with Chronos' definition of a job.
+    /// One that exists is replaced. /dev/stdin reads standard input.
+    file: Option<PathBuf>,
+    /// Run this job now, show its output, and end with its exit code.
+    #[arg(long, value_name = "NAME")]
+    job: Option<String>,
+    /// Run this command once as a job, show its output, and end with its exit code.
+    #[arg(last = true, value_name = "COMMAND", conflicts_with = "no_wait")]
+    words: Vec<String>,
+    /// CPUs for the command.
+    #[arg(long, default_value_t = 0.1, conflicts_with_all = ["file", "job"])]
+    cpus: f64,
+    /// Memory for the command, in MiB.
+    #[arg(long, default_value_t = 128.0, conflicts_with_all = ["file", "job"])]
+    mem: f64,
+    #[command(flatten)]
+    patience: Patience,
+    #[command(flatten)]
+    pub common: Common,
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    match (&flags.file, &flags.job) {
+        (Some(file), _) => deploy(session, &read(file)?, &flags.common, flags.patience),
+        (None, Some(job)) => run_job(session, job, &flags.common, flags.patience),
+        (None, None) => once(session, flags),
+    }
+}
+
+fn read(file: &Path) -> Result<Change, Failure> {
+    let invalid = |why: String| Failure::usage(format!("cannot read {}: {why}", file.display()));
+    let mut bytes = Vec::new();
+    let opened = std::fs::File::open(file);
+    let read = opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
+    if read.map_err(|error| invalid(error.to_string()))? as u64 == FILE_BYTES_MAX {
+        return Err(invalid(
+            "it has 1 MiB or more; post it to the scheduler's API".into(),
+        ));
+    }
+    let definition: Value =
+        serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+    match (definition.get("id"), definition.get("name")) {
+        (Some(_), _) => Ok(Change::put_app_or_group(definition)),
+        (None, Some(_)) => Ok(Change::PutJob { definition }),
+        (None, None) => Err(invalid(
+            "an app or a group needs an \"id\", a job a \"name\"".into(),
+        )),
+    }
+}
+
+/// Runs a command as a job of its own, and removes that job afterwards.
+fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
+    let command = match &flags.words[..] {
+        // One word is a line for the shell, as with ssh.
+        [line] => line.clone(),
+        words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
+    };
+    let job = format!("run-{}-{}", session.now().0, std::process::id());
+    let definition = json!({
+        "name": job, "command": command, "manual": true, "retries": 0,
+        "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",
+    });
+    let (create, of) = (Change::PutJob { definition }, &flags.common.of);
+    let consent = flags.common.consent;
+    if consent.dry_run {
+        return make(session, &create, &flags.common, false).map(drop);
+    }
+    if session.target.is_protected {
+        let planned = send(session, &create, of, json!({ "dry_run": true }))?;
+        crate::act::agree(session, &planned, consent)?;
+    }
+    send::<Done>(session, &create, of, json!({}))?;
+    let start = Change::RunJob { job: job.clone() };
+    let ended = send(session, &start, of, json!({})).and_then(|done: Done| {
+        session.hint(format_args!("{}", session.shown(&done.done)));
+        follow(session, (&job, &done), &flags.common, flags.patience)
+    });
+    // After --timeout the run goes on, as the flag promises.
+    if ended
+        .as_ref()
+        .is_err_and(|failure| failure.code == code::TIMEOUT && !failure.message.is_empty())
+    {
+        return ended;
+    }
+    if let Err(failure) = send::<Done>(session, &Change::DeleteJob { job }, of, json!({})) {
+        session.hint(format_args!("The job was not removed: {}", failure.message));
+    }
+    ended
+}
+
+fn run_job(
+    session: &mut Session<'_, '_>,
+    job: &str,
+    common: &Common,
+    patience: Patience,
+) -> Result<(), Failure> {
+    let change = Change::RunJob { job: job.into() };
+    match make(session, &change, common, false)? {
+        Some(done) if !patience.no_wait => follow(session, (job, &done), common, patience),
+        _ => Ok(()),
+    }
+}
+
+/// Waits for a run, shows its output, and fails with its exit code.
+fn follow(
+    session: &mut Session<'_, '_>,
+    started: (&str, &Done),
+    common: &Common,
+    patience: Patience,
+) -> Result<(), Failure> {
+    let (run, framework) = wait::run(session, &common.of, started, patience)?;
+    let last = run.attempts.last();
+    if common.consent.json {
+        report(session, common.consent, &run, "")?;
+    } else if let Some(last) = last {
+        let task = format!("tasks/{}/{}", encoded(&framework), encoded(&last.task_id));
+        match output(session, &task) {
+            Err(failure) if failure.code == code::UNREAD => return Err(failure),
+            Err(failure) => session.hint(format_args!("No output: {}", failure.message)),
+            Ok(()) => {}
+        }
+    }
+    let exit = last.and_then(|last| u8::try_from(last.exit?).ok());
+    match exit.filter(|exit| *exit != 0) {
+        _ if run.status == "succeeded" => Ok(()),
+        Some(exit) => Err(Failure::new(exit, "")),
+        None => {
+            let text = format!("the run has ended as {}: {}", run.status, run.note());
+            Err(Failure::new(code::FAILED, session.shown(&text)))
+        }
+    }
+}
+
+fn output(session: &mut Session<'_, '_>, task: &str) -> Result<(), Failure> {
+    let open = |session: &mut Session<'_, '_>, file: &str| {
+        session.open(&Request {
+            path: &format!("{API}{task}/download?path={file}"),
+            body: None,
+            timeout: None,
+        })
+    };
+    let out = open(session, "stdout")?;
+    files::copy(session, out, false)?;
+    let mut errors = Vec::new();
+    let read = open(session, "stderr")?
+        .take(ERROR_BYTES_MAX)
+        .read_to_end(&mut errors);
+    read.map_err(|error| session.broken(&error))?;
+    for line in String::from_utf8_lossy(&errors).lines() {
+        session.hint(format_args!("{}", plain_line(line)));
+    }
+    Ok(())
+}

@@ -1,0 +1,348 @@
+//! `tepui apps` and `tepui jobs`: what the schedulers of services and jobs report.
+
+use super::{Facts, write_json};
+use crate::contexts::To;
+use crate::failure::{Failure, code};
+use crate::session::{Session, encoded};
+use crate::table::{Cell, Head, Table};
+use crate::text::{Tone, command, cpus, day_clock, json_line, mib};
+use clap::Args;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tepui_page::schedulers::{App, AppDetail, Job, JobDetail, Rows, Run, instant};
+use tepui_page::time::Moment;
+
+/// How many rows are read at a time.
+const PAGE: usize = 1000;
+
+/// A list ends after this many rows, also if the scheduler reports more.
+const ROWS_MAX: usize = 1_000_000;
+
+/// How many instances, versions or runs the facts of one app or job name.
+const SHOWN: usize = 10;
+
+/// Which scheduler to ask.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Scheduler {
+    /// The scheduler's framework, if the cluster has several: its name or id.
+    #[arg(long, value_name = "FRAMEWORK", help_heading = "Cluster")]
+    pub framework: Option<String>,
+    #[command(flatten)]
+    pub to: To,
+}
+
+impl Scheduler {
+    /// The parameter that selects it.
+    pub fn query(&self) -> String {
+        let name = self.framework.as_deref().unwrap_or_default();
+        format!("framework={}", encoded(name))
+    }
+
+    /// The path of one app or job.
+    pub fn path(&self, list: &str, name: &str) -> String {
+        format!("{list}/{}?{}", encoded(name), self.query())
+    }
+}
+
+/// Flags of `tepui apps`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Apps {
+    /// An app's id shows everything about it. A part of an id lists the apps that have it.
+    name: Option<String>,
+    /// Only apps in this state.
+    #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "suspended"])]
+    state: Option<String>,
+    /// Only apps with these labels, as in team==shop.
+    #[arg(long, value_name = "SELECTOR")]
+    label: Option<String>,
+    /// Write one JSON object a line, and nothing else.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub of: Scheduler,
+}
+
+/// Flags of `tepui jobs`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Jobs {
+    /// A job's name shows everything about it. A part of a name lists the jobs that have it.
+    name: Option<String>,
+    /// Only jobs whose last run failed.
+    #[arg(long)]
+    failed: bool,
+    /// Write one JSON object a line, and nothing else.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub of: Scheduler,
+}
+
+/// What to show of apps or of jobs.
+struct Asked<'a> {
+    list: &'static str,
+    name: &'a str,
+    /// Further parameters of the list.
+    filter: String,
+    json: bool,
+    of: &'a Scheduler,
+}
+
+pub fn apps(session: &mut Session<'_, '_>, flags: &Apps) -> Result<(), Failure> {
+    let given = |flag: &Option<String>| encoded(flag.as_deref().unwrap_or_default());
+    let asked = Asked {
+        list: "apps",
+        name: flags.name.as_deref().unwrap_or_default(),
+        filter: format!(
+            "status={}&label={}",
+            given(&flags.state),
+            given(&flags.label)
+        ),
+        json: flags.json,
+        of: &flags.of,
+    };
+    let titles = ["APP", "STATE", "SERVING", "CPUS", "MEMORY", "WHY"];
+    show(session, &asked, (&titles, app_row), app_facts)
+}
+
+pub fn jobs(session: &mut Session<'_, '_>, flags: &Jobs) -> Result<(), Failure> {
+    let asked = Asked {
+        list: "jobs",
+        name: flags.name.as_deref().unwrap_or_default(),
+        filter: format!("status={}", if flags.failed { "failure" } else { "" }),
+        json: flags.json,
+        of: &flags.of,
+    };
+    let titles = ["JOB", "STATE", "RUNS", "NEXT", "LAST", "WHY"];
+    show(session, &asked, (&titles, job_row), job_facts)
+}
+
+type Columns<'a, R> = (&'a [&'static str], fn(&R, Moment) -> Vec<Cell>);
+
+fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    asked: &Asked<'_>,
+    (titles, row): Columns<'_, R>,
+    facts: fn(&Session<'_, '_>, &D) -> Facts,
+) -> Result<(), Failure> {
+    let mut missing = None;
+    if !asked.name.is_empty() {
+        match session.get(&asked.of.path(asked.list, asked.name)) {
+            Ok(body) if asked.json => return write_json(session, &body),
+            Ok(body) => return facts(session, &session.parsed(&body)?).write(session),
+            Err(failure) if failure.code == code::MISSING => missing = Some(failure),
+            Err(failure) => return Err(failure),
+        }
+    }
+    let heads = titles.iter().map(|&title| Head {
+        title,
+        is_number: ["CPUS", "MEMORY"].contains(&title),
+    });
+    let screen = session.around.screen.map(|screen| screen.columns);
+    let mut table = Table::new(heads.collect(), screen, session.around.has_colour);
+    let (name, scheduler) = (encoded(asked.name), asked.of.query());
+    let path = format!("{}?q={name}&{}&{scheduler}", asked.list, asked.filter);
+    for offset in (0..ROWS_MAX).step_by(PAGE) {
+        let page: Rows<R> = session.view(&format!("{path}&limit={PAGE}&offset={offset}"))?;
+        if page.total == 0 {
+            if missing.is_none() {
+                session.hint(format_args!("There are no such {}.", asked.list));
+            }
+            return missing.map_or(Ok(()), Err);
+        }
+        if asked.json {
+            for item in &page.items {
+                let json = serde_json::to_string(item).unwrap_or_default();
+                session.say(format_args!("{}", json_line(&json)))?;
+            }
+        } else {
+            let rows = page.items.iter().map(|item| row(item, session.now()));
+            let rows = rows.collect();
+            table.write(session.around.out, rows)?;
+        }
+        if page.next.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn state(word: &str) -> Cell {
+    let tone = match word {
+        "failed" | "delayed" => Tone::Bad,
+        "waiting" => Tone::Warning,
+        "deploying" | "queued" => Tone::Coming,
+        "suspended" | "disabled" | "new" => Tone::Quiet,
+        _ => Tone::Plain,
+    };
+    Cell::new(word, tone)
+}
+
+/// In thousandths, as the master counts CPUs and MiB.
+fn milli(amount: f64) -> i64 {
+    (amount.clamp(0.0, 1e12) * 1e3).round() as i64
+}
+
+fn app_row(app: &App, _: Moment) -> Vec<Cell> {
+    vec![
+        app.id.clone().into(),
+        state(&app.progress.status),
+        app.serving().into(),
+        cpus(milli(app.cpus)).into(),
+        mib(milli(app.mem)).into(),
+        app.progress.why.clone().unwrap_or_default().into(),
+    ]
+}
+
+fn time(text: &str, now: Moment) -> String {
+    instant(text).map_or_else(String::new, |at| day_clock(at, now))
+}
+
+fn job_row(job: &Job, now: Moment) -> Vec<Cell> {
+    let next = job.next_run.as_deref().filter(|_| !job.disabled);
+    let last = job.last_run.as_ref();
+    let why = job.obstacle().map(str::to_string).or(last.map(Run::note));
+    vec![
+        job.name.clone().into(),
+        state(job.word()),
+        job.trigger().into(),
+        time(next.unwrap_or_default(), now).into(),
+        last.map_or_else(String::new, |run| day_clock(run.due, now))
+            .into(),
+        why.unwrap_or_default().into(),
+    ]
+}
+
+/// The first few texts, one a line.
+fn lines(texts: impl Iterator<Item = String>) -> String {
+    texts.take(SHOWN).collect::<Vec<_>>().join("\n")
+}
+
+/// The parts that are not empty.
+fn joined(parts: &[&str]) -> String {
+    let parts = parts.iter().copied().filter(|part| !part.is_empty());
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
+    let (app, now) = (&view.app, session.now());
+    let title = format!(
+        "{}  {}, {} serve",
+        app.id,
+        app.progress.status,
+        app.serving()
+    );
+    let mut facts = Facts::new(session.shown(&title));
+    facts.add("why", app.progress.why.clone().unwrap_or_default());
+    for (name, pointer) in [("command", "/cmd"), ("image", "/container/docker/image")] {
+        let text = view
+            .definition
+            .pointer(pointer)
+            .and_then(|text| text.as_str());
+        facts.add(name, text.unwrap_or_default());
+    }
+    let (cpus, mem) = (cpus(milli(app.cpus)), mib(milli(app.mem)));
+    facts.add("each", format!("{cpus} CPUs, {mem}"));
+    if let Some(one) = &view.deployment {
+        let (step, count, since) = (one.step, one.step_count, time(&one.version, now));
+        facts.add(
+            "deployment",
+            format!("step {step} of {count}, since {since}"),
+        );
+    }
+    let instances = view.instances.iter().map(|one| {
+        let endpoints = one.service.endpoints.join(" ");
+        let place = if endpoints.is_empty() {
+            &one.host
+        } else {
+            &endpoints
+        };
+        joined(&[&one.id, &one.status(), place, one.note()])
+    });
+    facts.add("instances", lines(instances));
+    if view.instance_count > SHOWN {
+        facts.add("", format!("and {} more", view.instance_count - SHOWN));
+    }
+    if let Some(last) = &view.last_failure {
+        let at = day_clock(last.at, now);
+        facts.add("last failure", joined(&[&at, &last.host, &last.message]));
+        facts.add("", command(&["logs", "--stderr", &last.task_id]));
+    }
+    facts.add("versions", lines(view.versions.iter().cloned()));
+    facts
+}
+
+fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
+    let (job, now) = (&view.row, session.now());
+    let mut facts = Facts::new(session.shown(&format!("{}  {}", job.name, job.word())));
+    facts.add("about", job.description.as_str());
+    facts.add(
+        "waits",
+        lines(job.waiting.iter().map(|one| one.text.clone())),
+    );
+    facts.add(
+        "command",
+        view.definition["command"].as_str().unwrap_or_default(),
+    );
+    facts.add("runs", job.trigger());
+    let next = view.next_runs.iter().filter(|_| !job.disabled);
+    facts.add("next", lines(next.map(|at| time(at, now))));
+    facts.add("children", view.children.join(", "));
+    let runs = view.runs.iter().chain(&view.history);
+    let each = runs.clone().map(|run| {
+        joined(&[
+            &day_clock(run.due, now),
+            &run.status,
+            &run.took(),
+            &run.note(),
+        ])
+    });
+    facts.add("last runs", lines(each));
+    facts.add("takes", view.durations.text());
+    if let Some(last) = runs.filter_map(|run| run.attempts.last()).next() {
+        facts.add("output", command(&["logs", &last.task_id]));
+    }
+    facts
+}
+
+/// Answers `tepui why` for an app or a job, in its scheduler's words. Returns false if no scheduler
+/// has this name, or none answers.
+pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
+    let (of, now) = (Scheduler::default(), session.now());
+    let mut sentences: Vec<String> = Vec::new();
+    if let Ok(view) = session.view::<AppDetail>(&of.path("apps", name)) {
+        let AppDetail {
+            app, last_failure, ..
+        } = view;
+        let state = format!(
+            "App {} is {}: {} serve.",
+            app.id,
+            app.progress.status,
+            app.serving()
+        );
+        sentences.extend([state].into_iter().chain(app.progress.why));
+        sentences.extend(last_failure.map(|last| {
+            let at = day_clock(last.at, now);
+            format!(
+                "Last failure at {at} UTC on {}: {}",
+                last.host, last.message
+            )
+        }));
+    } else if let Ok(view) = session.view::<JobDetail>(&of.path("jobs", name)) {
+        let job = view.row;
+        sentences.push(format!("Job {}: {}.", job.name, job.word()));
+        sentences.extend(job.waiting.into_iter().map(|one| one.text));
+        let last = job.last_run.filter(|run| run.status != "succeeded");
+        sentences
+            .extend(last.map(|run| format!("Last run: {}", joined(&[&run.status, &run.note()]))));
+    } else {
+        return Ok(false);
+    }
+    if json {
+        let json = serde_json::json!({ "asked": name, "sentences": sentences });
+        return write_json(session, json.to_string().as_bytes()).map(|()| true);
+    }
+    for sentence in sentences {
+        session.say(format_args!("{}", session.shown(&sentence)))?;
+    }
+    Ok(true)
+}

@@ -1,0 +1,94 @@
+//! Commands that wait for a scheduler.
+
+use crate::world::Place;
+use tepui_page::sample::{self, Size};
+use tepui_page::schedulers::{Call, Reply};
+
+/// The made-up answer, with one text replaced.
+fn edited(call: &Call, from: &str, to: &str) -> Reply {
+    let reply = sample::reply(call);
+    let body = String::from_utf8_lossy(&reply.body)
+        .replace(from, to)
+        .into_bytes();
+    Reply { body, ..reply }
+}
+
+#[test]
+fn a_deployment_that_does_not_move_is_explained_after_three_seconds() {
+    for (timeout, is_explained) in [("2s", false), ("10s", true)] {
+        let mut place = Place::new(Size::Small);
+        // The change becomes the deployment that never ends.
+        place.fake.scheduler = |call| edited(call, "d-2", "d-1");
+        let ran = place.run(&["restart", "/shop/web", "--yes", "--timeout", timeout]);
+        assert_eq!(ran.code, 124, "{}", ran.errors);
+        assert_eq!(ran.errors.matches("1 of 4 serve").count(), 1);
+        let reasons = ran.errors.matches("No agent has 2 CPUs free").count();
+        assert_eq!(reasons, usize::from(is_explained), "{}", ran.errors);
+    }
+}
+
+#[test]
+fn a_deployment_that_another_one_replaced_has_failed() {
+    let mut place = Place::new(Size::Small);
+    place.fake.scheduler = |call| match call.method {
+        "GET" => edited(call, "13:58", "14:07"),
+        _ => sample::reply(call),
+    };
+    let ran = place.run(&["restart", "/shop/web", "--yes"]);
+    assert_eq!(ran.code, 1);
+    assert!(ran.errors.contains("a later change"), "{}", ran.errors);
+}
+
+#[test]
+fn a_file_is_an_app_a_group_or_a_job() {
+    let file = tempfile::NamedTempFile::new().expect("a file for the test");
+    for (json, code, sent) in [
+        (
+            r#"{"id":"new","cmd":"x"}"#,
+            0,
+            "PUT /v2/apps/new?partialUpdate=false&",
+        ),
+        (r#"{"id":"new","apps":[]}"#, 0, "PUT /v2/groups/new?"),
+        (
+            r#"{"name":"new","command":"x"}"#,
+            0,
+            "POST /scheduler/jobs [",
+        ),
+        // What exists is not replaced without a question.
+        (r#"{"id":"shop/web","cmd":"x"}"#, 5, ""),
+        (r#"{"id":"new","cpus":"x"}"#, 1, ""),
+        ("[]", 2, ""),
+    ] {
+        std::fs::write(&file, json).expect("the file can be written");
+        let mut place = Place::new(Size::Small);
+        let ran = place.run(&[
+            "run",
+            file.path().to_str().expect("a plain path"),
+            "--no-wait",
+        ]);
+        assert_eq!(ran.code, code, "{json}: {}", ran.errors);
+        let acts = place.fake.acts.concat();
+        assert!(
+            acts.starts_with(sent) && acts.is_empty() == sent.is_empty(),
+            "{acts}"
+        );
+    }
+}
+
+#[test]
+fn a_scheduler_cannot_control_the_terminal() {
+    let mut place = Place::new(Size::Small);
+    place.fake.scheduler = |call| edited(call, "agent ", "\\u001b[2J\\u202e");
+    for words in [
+        "apps",
+        "apps /shop/search",
+        "jobs",
+        "jobs poll",
+        "why poll",
+        "jobs --json",
+    ] {
+        let ran = place.run(&words.split(' ').collect::<Vec<_>>());
+        assert!(ran.out.contains("[2J"), "{words}: {}", ran.out);
+        assert!(!ran.out.contains(['\x1b', '\u{202e}']), "{words}");
+    }
+}

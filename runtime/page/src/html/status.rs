@@ -1,0 +1,32 @@
+//! Signs for the words by which schedulers name the states of apps, instances, jobs and runs.
+
+use super::sign::Sign;
+use crate::model::Family;
+use askama::filters::Safe;
+
+/// A word that is not known is not shown, because a scheduler chose it.
+pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
+    let (shape, family, word) = match word.as_ref() {
+        "running" => ("disc", Family::Running, "Running"),
+        "healthy" => ("disc", Family::Running, "Healthy"),
+        "unhealthy" => ("mark", Family::Bad, "Unhealthy"),
+        "deploying" => ("half-ring", Family::Coming, "Deploying"),
+        "staging" => ("quarter", Family::Coming, "Staging"),
+        "starting" | "launched" => ("half-ring", Family::Coming, "Starting"),
+        "queued" => ("quarter", Family::Coming, "Queued"),
+        "waiting" => ("quarter", Family::Ending, "Waiting"),
+        "awaitingReport" => ("half-disc", Family::Coming, "No report yet"),
+        "delayed" => ("mark", Family::Bad, "Delayed"),
+        "killing" => ("half-disc", Family::Ending, "Ending"),
+        "unreachable" => ("broken-ring", Family::Unseen, "Unreachable"),
+        "suspended" => ("square", Family::Over, "Suspended"),
+        "disabled" => ("barred-ring", Family::Over, "Disabled"),
+        "new" => ("ring", Family::Over, "Not run yet"),
+        "succeeded" => ("tick", Family::Running, "Succeeded"),
+        "failed" => ("cross", Family::Bad, "Failed"),
+        "missed" => ("mark", Family::Ending, "Missed"),
+        "skipped" => ("arrow-down", Family::Over, "Skipped"),
+        _ => ("question", Family::Unseen, "Unknown"),
+    };
+    Safe(Sign::new(shape, family, word))
+}

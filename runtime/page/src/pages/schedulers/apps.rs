@@ -1,0 +1,169 @@
+//! The list of apps, one app, and the deployments.
+
+use super::{Links, pretty, selected, sentence, served, when};
+use crate::answer::{Answer, Context, Refusal};
+use crate::html as h;
+use crate::pages::{Button, Frame};
+use crate::rights::{Object, Verb};
+use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, Wanted};
+use askama::Template;
+use askama::filters::Safe;
+
+#[derive(Template)]
+#[template(path = "schedulers/apps.html")]
+struct ListPage<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a Rows<App>,
+    wanted: Wanted<'a>,
+    buttons: Vec<Button>,
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/app.html")]
+struct Page<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a AppDetail,
+    buttons: Vec<Button>,
+    may_change: bool,
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/deployments.html")]
+struct DeploymentsPage<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a Rows<Deployment>,
+}
+
+/// How many of the wanted instances serve.
+fn bar(serving: impl h::Plain<u32>, wanted: impl h::Plain<u32>) -> Safe<String> {
+    let (serving, wanted) = (i64::from(serving.plain()), i64::from(wanted.plain()));
+    let bar = h::bar(wanted.max(serving), &[("used", serving)]);
+    Safe(bar.0.to_string())
+}
+
+/// A link to `host:port`.
+fn endpoint(address: &str) -> Safe<String> {
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    h::link::port(host, port.parse().unwrap_or(0))
+}
+
+/// CPUs or MiB in thousandths, as the master counts them.
+fn milli(amount: impl h::Plain<f64>) -> i64 {
+    (amount.plain().clamp(0.0, 1e12) * 1e3).round() as i64
+}
+
+impl Links<'_> {
+    fn of_deployment(&self, id: &str) -> Vec<Button> {
+        let button = |label, act| {
+            let parameters = [("do", act), ("deployment", id)];
+            self.button(
+                label,
+                (Verb::UpdateApps, &Object::All),
+                &["change"],
+                &parameters,
+            )
+        };
+        vec![button("Roll back…", "rollback"), button("Stop…", "cancel")]
+    }
+}
+
+impl Page<'_> {
+    /// Whether the deployment's panel has this sentence already.
+    fn has_shown(&self, why: &str) -> bool {
+        let mut apps = self
+            .view
+            .deployment
+            .iter()
+            .flat_map(|one| &one.current.apps);
+        apps.any(|app| app.why.as_deref() == Some(why))
+    }
+
+    fn revert(&self, version: &str) -> Safe<String> {
+        let app = self.view.app.id.as_str();
+        let parameters = [("do", "revert"), ("app", app), ("version", version)];
+        self.links.with(&["change"], &parameters)
+    }
+
+    fn look_at(&self, version: &str) -> Safe<String> {
+        let parameters = [("app", self.view.app.id.as_str()), ("version", version)];
+        self.links.with(&["define", "app"], &parameters)
+    }
+
+    fn text(&self, pointer: &str) -> &str {
+        let value = self.view.definition.pointer(pointer);
+        value.and_then(|value| value.as_str()).unwrap_or_default()
+    }
+}
+
+pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Marathon), |to| {
+        let wanted = Wanted::of(&context.parameters);
+        let view = schedulers::apps(to, &wanted)?;
+        let links = Links::new(context, &view.scheduler);
+        let buttons = vec![
+            links.button(
+                "Deployments",
+                (Verb::ViewApps, &Object::All),
+                &["deployments"],
+                &[],
+            ),
+            links.button(
+                "New app…",
+                (Verb::UpdateApps, &Object::All),
+                &["define", "app"],
+                &[],
+            ),
+        ];
+        Ok(context.show(&view, || ListPage {
+            frame: context.frame("apps", "Apps"),
+            links,
+            view: &view,
+            wanted,
+            buttons,
+        })?)
+    })
+}
+
+pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Marathon), |to| {
+        let view = schedulers::app(to, context.name(0))?;
+        let links = Links::new(context, &view.scheduler);
+        let (id, object) = (view.app.id.as_str(), Object::App(view.app.id.clone()));
+        let right = (Verb::UpdateApps, &object);
+        let change = |label, act, instances| {
+            let parameters = [("do", act), ("app", id), ("instances", instances)];
+            links.button(label, right, &["change"], &parameters)
+        };
+        let mut buttons = vec![links.button("Edit…", right, &["define", "app"], &[("app", id)])];
+        if view.app.progress.status == "delayed" {
+            buttons.push(change("Try now…", "reset-delay", ""));
+        }
+        if view.app.instances > 0 {
+            buttons.push(change("Restart…", "restart", ""));
+            buttons.push(change("Suspend…", "scale", "0"));
+        }
+        buttons.push(change("Destroy…", "destroy", ""));
+        Ok(context.show(&view, || Page {
+            frame: links.below(Api::Marathon, id),
+            links,
+            view: &view,
+            buttons,
+            may_change: context.may(Verb::UpdateApps, &object),
+        })?)
+    })
+}
+
+pub fn deployments(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Marathon), |to| {
+        let view = schedulers::deployments(to, context.parameters.get("id"))?;
+        let links = Links::new(context, &view.scheduler);
+        Ok(context.show(&view, || DeploymentsPage {
+            frame: links.below(Api::Marathon, "Deployments"),
+            links,
+            view: &view,
+        })?)
+    })
+}

@@ -1,0 +1,152 @@
+//! Changes of apps and jobs. The first request shows what will happen, the second one does it.
+
+use super::{Links, exact, sentence, served};
+use crate::act::Preview;
+use crate::answer::{Answer, Context, Parameters, Refusal, Response, html, json};
+use crate::html as h;
+use crate::pages::Frame;
+use crate::routes::Method;
+use crate::schedulers::{Api, Change};
+use askama::Template;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+#[derive(Template)]
+#[template(path = "schedulers/change.html")]
+struct Form<'a> {
+    frame: Frame<'a>,
+    preview: &'a Preview,
+    /// The change, as the fields of a form.
+    hidden: Vec<(String, String)>,
+    problem: Option<&'a str>,
+}
+
+/// What the client sends beside the change itself.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Sent {
+    framework: String,
+    /// Whether the change may replace a deployment that is under way.
+    force: bool,
+    dry_run: bool,
+    expect: String,
+    typed: Option<String>,
+}
+
+fn from_json(body: &str) -> Result<(Change, Sent), serde_json::Error> {
+    let mut fields: Map<String, Value> = serde_json::from_str(body)?;
+    let beside = ["framework", "force", "dry_run", "expect", "typed"].into_iter();
+    let beside: Value = beside.filter_map(|key| fields.remove_entry(key)).collect();
+    let change = serde_json::from_value(fields.into())?;
+    Ok((change, serde_json::from_value(beside)?))
+}
+
+fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error> {
+    let mut fields = Map::new();
+    for (name, text) in context.parameters.iter() {
+        let value = match name {
+            "do" | "app" | "job" | "version" | "deployment" => text.into(),
+            "instances" => text.trim().parse::<u32>().map_or(text.into(), Value::from),
+            "definition" => serde_json::from_str(text)?,
+            _ => continue,
+        };
+        fields.insert(name.to_string(), value);
+    }
+    // A link cannot confirm: only the form itself can.
+    let body = Parameters::parse(context.request.body);
+    let sent = Sent {
+        framework: context.parameters.get("framework").to_string(),
+        // The form says so if a deployment is replaced, and `expect` covers that.
+        force: true,
+        dry_run: context.request.method == Method::Get || body.get("confirmed") != "yes",
+        expect: body.get("expect").to_string(),
+        typed: Some(body.get("typed").trim().to_string()),
+    };
+    Ok((serde_json::from_value(fields.into())?, sent))
+}
+
+pub fn change(context: &Context<'_>) -> Result<Answer, Refusal> {
+    let read = match context.is_json && context.request.method == Method::Post {
+        true => from_json(context.request.body),
+        false => from_form(context),
+    };
+    let invalid = |error| Refusal::Invalid(format!("The change is invalid: {error}."));
+    let (change, sent) = read.map_err(invalid)?;
+    change.allowed(context)?;
+    served(context, (change.api(), &sent.framework), |to| {
+        let scheduler = to.scheduler().clone();
+        let links = Links::new(context, &scheduler);
+        let mut plan = change.plan(to, sent.force)?;
+        let preview = &mut plan.planned.preview;
+        preview.page = page(&links, &change, plan.planned.only_adds);
+        let is_same = sent.expect.is_empty() || sent.expect == preview.expect;
+        let is_typed =
+            sent.typed.is_none() || preview.typed.is_none() || sent.typed == preview.typed;
+        let (status, problem) = match () {
+            () if sent.dry_run => (200, None),
+            () if !is_same => (
+                409,
+                Some("This has changed since you saw it. Please look again."),
+            ),
+            () if !is_typed => (400, Some("The name that you typed is not the same.")),
+            () => {
+                let done = plan.carry_out(to)?;
+                let is_gone = matches!(change, Change::Destroy { .. } | Change::DeleteJob { .. });
+                return Ok(Answer::Done(match context.is_json {
+                    true => json(200, &done),
+                    false => Response::redirect(page(&links, &change, is_gone)),
+                }));
+            }
+        };
+        Ok(Answer::Done(match problem {
+            _ if !context.is_json => form(&links, &change, status, preview, problem),
+            Some(error) => json(status, &serde_json::json!({ "error": error })),
+            None => json(status, &plan.planned),
+        }))
+    })
+}
+
+/// The page of what is changed; or its list, if it may not exist.
+pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> String {
+    let (list, name) = (change.api().things(), change.name());
+    match (change, change.api()) {
+        (Change::Rollback { .. } | Change::Cancel { .. }, _) => {
+            links.address(&["deployments"], &[])
+        }
+        (Change::PutGroup { .. }, _) => links.address(&[list], &[("q", name)]),
+        (Change::RunJob { .. }, _) => links.address(&[list, name], &[]),
+        _ if may_be_absent => links.address(&[list], &[]),
+        (_, Api::Marathon) => links.address(&[list, name.trim_start_matches('/')], &[]),
+        (_, Api::Chronos) => links.address(&[list, name], &[]),
+    }
+}
+
+/// The form that confirms a change.
+pub(super) fn form(
+    links: &Links<'_>,
+    change: &Change,
+    status: u16,
+    preview: &Preview,
+    problem: Option<&str>,
+) -> Response {
+    let fields = serde_json::to_value(change).unwrap_or_default();
+    let fields = fields.as_object().into_iter().flatten();
+    let fields = fields.map(|(name, value)| match value {
+        Value::String(text) => (name.clone(), text.clone()),
+        other => (name.clone(), other.to_string()),
+    });
+    // By its id, so that the change goes to the scheduler that the preview is from.
+    let scheduler = match links.scheduler.others.is_empty() {
+        true => &links.scheduler.selector,
+        false => &links.scheduler.framework_id,
+    };
+    let page = Form {
+        frame: links.context.frame(change.api().things(), &*preview.title),
+        preview,
+        hidden: fields
+            .chain([("framework".into(), scheduler.clone())])
+            .collect(),
+        problem,
+    };
+    html(status, &page)
+}

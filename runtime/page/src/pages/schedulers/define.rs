@@ -1,0 +1,103 @@
+//! The editor of an app or a job. It changes nothing: its button leads to the confirmation.
+
+use super::{Links, change, exact, selected, sentence, served};
+use crate::answer::{Answer, Context, Parameters, Refusal};
+use crate::html as h;
+use crate::pages::Frame;
+use crate::routes::Method;
+use crate::schedulers::editor::Editor;
+use crate::schedulers::{self, Api, Change, Connection, Planned, Stop};
+use askama::Template;
+use serde::Serialize;
+
+/// The editor, with what its definition would do. The page's script reads this as JSON.
+#[derive(Serialize)]
+struct View {
+    #[serde(flatten)]
+    editor: Editor,
+    problem: String,
+    effects: Vec<String>,
+    next_runs: Vec<String>,
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/define.html")]
+struct Page<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a View,
+    /// `apps` or `jobs`.
+    list: &'a str,
+}
+
+pub fn app(context: &Context<'_>) -> Result<Answer, Refusal> {
+    define(context, Api::Marathon, "app")
+}
+
+pub fn job(context: &Context<'_>) -> Result<Answer, Refusal> {
+    define(context, Api::Chronos, "job")
+}
+
+fn define(context: &Context<'_>, api: Api, thing: &str) -> Result<Answer, Refusal> {
+    let name = context.parameters.get(thing);
+    let is_sent = context.request.method == Method::Post;
+    served(context, selected(context, api), |to| {
+        let scheduler = to.scheduler().clone();
+        let links = Links::new(context, &scheduler);
+        let form = Parameters::parse(context.request.body);
+        let editor = match api {
+            _ if is_sent => Editor::sent(api, &form),
+            _ if name.is_empty() => Editor::blank(api),
+            Api::Marathon => {
+                let version = context.parameters.get("version");
+                Editor::of(api, schedulers::definition_at(to, name, version)?)
+            }
+            Api::Chronos => Editor::of(api, schedulers::job(to, name)?.definition),
+        };
+        let (planned, problem) = match is_sent.then(|| check(context, to, api, &editor)) {
+            None => Default::default(),
+            Some(Ok((change, mut planned))) if form.get("step") == "review" => {
+                planned.preview.page = change::page(&links, &change, planned.only_adds);
+                return Ok(change::form(&links, &change, 200, &planned.preview, None).into());
+            }
+            Some(Ok((_, planned))) => (planned, String::new()),
+            // The reader must not lose the text, also if the scheduler is away for a moment.
+            Some(Err(Stop::Refused(
+                Refusal::Invalid(text) | Refusal::Failed(text) | Refusal::NotFound(text, _),
+            ))) => (Planned::default(), text),
+            Some(Err(stop)) => return Err(stop),
+        };
+        let view = View {
+            editor,
+            problem,
+            effects: planned.preview.effects,
+            next_runs: planned.next_runs,
+        };
+        let title = match name {
+            "" => format!("New {thing}"),
+            name => format!("Edit {name}"),
+        };
+        Ok(context.show(&view, || Page {
+            frame: links.below(api, &title),
+            links,
+            view: &view,
+            list: api.things(),
+        })?)
+    })
+}
+
+fn check(
+    context: &Context<'_>,
+    to: &mut Connection<'_>,
+    api: Api,
+    editor: &Editor,
+) -> Result<(Change, Planned), Stop> {
+    let definition = editor.definition.clone().map_err(Refusal::Invalid)?;
+    let change = match api {
+        Api::Marathon => Change::put_app_or_group(definition),
+        Api::Chronos => Change::PutJob { definition },
+    };
+    change.allowed(context)?;
+    let plan = change.plan(to, true)?;
+    Ok((change, plan.planned))
+}

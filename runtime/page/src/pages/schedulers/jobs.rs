@@ -1,0 +1,232 @@
+//! The list of jobs, one job, the calendar, and the graph of parents.
+
+use super::{Links, pretty, selected, sentence, served, when};
+use crate::answer::{Answer, Context, Refusal};
+use crate::html as h;
+use crate::pages::{Button, Frame};
+use crate::rights::{Object, Verb};
+use crate::schedulers::{self, Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
+use crate::time::{DAY, HOUR, Moment};
+use askama::Template;
+use askama::filters::Safe;
+
+/// The size of a job's box in the graph, and the distance from one box to the next, in pixels.
+const BOX: [usize; 2] = [184, 44];
+const PITCH: [usize; 2] = [240, 56];
+
+/// The most characters of a name that fit into a box.
+const NAME_CHARS_MAX: usize = 22;
+
+#[derive(Template)]
+#[template(path = "schedulers/jobs.html")]
+struct ListPage<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a Rows<Job>,
+    wanted: Wanted<'a>,
+    buttons: Vec<Button>,
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/job.html")]
+struct Page<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a JobDetail,
+    buttons: Vec<Button>,
+}
+
+impl Page<'_> {
+    fn text(&self, key: &str) -> &str {
+        self.view.definition[key].as_str().unwrap_or_default()
+    }
+
+    fn graph(&self) -> Safe<String> {
+        self.links.with(&["graph"], &[("job", &self.view.row.name)])
+    }
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/calendar.html")]
+struct CalendarPage<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a Calendar,
+    is_week: bool,
+}
+
+impl CalendarPage<'_> {
+    /// The start of each column.
+    fn columns(&self) -> Vec<Moment> {
+        let count = if self.is_week { 7 } else { 6 };
+        let length = self.view.to.since(self.view.from) / count;
+        let starts = (0..count).map(|column| Moment(self.view.from.0 + column * length));
+        starts.collect()
+    }
+
+    fn grid(&self) -> String {
+        let slots = self.columns().into_iter().map(|at| self.view.slot(at));
+        slots.map(|slot| format!("M{slot} 0v20")).collect()
+    }
+
+    /// The line at the present moment. Empty if the calendar shows another time.
+    fn present(&self) -> String {
+        match (self.view.from..self.view.to).contains(&self.frame.now) {
+            true => format!("M{} 0v20", self.view.slot(self.frame.now)),
+            false => String::new(),
+        }
+    }
+
+    fn span(&self, span: &str) -> Safe<String> {
+        self.links.with(&["calendar"], &[("span", span)])
+    }
+
+    fn neighbour(&self, is_later: bool) -> Safe<String> {
+        let Calendar { from, to, .. } = *self.view;
+        let earlier = Moment(from.0.saturating_sub(to.since(from)));
+        let from = if is_later { to } else { earlier }.to_string();
+        let span = if self.is_week { "week" } else { "" };
+        let parameters = [("span", span), ("from", &from)];
+        self.links.with(&["calendar"], &parameters)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "schedulers/graph.html")]
+struct GraphPage<'a> {
+    frame: Frame<'a>,
+    links: Links<'a>,
+    view: &'a Graph,
+}
+
+impl GraphPage<'_> {
+    /// The upper left corner of a job's box.
+    fn corner(&self, index: usize) -> [usize; 2] {
+        let node = &self.view.nodes[index];
+        [node.column * PITCH[0] + 2, node.row * PITCH[1] + 2]
+    }
+
+    fn size(&self, axis: usize) -> usize {
+        let ends = (0..self.view.nodes.len()).map(|index| self.corner(index)[axis] + BOX[axis]);
+        ends.max().unwrap_or(0) + 2
+    }
+
+    /// All links as one path, each with an arrowhead at the child.
+    fn arrows(&self) -> Safe<String> {
+        let arrows = self.view.links.iter().map(|&(parent, child)| {
+            let ([x, y], [end, end_y]) = (self.corner(parent), self.corner(child));
+            let (x, y, end_y) = (x + BOX[0], y + BOX[1] / 2, end_y + BOX[1] / 2);
+            let bend = (PITCH[0] - BOX[0]) / 2;
+            let (out, into) = (x + bend, end.saturating_sub(bend));
+            format!("M{x} {y}C{out} {y} {into} {end_y} {end} {end_y}m-6 -4l6 4l-6 4")
+        });
+        Safe(arrows.collect())
+    }
+
+    fn parents(&self, child: usize) -> String {
+        let links = self.view.links.iter().filter(|link| link.1 == child);
+        let names = links.map(|link| crate::query::start(&self.view.nodes[link.0].name, 100));
+        names.take(10).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn fitted(name: &str) -> String {
+    match name.chars().nth(NAME_CHARS_MAX) {
+        None => name.to_string(),
+        Some(_) => name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect(),
+    }
+}
+
+pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Chronos), |to| {
+        let wanted = Wanted::of(&context.parameters);
+        let view = schedulers::jobs(to, &wanted)?;
+        let links = Links::new(context, &view.scheduler);
+        let button = |label, verb, path| links.button(label, (verb, &Object::All), path, &[]);
+        let buttons = vec![
+            button("Calendar", Verb::ViewJobs, &["calendar"][..]),
+            button("Graph", Verb::ViewJobs, &["graph"]),
+            button("New job…", Verb::UpdateJobs, &["define", "job"]),
+        ];
+        Ok(context.show(&view, || ListPage {
+            frame: context.frame("jobs", "Jobs"),
+            links,
+            view: &view,
+            wanted,
+            buttons,
+        })?)
+    })
+}
+
+pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Chronos), |to| {
+        let name = context.name(0);
+        let view = schedulers::job(to, name)?;
+        let links = Links::new(context, &view.scheduler);
+        let object = Object::Job(name.to_string());
+        let change = |label, verb, act| {
+            links.button(
+                label,
+                (verb, &object),
+                &["change"],
+                &[("do", act), ("job", name)],
+            )
+        };
+        let right = (Verb::UpdateJobs, &object);
+        let mut buttons = vec![
+            change("Run now…", Verb::RunJobs, "run-job"),
+            links.button("Edit…", right, &["define", "job"], &[("job", name)]),
+            match view.row.disabled {
+                true => change("Enable…", Verb::UpdateJobs, "enable"),
+                false => change("Disable…", Verb::UpdateJobs, "disable"),
+            },
+        ];
+        if !view.runs.is_empty() {
+            buttons.push(change("Kill runs…", Verb::RunJobs, "abort"));
+        }
+        buttons.push(change("Delete…", Verb::UpdateJobs, "delete-job"));
+        Ok(context.show(&view, || Page {
+            frame: links.below(Api::Chronos, name),
+            links,
+            view: &view,
+            buttons,
+        })?)
+    })
+}
+
+pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
+    let is_week = context.parameters.get("span") == "week";
+    // The present is in the second column, so that the last results are in sight.
+    let (length, column) = match is_week {
+        true => (7 * DAY, DAY),
+        false => (DAY, 4 * HOUR),
+    };
+    let from = match context.parameters.get("from") {
+        "" => Moment((context.request.now.0 / column).saturating_sub(1) * column),
+        text => Moment::parse(text).ok_or_else(|| {
+            Refusal::Invalid(format!("{text} is not a time, such as 2026-12-17T12:00Z."))
+        })?,
+    };
+    served(context, selected(context, Api::Chronos), |to| {
+        let view = schedulers::calendar(to, from, Moment(from.0 + length))?;
+        let links = Links::new(context, &view.scheduler);
+        Ok(context.show(&view, || CalendarPage {
+            frame: links.below(Api::Chronos, "Calendar"),
+            links,
+            view: &view,
+            is_week,
+        })?)
+    })
+}
+
+pub fn graph(context: &Context<'_>) -> Result<Answer, Refusal> {
+    served(context, selected(context, Api::Chronos), |to| {
+        let view = schedulers::graph(to, context.parameters.get("job"))?;
+        let links = Links::new(context, &view.scheduler);
+        Ok(context.show(&view, || GraphPage {
+            frame: links.below(Api::Chronos, "Parents and children"),
+            links,
+            view: &view,
+        })?)
+    })
+}

@@ -1,0 +1,176 @@
+//! The pages of apps and jobs.
+
+pub mod apps;
+pub mod change;
+pub mod define;
+pub mod jobs;
+
+use super::{Button, Frame};
+use crate::answer::{Answer, Context, Need, Refusal, html};
+use crate::html as h;
+use crate::query::start;
+use crate::rights::{Object, Verb};
+use crate::schedulers::{Api, Connection, Scheduler, Stop, instant, with_query};
+use crate::time::Moment;
+use askama::Template;
+use askama::filters::Safe;
+
+/// The longest sentence of a scheduler on a page, and the longest definition, in bytes.
+const SENTENCE_MAX: usize = 1000;
+const DEFINITION_MAX: usize = 32 * 1024;
+
+#[derive(Template)]
+#[template(path = "schedulers/absent.html")]
+struct Absent<'a> {
+    frame: Frame<'a>,
+    api: Api,
+}
+
+/// Answers with the help of a scheduler. Without one, says how to start it.
+fn served<'a>(
+    context: &Context<'a>,
+    (api, selector): (Api, &str),
+    answer: impl FnOnce(&mut Connection<'a>) -> Result<Answer, Stop>,
+) -> Result<Answer, Refusal> {
+    let Some(mut connection) = Connection::open(context, api, selector) else {
+        return absent(context, api, selector);
+    };
+    match answer(&mut connection) {
+        Ok(answer) => Ok(answer),
+        Err(Stop::Needs(calls)) => Ok(Answer::Needs(Need::Calls(calls))),
+        Err(Stop::Refused(refusal)) => Err(refusal),
+    }
+}
+
+/// The scheduler that the parameter `framework` selects.
+fn selected<'c>(context: &'c Context<'_>, api: Api) -> (Api, &'c str) {
+    (api, context.parameters.get("framework"))
+}
+
+fn absent(context: &Context<'_>, api: Api, selector: &str) -> Result<Answer, Refusal> {
+    let things = api.things();
+    if !selector.is_empty() {
+        let text = format!("There is no scheduler of {things} named {selector}.");
+        return Err(Refusal::NotFound(text, "Look at the frameworks.".into()));
+    }
+    if context.is_json {
+        let (command, master) = (api.command(), &context.cluster.about.address);
+        let next = format!("Start one: {command} --master={master}");
+        let text = format!("No scheduler of {things} has subscribed.");
+        return Err(Refusal::NotFound(text, next));
+    }
+    let frame = context.frame(things, heading(api));
+    Ok(html(200, &Absent { frame, api }).into())
+}
+
+const fn heading(api: Api) -> &'static str {
+    match api {
+        Api::Marathon => "Apps",
+        Api::Chronos => "Jobs",
+    }
+}
+
+/// Addresses that stay with one scheduler.
+#[derive(Clone, Copy)]
+struct Links<'a> {
+    context: &'a Context<'a>,
+    scheduler: &'a Scheduler,
+}
+
+impl<'a> Links<'a> {
+    const fn new(context: &'a Context<'a>, scheduler: &'a Scheduler) -> Links<'a> {
+        Links { context, scheduler }
+    }
+
+    /// Not escaped for HTML.
+    fn address(&self, parts: &[&str], parameters: &[(&str, &str)]) -> String {
+        let address = with_query(&h::link::to(parts).0, parameters);
+        with_query(&address, &[("framework", &self.scheduler.selector)])
+    }
+
+    fn with(&self, parts: &[&str], parameters: &[(&str, &str)]) -> Safe<String> {
+        Safe(self.address(parts, parameters).replace('&', "&amp;"))
+    }
+
+    fn page(&self, name: &str) -> Safe<String> {
+        self.with(&[name], &[])
+    }
+
+    fn app(&self, id: &str) -> Safe<String> {
+        self.with(&["apps", id.trim_start_matches('/')], &[])
+    }
+
+    fn job(&self, name: &str) -> Safe<String> {
+        self.with(&["jobs", name], &[])
+    }
+
+    /// A list with the filter that it has now, but for one parameter.
+    fn list(&self, page: &str, name: &str, value: impl std::fmt::Display) -> Safe<String> {
+        let value = value.to_string();
+        let kept = ["q", "label", "status"].into_iter();
+        let kept = kept.filter(|other| *other != name);
+        let kept = kept.map(|name| (name, self.context.parameters.get(name)));
+        let all: Vec<_> = kept.chain([(name, value.as_str())]).collect();
+        self.with(&[page], &all)
+    }
+
+    /// `None` if the master no longer stores the task.
+    fn task(&self, id: &str) -> Option<Safe<String>> {
+        let (cluster, framework) = (self.context.cluster, &self.scheduler.framework_id);
+        let task = cluster.tasks().get(framework, id);
+        task.map(|_| h::link::task(framework, id))
+    }
+
+    fn button(
+        &self,
+        label: &'static str,
+        (verb, object): (Verb, &Object),
+        path: &[&str],
+        parameters: &[(&str, &str)],
+    ) -> Button {
+        Button {
+            label,
+            address: self.with(path, parameters),
+            missing: (!self.context.may(verb, object)).then_some(verb.name()),
+        }
+    }
+
+    /// The frame of a page below the list of apps or jobs.
+    fn below(&self, api: Api, title: &str) -> Frame<'a> {
+        let frame = self.context.frame(api.things(), title);
+        frame.below(heading(api), self.page(api.things()))
+    }
+}
+
+/// A sentence of a scheduler. These are often longer than other texts may be.
+fn sentence(text: &str) -> Safe<String> {
+    Safe(h::whole(start(text, SENTENCE_MAX)).0.to_string())
+}
+
+fn pretty(definition: &serde_json::Value) -> Safe<String> {
+    let text = format!("{definition:#}");
+    let shown = start(&text, DEFINITION_MAX);
+    let sign = if shown.len() < text.len() { "…" } else { "" };
+    Safe(format!("{}{sign}", h::whole(shown).0))
+}
+
+/// JSON for a field of a form. Pages replace invisible characters, which would change the value, so
+/// they are written as JSON's escapes.
+fn exact(json: &str) -> Safe<String> {
+    let mut text = String::with_capacity(json.len());
+    for c in json.chars() {
+        if c < '\x7f' || c.is_alphanumeric() {
+            text.push(c);
+        } else {
+            let units = c.encode_utf16(&mut [0; 2]).to_vec();
+            text.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
+        }
+    }
+    Safe(h::whole(&text).0.to_string())
+}
+
+/// A time that a scheduler wrote, in the reader's zone.
+fn when(text: &str, now: impl h::Plain<Moment>) -> Safe<String> {
+    let now = now.plain();
+    Safe(instant(text).map_or_else(String::new, |at| h::moment(at, now).0.to_string()))
+}

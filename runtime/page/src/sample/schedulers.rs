@@ -1,0 +1,170 @@
+//! Made-up answers of `tepui service` and `tepui cron`. They store nothing.
+
+use super::NOW;
+use crate::schedulers::{Call, Reply};
+use crate::time::{DAY, HOUR, MINUTE, Moment};
+use serde_json::{Value, json};
+
+const VERSION: &str = "2026-12-17T13:58:00.000Z";
+const EARLIER: &str = "2026-12-09T09:30:00.000Z";
+const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
+
+/// Answers as a scheduler with the apps `/shop/web` and `/shop/search`, of which the second is
+/// being deployed, and the jobs `export`, `report` and `poll`.
+#[must_use]
+pub fn reply(call: &Call) -> Reply {
+    let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
+    let parts: Vec<&str> = path.split('/').skip(2).collect();
+    let (status, body) = match (call.method, path.starts_with("/v2")) {
+        ("GET", true) => found(of_apps(&parts)),
+        ("GET", false) if query.contains("schedule=never") => {
+            (400, json!({ "message": "never is not a schedule" }))
+        }
+        ("GET", false) => found(of_jobs(&parts)),
+        (_, true) => change(call, &parts, query),
+        (_, false) => (201, json!({ "id": 7, "due": NOW })),
+    };
+    let text = body.as_str().map(str::to_string);
+    Reply {
+        status,
+        total: None,
+        body: text.unwrap_or_else(|| body.to_string()).into_bytes(),
+    }
+}
+
+fn found(body: Option<Value>) -> (u16, Value) {
+    let missing = || (404, json!({ "message": "It does not exist" }));
+    body.map_or_else(missing, |body| (200, body))
+}
+
+fn change(call: &Call, parts: &[&str], query: &str) -> (u16, Value) {
+    let body: Value = serde_json::from_str(&call.body).unwrap_or_default();
+    if body["cpus"].is_string() {
+        let details = json!([{ "path": "/cpus", "errors": ["must be a number"] }]);
+        return (
+            422,
+            json!({ "message": "Invalid JSON", "details": details }),
+        );
+    }
+    if parts.contains(&"search") && query.contains("force=false") {
+        return (409, json!({ "message": "App is locked" }));
+    }
+    if !query.contains("dryRun=true") {
+        return (200, json!({ "version": VERSION, "deploymentId": "d-2" }));
+    }
+    let app = match parts {
+        ["apps", id @ .., "restart"] | ["apps", id @ ..] => format!("/{}", id.join("/")),
+        _ => "/shop/search".to_string(),
+    };
+    let action = match (call.method, parts) {
+        ("DELETE", ["apps", ..]) => "StopApplication",
+        ("PUT", _) if body["cmd"].is_null() || of_apps(parts).is_none() => "ScaleApplication",
+        _ => "RestartApplication",
+    };
+    let actions = json!([{ "action": action, "app": app }]);
+    (200, json!({ "steps": [{ "actions": actions }] }))
+}
+
+fn of_apps(parts: &[&str]) -> Option<Value> {
+    let search = json!({ "id": "/shop/search", "instances": 4, "serving": 1, "why": WHY });
+    let deployment = json!({
+        "id": "d-1", "version": VERSION, "affectedApps": ["/shop/search"],
+        "currentStep": 1, "totalSteps": 2, "tepui": { "apps": [search] },
+    });
+    Some(match parts {
+        ["apps"] => json!({ "apps": [app("search")?, app("web")?] }),
+        ["apps", "shop", name] => json!({ "app": app(name)? }),
+        ["apps", "shop", _, "versions"] => json!({ "versions": [VERSION, EARLIER] }),
+        ["apps", "shop", name, "versions", _] => app(name)?,
+        ["deployments"] => json!([deployment]),
+        ["deployments", _] => deployment,
+        _ => return None,
+    })
+}
+
+fn app(name: &str) -> Option<Value> {
+    let (instances, status, why) = match name {
+        "web" => (2, "running", None),
+        "search" => (4, "waiting", Some(WHY)),
+        _ => return None,
+    };
+    let serving = 1 + u32::from(why.is_none());
+    let task = |number: u32| {
+        let (healthy, host) = (number < serving, format!("agent-000{number}"));
+        json!({
+            "id": format!("shop_{name}.{number}"), "host": host, "state": "TASK_RUNNING",
+            "stagedAt": VERSION, "version": VERSION,
+            "healthCheckResults": [{ "alive": healthy, "lastFailureCause": "status 500" }],
+            "tepui": { "ready": true, "healthy": healthy, "endpoints": [format!("{host}:31007")] },
+        })
+    };
+    let failure = json!({
+        "taskId": "cart.25", "host": "agent-0003", "state": "TASK_FAILED",
+        "message": "Command exited with status 1", "timestamp": VERSION,
+    });
+    Some(json!({
+        "id": format!("/shop/{name}"), "cmd": "./serve $PORT0", "args": null, "uris": [],
+        "instances": instances, "cpus": 2, "mem": 512, "env": { "MODE": "live" },
+        "ports": [10_000], "portDefinitions": [{ "port": 10_000, "name": "http" }],
+        "healthChecks": [{ "protocol": "HTTP", "path": "/health", "intervalSeconds": 5 }],
+        "upgradeStrategy": { "minimumHealthCapacity": 0.5, "maximumOverCapacity": 0.5 },
+        "version": VERSION, "tasks": [task(0), task(1)], "lastTaskFailure": why.map(|_| failure),
+        "tasksRunning": 2, "tasksHealthy": serving, "tasksUnhealthy": 2 - serving,
+        "tepui": { "status": status, "why": why, "serving": serving },
+    }))
+}
+
+const JOBS: [&str; 3] = ["export", "poll", "report"];
+
+const GRAPH: &str = "node,export,success,idle\nnode,report,failure,idle\nnode,poll,fresh,queued\n\
+                     link,export,report\n";
+
+fn of_jobs(parts: &[&str]) -> Option<Value> {
+    let row = |name| {
+        let due = (1..12).map(|hours| Moment(NOW.0 + hours * HOUR));
+        json!({ "name": name, "due": due.collect::<Vec<_>>(), "results": [result(name)] })
+    };
+    Some(match parts {
+        ["status"] => json!({ "total": 3, "jobs": JOBS.map(job) }),
+        ["status", name] => job(name)?,
+        ["calendar"] => json!({ "jobs": JOBS.map(row) }),
+        ["graph", "csv"] => json!(GRAPH),
+        ["preview"] => json!({ "nextRuns": ["2026-12-18T02:30:00.000+01:00"] }),
+        _ => return None,
+    })
+}
+
+fn result(name: &str) -> Value {
+    let (outcome, exit) = match name {
+        "report" => ("failed", 3),
+        _ => ("succeeded", 0),
+    };
+    let attempt = json!({
+        "taskId": format!("ct:1:0:{name}:"), "hostname": "agent-0004", "seconds": 12.5,
+        "ending": outcome, "exit": exit,
+    });
+    json!({ "id": 7, "due": Moment(NOW.0 - HOUR), "outcome": outcome, "attempts": [attempt] })
+}
+
+fn job(name: &str) -> Option<Value> {
+    let mut job = json!({
+        "name": name, "status": "success", "state": "idle", "lastRun": result(name),
+        "history": [result(name)], "totals": { "succeeded": 40, "failed": 2 },
+        "job": { "name": name, "command": "./work", "cpus": 2.0, "successCount": 40 },
+    });
+    let own = match name {
+        "export" => json!({
+            "schedule": "30 2 * * *", "scheduleTimeZone": "Europe/Berlin", "children": ["report"],
+            "nextRun": "2026-12-18T02:30:00.000+01:00",
+            "nextRuns": ["2026-12-18T02:30:00.000+01:00", Moment(NOW.0 + 2 * DAY)],
+        }),
+        "report" => json!({ "status": "failure", "parents": ["export"] }),
+        "poll" => json!({
+            "state": "queued", "waiting": [{ "reason": "offer", "text": WHY }],
+            "runs": [{ "id": 8, "due": Moment(NOW.0 - MINUTE), "phase": "queued" }],
+        }),
+        _ => return None,
+    };
+    job.as_object_mut()?.extend(own.as_object()?.clone());
+    Some(job)
+}

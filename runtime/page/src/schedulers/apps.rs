@@ -1,0 +1,372 @@
+//! Apps and their deployments, from Marathon's API.
+
+use super::connection::unreadable;
+use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, with_query};
+use crate::answer::Refusal;
+use crate::html::link::encoded;
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The most instances in the view of an app. Those that need an operator come first.
+const INSTANCES_MAX: usize = 100;
+
+/// The most versions, deployments, and apps of one deployment.
+const LISTED_MAX: usize = 50;
+
+/// The most ports of one instance.
+const ENDPOINTS_MAX: usize = 8;
+
+/// Keys that are no part of a definition, or that repeat another key in an older spelling.
+const REDUNDANT: [&str; 16] = [
+    "version",
+    "versionInfo",
+    "tasks",
+    "tasksStaged",
+    "tasksRunning",
+    "tasksHealthy",
+    "tasksUnhealthy",
+    "deployments",
+    "lastTaskFailure",
+    "readinessCheckResults",
+    "taskStats",
+    "tepui",
+    "uris",
+    "ports",
+    "ipAddress",
+    "residency",
+];
+
+/// An app in a list.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct App {
+    pub id: String,
+    pub instances: u32,
+    /// Of each instance.
+    pub cpus: f64,
+    /// Of each instance, in MiB.
+    pub mem: f64,
+    pub version: String,
+    #[serde(alias = "tasksRunning")]
+    pub running: u32,
+    #[serde(alias = "tasksHealthy")]
+    pub healthy: u32,
+    #[serde(alias = "tasksUnhealthy")]
+    pub unhealthy: u32,
+    #[serde(alias = "tepui")]
+    pub progress: Progress,
+}
+
+/// How far an app is from its definition.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// `running`, `deploying`, `waiting`, `delayed` or `suspended`.
+    pub status: String,
+    pub why: Option<String>,
+    #[serde(alias = "everyAgent")]
+    pub every_agent: bool,
+    /// Instances of the current definition that are healthy and ready.
+    pub serving: u32,
+    /// Instances of an earlier definition.
+    pub outdated: u32,
+}
+
+impl App {
+    /// As in `2 of 3`.
+    #[must_use]
+    pub fn serving(&self) -> String {
+        match self.progress.every_agent && self.instances > 0 {
+            true => format!("{}, one per agent", self.progress.serving),
+            false => format!("{} of {}", self.progress.serving, self.instances),
+        }
+    }
+
+    /// Empty for an app without health checks.
+    #[must_use]
+    pub fn health(&self) -> String {
+        match (self.healthy, self.unhealthy) {
+            (0, 0) => String::new(),
+            (healthy, 0) => format!("{healthy} healthy"),
+            (_, unhealthy) => format!("{unhealthy} unhealthy"),
+        }
+    }
+}
+
+/// A task of an app.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Instance {
+    pub id: String,
+    pub host: String,
+    /// Mesos' name, such as `TASK_RUNNING`.
+    pub state: String,
+    #[serde(alias = "stagedAt")]
+    pub staged_at: Moment,
+    pub version: String,
+    #[serde(alias = "healthCheckResults")]
+    pub checks: Vec<Check>,
+    #[serde(alias = "tepui")]
+    pub service: Service,
+}
+
+/// The state of one health check of an instance.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Check {
+    pub alive: bool,
+    #[serde(alias = "lastFailureCause")]
+    pub last_failure_cause: Option<String>,
+}
+
+/// Whether and where an instance serves.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    pub outdated: bool,
+    pub ready: bool,
+    /// `None` without health checks, or before their first result.
+    pub healthy: Option<bool>,
+    /// `host:port` for each port.
+    pub endpoints: Vec<String>,
+}
+
+impl Instance {
+    /// State and health in one word.
+    #[must_use]
+    pub fn status(&self) -> String {
+        match (self.state.as_str(), self.service.healthy) {
+            ("TASK_RUNNING", Some(true)) => "healthy".to_string(),
+            ("TASK_RUNNING", Some(false)) => "unhealthy".to_string(),
+            (state, _) => state.trim_start_matches("TASK_").to_lowercase(),
+        }
+    }
+
+    /// Why it does not count as serving. Empty if it does, or if its state is the reason.
+    #[must_use]
+    pub fn note(&self) -> &str {
+        let mut failed = self.checks.iter().filter(|check| !check.alive);
+        match failed.find_map(|check| check.last_failure_cause.as_deref()) {
+            Some(cause) => cause,
+            None if self.service.outdated => "has an earlier definition",
+            None if self.state == "TASK_RUNNING" && !self.service.ready => "not ready yet",
+            None => "",
+        }
+    }
+}
+
+/// The last instance of an app that failed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failure {
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    pub host: String,
+    pub state: String,
+    pub message: String,
+    #[serde(alias = "timestamp")]
+    pub at: Moment,
+}
+
+/// A change of apps that is under way.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployment {
+    pub id: String,
+    /// Also the time of its start.
+    pub version: String,
+    #[serde(alias = "affectedApps")]
+    pub apps: Vec<String>,
+    /// From 1.
+    #[serde(alias = "currentStep")]
+    pub step: u32,
+    #[serde(alias = "totalSteps")]
+    pub step_count: u32,
+    #[serde(alias = "tepui")]
+    pub current: Step,
+}
+
+/// The apps of a deployment's current step.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Step {
+    pub apps: Vec<StepApp>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StepApp {
+    pub id: String,
+    pub instances: u32,
+    pub serving: u32,
+    pub outdated: u32,
+    pub why: Option<String>,
+}
+
+/// Everything about one app.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AppDetail {
+    pub scheduler: Scheduler,
+    pub app: App,
+    pub instances: Vec<Instance>,
+    /// How many instances there are. `instances` can have fewer.
+    pub instance_count: usize,
+    pub last_failure: Option<Failure>,
+    pub deployment: Option<Deployment>,
+    /// The newest first.
+    pub versions: Vec<String>,
+    pub definition: Value,
+}
+
+/// An app's id with its leading slash.
+pub(crate) fn absolute(id: &str) -> String {
+    format!("/{}", id.trim_matches('/'))
+}
+
+/// The path of an app or a group below `list`.
+pub(super) fn path(list: &str, id: &str) -> String {
+    let parts = id.split('/').filter(|part| !part.is_empty());
+    parts.fold(format!("/v2/{list}"), |path, part| {
+        format!("{path}/{}", encoded(part))
+    })
+}
+
+pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<App>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        apps: Vec<App>,
+    }
+    let query = [
+        ("id", wanted.name),
+        ("status", wanted.status),
+        ("label", wanted.label),
+        ("offset", &wanted.offset.to_string()),
+        ("limit", &wanted.limit.to_string()),
+    ];
+    let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
+    let Listed { apps } = reply.read()?;
+    Ok(wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0)))
+}
+
+/// Reads the answer for one app. `None` if there is no such app.
+pub(super) fn found(reply: &Reply) -> Result<Option<Value>, Refusal> {
+    if reply.status == 404 {
+        return Ok(None);
+    }
+    let mut body: Value = reply.read()?;
+    let app = body.get_mut("app").filter(|app| app.is_object());
+    Ok(Some(app.ok_or_else(unreadable)?.take()))
+}
+
+pub(super) fn unknown(id: &str) -> Refusal {
+    let next = "Look at the list of apps.".to_string();
+    Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
+}
+
+pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
+    #[derive(Deserialize)]
+    struct Own {
+        tasks: Vec<Instance>,
+        #[serde(rename = "lastTaskFailure")]
+        last_failure: Option<Failure>,
+    }
+    let path = path("apps", id);
+    let [own, versions, running] = to.ask([
+        Call::get(format!("{path}?embed=tepui")),
+        Call::get(format!("{path}/versions")),
+        Call::get(DEPLOYMENTS.to_string()),
+    ])?;
+    let json = found(own)?.ok_or_else(|| unknown(id))?;
+    let app = App::deserialize(&json).map_err(|_| unreadable())?;
+    let mut own = Own::deserialize(&json).map_err(|_| unreadable())?;
+    let instance_count = own.tasks.len();
+    own.tasks
+        .sort_by_key(|one| one.note().is_empty() && one.state == "TASK_RUNNING");
+    own.tasks.truncate(INSTANCES_MAX);
+    for one in &mut own.tasks {
+        one.service.endpoints.truncate(ENDPOINTS_MAX);
+    }
+    let mut running = running.read::<Vec<Deployment>>()?.into_iter();
+    Ok(AppDetail {
+        scheduler: to.scheduler().clone(),
+        instances: own.tasks,
+        instance_count,
+        last_failure: own.last_failure,
+        deployment: running.find(|one| one.apps.contains(&app.id)).map(bounded),
+        versions: newest(versions)?,
+        definition: definition(json),
+        app,
+    })
+}
+
+/// The definition in a version, or the current one if `version` is empty.
+pub(crate) fn definition_at(
+    to: &mut Connection<'_>,
+    id: &str,
+    version: &str,
+) -> Result<Value, Stop> {
+    let path = path("apps", id);
+    if !version.is_empty() {
+        let path = format!("{path}/versions/{}", encoded(version));
+        return Ok(definition(to.get(path)?));
+    }
+    let [reply] = to.ask([Call::get(path)])?;
+    Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
+}
+
+/// The versions in a reply, the newest first.
+fn newest(reply: &Reply) -> Result<Vec<String>, Refusal> {
+    #[derive(Deserialize)]
+    struct Listed {
+        versions: Vec<String>,
+    }
+    let Listed { mut versions } = reply.read()?;
+    versions.sort_unstable_by(|a, b| b.cmp(a));
+    versions.truncate(LISTED_MAX);
+    Ok(versions)
+}
+
+const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
+
+/// The deployments under way; only the one with this id if it is not empty.
+pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
+    let mut all: Vec<Deployment> = to.get(DEPLOYMENTS.to_string())?;
+    all.retain(|one| id.is_empty() || one.id == id);
+    Ok(Rows {
+        scheduler: to.scheduler().clone(),
+        total: all.len(),
+        items: all.into_iter().take(LISTED_MAX).map(bounded).collect(),
+        next: None,
+    })
+}
+
+fn bounded(mut deployment: Deployment) -> Deployment {
+    deployment.apps.truncate(LISTED_MAX);
+    let current = &mut deployment.current.apps;
+    current.sort_by_key(|app| app.why.is_none());
+    current.truncate(LISTED_MAX);
+    deployment
+}
+
+/// What a user would write: no status, and each setting in one spelling. With two spellings, an
+/// edit of one would contradict the other.
+pub(super) fn definition(mut app: Value) -> Value {
+    let has_mappings = app.pointer("/container/portMappings").is_some();
+    let docker = app.pointer_mut("/container/docker");
+    if let Some(docker) = docker.and_then(Value::as_object_mut) {
+        docker.remove("portMappings");
+        // `networks` has no spelling for this one.
+        if docker.get("network").is_some_and(|mode| mode != "NONE") {
+            docker.remove("network");
+        }
+    }
+    if let Some(keys) = app.as_object_mut() {
+        keys.retain(|key, value| match key.as_str() {
+            // An app without this key would get one port.
+            "portDefinitions" => !has_mappings,
+            key => !REDUNDANT.contains(&key) && !super::editor::is_empty(value),
+        });
+    }
+    app
+}

@@ -1,0 +1,106 @@
+//! When jobs ran and will run.
+
+use super::{Connection, Run, Scheduler, Stop, counted};
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The most jobs in a calendar.
+const JOBS_MAX: usize = 100;
+
+/// Into how many parts the time is divided for drawing. Runs in the same part share a mark.
+pub(crate) const SLOTS: u64 = 336;
+
+/// The jobs that have runs between two moments.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Calendar {
+    pub scheduler: Scheduler,
+    pub from: Moment,
+    pub to: Moment,
+    pub jobs: Vec<CalendarRow>,
+    /// Whether further jobs have runs in this time.
+    pub more: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CalendarRow {
+    pub name: String,
+    /// The due times that are still to come.
+    pub due: Vec<Moment>,
+    /// Whether further due times follow the last of `due`.
+    pub more: bool,
+    /// The runs that are open.
+    pub runs: Vec<Run>,
+    pub results: Vec<Run>,
+}
+
+impl CalendarRow {
+    /// The times of one kind of mark: `due`, `open`, or an outcome.
+    fn times(&self, kind: &str) -> Vec<Moment> {
+        let results = self.results.iter().filter(|run| run.status == kind);
+        match kind {
+            "due" => self.due.clone(),
+            "open" => self.runs.iter().map(|run| run.due).collect(),
+            _ => results.map(|run| run.due).collect(),
+        }
+    }
+
+    /// What the marks show, in words.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let kinds = ["failed", "missed", "skipped", "succeeded", "open"].into_iter();
+        let counts = kinds.map(|kind| (self.times(kind).len(), kind));
+        let counts = counts.filter(|(count, _)| *count > 0);
+        let mut parts: Vec<_> = counts.map(|(n, kind)| format!("{n} {kind}")).collect();
+        if !self.due.is_empty() {
+            let over = if self.more { "over " } else { "" };
+            let runs = counted(self.due.len() as u64, "run");
+            parts.push(format!("{over}{runs} to come"));
+        }
+        parts.join(", ")
+    }
+}
+
+impl Calendar {
+    /// The position of a moment, from 0 to [`SLOTS`].
+    pub(crate) fn slot(&self, at: Moment) -> u64 {
+        (at.since(self.from).saturating_mul(SLOTS) / self.to.since(self.from).max(1)).min(SLOTS)
+    }
+
+    /// The data of an SVG path with a stroke for each time of one kind. Kinds differ in height as
+    /// well as in colour.
+    pub(crate) fn marks(&self, row: &CalendarRow, kind: &str) -> String {
+        let (top, height) = match kind {
+            "failed" => (0, 20),
+            "missed" | "skipped" => (0, 8),
+            "succeeded" => (12, 8),
+            _ => (4, 12),
+        };
+        let times = row.times(kind).into_iter();
+        let slots: BTreeSet<u64> = times.map(|at| self.slot(at)).collect();
+        let strokes = slots.iter().map(|slot| format!("M{slot} {top}v{height}"));
+        let mut path: String = strokes.collect();
+        if let Some(last) = slots.last().filter(|_| kind == "due" && row.more) {
+            path.push_str(&format!("M{last} 10H{SLOTS}"));
+        }
+        path
+    }
+}
+
+pub(crate) fn calendar(
+    to: &mut Connection<'_>,
+    from: Moment,
+    end: Moment,
+) -> Result<Calendar, Stop> {
+    let path = format!("/scheduler/calendar?from={from}&to={end}&limit={JOBS_MAX}&perJob={SLOTS}");
+    let mut read: Calendar = to.get(path)?;
+    read.jobs.truncate(JOBS_MAX);
+    Ok(Calendar {
+        scheduler: to.scheduler().clone(),
+        from,
+        to: end,
+        ..read
+    })
+}

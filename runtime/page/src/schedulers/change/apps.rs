@@ -1,0 +1,224 @@
+//! Changes of apps. Their effects come from a dry run by the scheduler.
+
+use super::{Change, NAMED, Plan};
+use crate::answer::Refusal;
+use crate::schedulers::apps::{absolute, definition, found, path, unknown};
+use crate::schedulers::{Call, Connection, Reply, Stop, counted, with_query};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Deserialize)]
+struct DryRun {
+    steps: Vec<Step>,
+}
+
+#[derive(Deserialize)]
+struct Step {
+    actions: Vec<Action>,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    action: String,
+    app: String,
+}
+
+pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Result<Plan, Stop> {
+    let id = absolute(change.name());
+    let own = path("apps", &id);
+    let put = |path, body: &Value| Call::new("PUT", path, Some(body));
+    let call = match change {
+        Change::PutApp { definition } => put(format!("{own}?partialUpdate=false"), definition),
+        Change::PutGroup { definition } => {
+            // Relative ids in the body are resolved against the path, which has the id already.
+            let mut group = definition.clone();
+            group["id"] = json!(id);
+            put(path("groups", &id), &group)
+        }
+        Change::Scale { instances, .. } => put(own.clone(), &json!({ "instances": instances })),
+        Change::Revert { version, .. } => put(own.clone(), &json!({ "version": version })),
+        Change::Restart { .. } => Call::new("POST", format!("{own}/restart"), None),
+        Change::Destroy { .. } => Call::new("DELETE", own.clone(), None),
+        Change::ResetDelay { .. } => return Ok(reset_delay(&id)),
+        _ => return of_deployment(change, to),
+    };
+    let with = |force, dry_run| Call {
+        path: with_query(&call.path, &[("force", force), ("dryRun", dry_run)]),
+        ..call.clone()
+    };
+    let current = match change {
+        Change::PutGroup { .. } => format!("{}?embed=group.groups", path("groups", &id)),
+        _ => own,
+    };
+    let [current, gentle, forced] = to.ask([
+        Call::get(current),
+        with("false", "true"),
+        with("true", "true"),
+    ])?;
+    let current = match change {
+        Change::PutGroup { .. } => current.is_success().then(|| current.parse()).transpose()?,
+        Change::PutApp { .. } => found(current)?,
+        _ => Some(found(current)?.ok_or_else(|| unknown(&id))?),
+    };
+    let is_locked = gentle.status == 409 && forced.is_success();
+    if is_locked && !force {
+        let text = format!("A deployment of {id} is under way. Wait for it, or use --force.");
+        return Err(Refusal::Invalid(text).into());
+    }
+    let call = with(if is_locked { "true" } else { "false" }, "");
+    let mut plan = describe(change, &id, current.as_ref(), call);
+    if is_locked {
+        plan.say("A deployment is under way. It ends where it is, and this one takes over.");
+    }
+    let current = current.unwrap_or_default();
+    say_steps(&mut plan, forced, change, &current)?;
+    // An app can be new in a group that is not, so the steps decide.
+    plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
+    plan.expect(&(current["version"].as_str(), is_locked));
+    Ok(plan)
+}
+
+fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
+    let what = match change {
+        Change::PutGroup { .. } => format!("group {id}"),
+        _ => format!("app {id}"),
+    };
+    let Some(current) = current else {
+        return Plan::new(["Create", "Created"], &what, call);
+    };
+    let before = current["instances"].as_u64().unwrap_or(0);
+    let (words, what) = match change {
+        Change::Scale { instances: 0, .. } => (["Suspend", "Suspended"], what),
+        Change::Scale { instances, .. } => {
+            let after = counted(u64::from(*instances), "instance");
+            let what = format!("{what} from {before} to {after}");
+            (["Scale", "Scaled"], what)
+        }
+        Change::Restart { .. } => (["Restart", "Restarted"], what),
+        Change::Revert { version, .. } => {
+            let what = format!("{what} to version {version}");
+            (["Revert", "Reverted"], what)
+        }
+        Change::Destroy { .. } => (["Destroy", "Destroyed"], what),
+        _ => (["Change", "Changed"], what),
+    };
+    let mut plan = Plan::new(words, &what, call);
+    match change {
+        Change::PutApp { definition: new } => {
+            let mut old = definition(current.clone());
+            // A file can use the spellings that `definition` removes.
+            for key in ["uris", "ports"]
+                .into_iter()
+                .filter(|key| new.get(key).is_some())
+            {
+                old[key] = current[key].clone();
+            }
+            plan.say_differences(&old, new);
+            plan.say("Settings that the definition leaves out return to their defaults.");
+        }
+        Change::Destroy { .. } => {
+            plan.planned.preview.typed = Some(id.to_string());
+            plan.say("Its definition, its versions and its persistent volumes are removed.");
+        }
+        _ => {}
+    }
+    plan
+}
+
+/// Says what each action of a dry run does. `current` is the app that the change names, or null.
+fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -> Result<(), Stop> {
+    let DryRun { steps } = reply.read()?;
+    let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
+    let before = current["instances"].as_u64();
+    let (after, strategy) = match change {
+        Change::Scale { instances, .. } => (Some(u64::from(*instances)), &Value::Null),
+        Change::Restart { .. } => (before, &current["upgradeStrategy"]),
+        Change::PutApp { definition } => (
+            definition["instances"].as_u64(),
+            &definition["upgradeStrategy"],
+        ),
+        _ => (None, &Value::Null),
+    };
+    let mut effects = Vec::new();
+    for Action { action, app } in &actions {
+        let (ends, effect) = match (action.as_str(), before, after) {
+            ("ScaleApplication", Some(before), Some(after)) if after < before => {
+                let count = counted(before - after, "instance");
+                (before - after, format!("Ends {count} of {app}."))
+            }
+            ("ScaleApplication", before, Some(after)) => {
+                let count = counted(after - before.unwrap_or(0), "instance");
+                (0, format!("Starts {count} of {app}."))
+            }
+            ("ScaleApplication", ..) => (0, format!("Starts or ends instances of {app}.")),
+            ("RestartApplication", ..) => {
+                let limits = after.and_then(|count| limits(strategy, count));
+                let limits = limits.unwrap_or_default();
+                let text = format!("Replaces all instances of {app}.{limits}");
+                (before.unwrap_or(1), text)
+            }
+            ("StopApplication", ..) => (
+                before.unwrap_or(1),
+                format!("Ends all instances of {app}, and removes it."),
+            ),
+            _ => continue,
+        };
+        let preview = &mut plan.planned.preview;
+        preview.ends = preview.ends.saturating_add(ends as usize);
+        effects.push(effect);
+        if action != "StopApplication" && plan.apps.len() < NAMED {
+            plan.apps.push(app.clone());
+        }
+    }
+    if effects.len() > NAMED {
+        let more = effects.drain(NAMED..).count();
+        effects.push(format!("And {more} more of such changes."));
+    }
+    if effects.is_empty() {
+        effects.push("No instance starts or ends.".to_string());
+    }
+    plan.planned.preview.effects.extend(effects);
+    Ok(())
+}
+
+/// The fewest and the most instances during an upgrade, as a sentence after another one.
+fn limits(strategy: &Value, instances: u64) -> Option<String> {
+    // In thousandths, because 10 * 0.7 is more than 7 in floating point.
+    let share = |key: &str| Some((strategy[key].as_f64()? * 1e3).round() as u64);
+    let part = |share: u64| instances.saturating_mul(share);
+    let least = part(share("minimumHealthCapacity")?).div_ceil(1000);
+    let most = instances.saturating_add(part(share("maximumOverCapacity")?) / 1000);
+    // Without room for one new instance, the upgrade could not begin.
+    let most = most.max(least + 1);
+    Some(format!(
+        " Meanwhile at least {least} will serve, and up to {most} run at once."
+    ))
+}
+
+fn reset_delay(id: &str) -> Plan {
+    let call = Call::new("DELETE", format!("{}/delay", path("queue", id)), None);
+    let mut plan = Plan::new(["End", "Ended"], &format!("the delay of app {id}"), call);
+    plan.say("Missing instances start now. The next failure is followed by the shortest delay.");
+    plan
+}
+
+fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
+    let id = change.name();
+    let own = format!("/v2/deployments/{}", crate::html::link::encoded(id));
+    let delete = |query: &str| Call::new("DELETE", format!("{own}{query}"), None);
+    let [current, dry_run] = to.ask([Call::get(own.clone()), delete("?dryRun=true")])?;
+    let current: crate::schedulers::Deployment = current.read()?;
+    let what = match &current.apps[..] {
+        [app] => format!("the deployment of {app}"),
+        apps => format!("the deployment of {} apps", apps.len()),
+    };
+    if matches!(change, Change::Cancel { .. }) {
+        let mut plan = Plan::new(["Stop", "Stopped"], &what, delete("?force=true"));
+        plan.say("The new definitions stay. Instances of the old ones are no longer replaced.");
+        return Ok(plan);
+    }
+    let mut plan = Plan::new(["Roll back", "Rolled back"], &what, delete(""));
+    plan.say("The definitions from before the deployment are deployed again.");
+    say_steps(&mut plan, dry_run, change, &Value::Null)?;
+    Ok(plan)
+}

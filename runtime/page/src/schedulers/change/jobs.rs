@@ -1,0 +1,117 @@
+//! Changes of jobs.
+
+use super::{Change, Plan};
+use crate::answer::Refusal;
+use crate::html::link::encoded;
+use crate::schedulers::jobs::{due, find, job};
+use crate::schedulers::{Call, Connection, Stop, counted};
+use serde_json::{Value, json};
+
+pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop> {
+    let (name, what) = (change.name(), format!("job {}", change.name()));
+    if let Change::PutJob { definition } = change {
+        return define(to, name, definition);
+    }
+    let current = job(to, name)?;
+    let open = counted(current.runs.len() as u64, "open run");
+    let own = format!("/scheduler/job/{}", encoded(name));
+    let mut plan;
+    match change {
+        Change::RunJob { .. } => {
+            let call = Call::new("POST", format!("{own}/runs"), None);
+            plan = Plan::new(["Run", "Started"], &what, call);
+            plan.say("It runs once, now. Its schedule stays as it is.");
+            if !current.children.is_empty() {
+                let children = current.children.join(", ");
+                plan.say(format!("The result counts for its children: {children}."));
+            }
+        }
+        Change::Abort { .. } if current.runs.is_empty() => {
+            return Err(Refusal::Invalid(format!("Job {name} has no open run.")).into());
+        }
+        Change::Abort { .. } => {
+            let path = format!("/scheduler/task/kill/{}", encoded(name));
+            let what = format!("the runs of {what}");
+            plan = Plan::new(["Kill", "Killed"], &what, Call::new("DELETE", path, None));
+            plan.say(format!(
+                "Ends {open} without a retry. Later runs start as usual."
+            ));
+            plan.planned.preview.ends = current.runs.len();
+        }
+        Change::DeleteJob { .. } => {
+            plan = Plan::new(["Delete", "Deleted"], &what, Call::new("DELETE", own, None));
+            plan.say("Its definition and its history are removed.");
+            if !current.runs.is_empty() {
+                plan.say(format!("Ends {open}."));
+            }
+            if !current.children.is_empty() {
+                let children = current.children.join(", ");
+                plan.say(format!(
+                    "Refused if it is the only parent of one of: {children}."
+                ));
+            }
+            plan.planned.preview.typed = Some(name.to_string());
+        }
+        _ => {
+            let disables = matches!(change, Change::Disable { .. });
+            let mut definition = current.definition.clone();
+            definition["disabled"] = json!(disables);
+            let (words, effect) = match disables {
+                true => (
+                    ["Disable", "Disabled"],
+                    "No new run starts until it is enabled.",
+                ),
+                false => (
+                    ["Enable", "Enabled"],
+                    "Its runs start again when they are due.",
+                ),
+            };
+            plan = Plan::new(words, &what, put(&definition));
+            plan.say(effect);
+        }
+    }
+    plan.expect(&settings(&current.definition));
+    Ok(plan)
+}
+
+fn put(definition: &Value) -> Call {
+    let list = json!([definition]);
+    Call::new("POST", "/scheduler/jobs".to_string(), Some(&list))
+}
+
+/// A definition without its schedule, whose text changes with each run.
+fn settings(definition: &Value) -> Vec<String> {
+    let keys = definition.as_object().into_iter().flatten();
+    let keys = keys.filter(|(key, _)| *key != "schedule");
+    keys.map(|(key, value)| format!("{key}={value}")).collect()
+}
+
+fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Plan, Stop> {
+    let current = find(to, name)?.map(|job| job.definition);
+    let words = match current {
+        Some(_) => ["Change", "Changed"],
+        None => ["Create", "Created"],
+    };
+    let mut plan = Plan::new(words, &format!("job {name}"), put(definition));
+    if let Some(current) = &current {
+        plan.say_differences(current, definition);
+        plan.say("Settings that the definition leaves out return to their defaults.");
+    }
+    let text = |key: &str| definition[key].as_str().unwrap_or_default();
+    let parents = definition["parents"].as_array().into_iter().flatten();
+    let parents: Vec<&str> = parents.filter_map(Value::as_str).collect();
+    if !text("schedule").is_empty() {
+        plan.planned.next_runs = due(to, text("schedule"), text("scheduleTimeZone"))?;
+    }
+    let effect = match plan.planned.next_runs.first() {
+        _ if definition["disabled"] == true => "It is disabled, and does not run.".to_string(),
+        Some(first) => format!("It is next due at {first}."),
+        None if !text("schedule").is_empty() => "Its schedule has no later due time.".to_string(),
+        None if !parents.is_empty() => format!("It runs after {}.", parents.join(", ")),
+        None if definition["manual"] == true => "It runs only on request.".to_string(),
+        None => "It has neither a schedule nor parents: it runs once, now.".to_string(),
+    };
+    plan.say(effect);
+    plan.expect(&current.as_ref().map(settings));
+    Ok(plan)
+}

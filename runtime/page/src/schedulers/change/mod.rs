@@ -1,0 +1,290 @@
+//! What operators can change of apps and jobs, and what each change will do.
+
+mod apps;
+mod jobs;
+
+use super::apps::absolute;
+use super::{Api, Call, Connection, Stop};
+use crate::act::Preview;
+use crate::answer::{Context, Refusal};
+use crate::query::start;
+use crate::rights::{Object, Verb};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// At most this many apps or keys are named one by one.
+const NAMED: usize = 10;
+
+/// A change of apps or jobs. In JSON, `{"do":"scale","app":"/web","instances":3}`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Change {
+    /// Create an app, or replace its whole definition.
+    PutApp {
+        definition: Value,
+    },
+    /// Create a group of apps, or replace it.
+    PutGroup {
+        definition: Value,
+    },
+    /// Zero instances suspend the app.
+    Scale {
+        app: String,
+        instances: u32,
+    },
+    /// Replace all instances, as the app's upgrade strategy allows.
+    Restart {
+        app: String,
+    },
+    /// Deploy an earlier version.
+    Revert {
+        app: String,
+        version: String,
+    },
+    /// End all instances, and remove the app.
+    Destroy {
+        app: String,
+    },
+    /// End the delay after failures.
+    ResetDelay {
+        app: String,
+    },
+    /// End a deployment, and deploy the definitions from before it.
+    Rollback {
+        deployment: String,
+    },
+    /// End a deployment, and keep its definitions.
+    Cancel {
+        deployment: String,
+    },
+    /// Create a job, or replace its whole definition.
+    PutJob {
+        definition: Value,
+    },
+    RunJob {
+        job: String,
+    },
+    Disable {
+        job: String,
+    },
+    Enable {
+        job: String,
+    },
+    /// End the open runs, without retries.
+    Abort {
+        job: String,
+    },
+    DeleteJob {
+        job: String,
+    },
+}
+
+/// What a change will do.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Planned {
+    #[serde(flatten)]
+    pub preview: Preview,
+    /// Whether it leaves everything that exists as it is.
+    pub only_adds: bool,
+    /// The first due times of a job's schedule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub next_runs: Vec<String>,
+}
+
+/// A change that the scheduler has accepted.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Done {
+    /// One sentence.
+    pub done: String,
+    /// The deployment that carries it out.
+    pub deployment: Option<String>,
+    /// The version of the apps that the deployment changes.
+    pub version: Option<String>,
+    /// Some of the apps that the deployment starts, scales or restarts.
+    pub apps: Vec<String>,
+    /// The id of the run that it opened, or null.
+    pub run: Value,
+}
+
+/// A change that is checked, with the request that makes it.
+pub(crate) struct Plan {
+    pub planned: Planned,
+    call: Call,
+    apps: Vec<String>,
+}
+
+impl Change {
+    /// A definition with `apps` or `groups` is that of a group.
+    #[must_use]
+    pub fn put_app_or_group(definition: Value) -> Change {
+        match definition.get("apps").or(definition.get("groups")) {
+            Some(_) => Change::PutGroup { definition },
+            None => Change::PutApp { definition },
+        }
+    }
+
+    #[must_use]
+    pub const fn api(&self) -> Api {
+        match self.verb() {
+            Verb::UpdateApps => Api::Marathon,
+            _ => Api::Chronos,
+        }
+    }
+
+    /// The right that the change needs.
+    #[must_use]
+    pub const fn verb(&self) -> Verb {
+        match self {
+            Change::RunJob { .. } | Change::Abort { .. } => Verb::RunJobs,
+            Change::PutJob { .. }
+            | Change::Disable { .. }
+            | Change::Enable { .. }
+            | Change::DeleteJob { .. } => Verb::UpdateJobs,
+            _ => Verb::UpdateApps,
+        }
+    }
+
+    /// What the change concerns. A group or a deployment can concern any app.
+    #[must_use]
+    pub fn object(&self) -> Object {
+        match self {
+            Change::PutGroup { .. } | Change::Rollback { .. } | Change::Cancel { .. } => {
+                Object::All
+            }
+            _ if self.api() == Api::Marathon => Object::App(absolute(self.name())),
+            _ => Object::Job(self.name().to_string()),
+        }
+    }
+
+    /// The app, group, deployment or job.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Change::PutApp { definition } | Change::PutGroup { definition } => {
+                definition["id"].as_str().unwrap_or_default()
+            }
+            Change::PutJob { definition } => definition["name"].as_str().unwrap_or_default(),
+            Change::Scale { app, .. }
+            | Change::Restart { app }
+            | Change::Revert { app, .. }
+            | Change::Destroy { app }
+            | Change::ResetDelay { app } => app,
+            Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
+            Change::RunJob { job }
+            | Change::Disable { job }
+            | Change::Enable { job }
+            | Change::Abort { job }
+            | Change::DeleteJob { job } => job,
+        }
+    }
+
+    /// Fails if the caller lacks the right.
+    pub(crate) fn allowed(&self, context: &Context<'_>) -> Result<(), Refusal> {
+        match context.may(self.verb(), &self.object()) {
+            true => Ok(()),
+            false => Err(Refusal::Denied(self.verb(), self.object())),
+        }
+    }
+
+    /// Asks the scheduler what the change would do. With `may_force`, it can replace a deployment
+    /// that is under way; the preview then says so.
+    pub(crate) fn plan(&self, to: &mut Connection<'_>, may_force: bool) -> Result<Plan, Stop> {
+        // An empty name would address the list of all apps or jobs.
+        let is_root = matches!(self, Change::PutGroup { .. }) && self.name() == "/";
+        if self.name().trim_matches(['/', ' ']).is_empty() && !is_root {
+            let key = match self.api() {
+                Api::Marathon => "id",
+                Api::Chronos => "name",
+            };
+            return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
+        }
+        match self.api() {
+            Api::Marathon => apps::plan(self, to, may_force),
+            Api::Chronos => jobs::plan(self, to),
+        }
+    }
+}
+
+impl Plan {
+    /// `words` are the question's verb and its past tense, `what` is the rest of both sentences.
+    fn new([verb, past]: [&str; 2], what: &str, mut call: Call) -> Plan {
+        let what = start(what, 300);
+        call.done = Some(format!("{past} {what}."));
+        let preview = Preview {
+            title: format!("{verb} {what}?"),
+            button: verb.to_string(),
+            ..Preview::default()
+        };
+        Plan {
+            planned: Planned {
+                preview,
+                only_adds: ["Create", "Run"].contains(&verb),
+                next_runs: Vec::new(),
+            },
+            call,
+            apps: Vec::new(),
+        }
+    }
+
+    fn say(&mut self, effect: impl Into<String>) {
+        self.planned.preview.effects.push(effect.into());
+    }
+
+    /// Sets what must still be the same when the operator confirms.
+    fn expect(&mut self, state: &impl Hash) {
+        let mut hasher = DefaultHasher::new();
+        (&self.call.path, state).hash(&mut hasher);
+        self.planned.preview.expect = format!("{:016x}", hasher.finish());
+    }
+
+    /// Names the keys of `new` whose values differ from those of `old`.
+    fn say_differences(&mut self, old: &Value, new: &Value) {
+        let keys = new.as_object().into_iter().flatten();
+        let keys = keys.filter(|(key, value)| *key != "id" && !is_within(value, &old[*key]));
+        for (key, value) in keys.take(NAMED) {
+            let [before, after] = [&old[key], value].map(Value::to_string);
+            let is_short = before.len() + after.len() < 200;
+            // Values of the environment can be secrets.
+            self.say(match is_short && !key.starts_with("env") {
+                true if old[key].is_null() => format!("Sets {key} to {after}."),
+                true => format!("Changes {key} from {before} to {after}."),
+                false => format!("Changes {}.", start(key, 100)),
+            });
+        }
+    }
+
+    /// Sends the change.
+    pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
+        let done = self.call.done.clone().unwrap_or_default();
+        let [reply] = to.ask([self.call])?;
+        reply.check()?;
+        // Several changes are answered without a body.
+        let body: Value = reply.parse().unwrap_or_default();
+        let text = |key: &str| body[key].as_str().map(str::to_string);
+        let deployment = text("deploymentId");
+        let first = body["deployments"][0]["id"].as_str().map(str::to_string);
+        Ok(Done {
+            done,
+            deployment: deployment.or(first),
+            version: text("version"),
+            apps: self.apps,
+            run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
+        })
+    }
+}
+
+/// Whether `whole` has everything that `part` has. The scheduler adds defaults to what it stores.
+fn is_within(part: &Value, whole: &Value) -> bool {
+    match (part, whole) {
+        (Value::Object(keys), Value::Object(_)) => {
+            keys.iter().all(|(key, part)| is_within(part, &whole[key]))
+        }
+        (Value::Array(parts), Value::Array(all)) => {
+            parts.len() == all.len() && parts.iter().zip(all).all(|(a, b)| is_within(a, b))
+        }
+        (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
+        (_, Value::Null) => super::editor::is_empty(part),
+        _ => part == whole,
+    }
+}

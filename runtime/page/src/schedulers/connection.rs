@@ -1,0 +1,273 @@
+//! Finds a scheduler, and exchanges requests with it without input or output.
+//!
+//! A handler runs again from its start after each `Need::Calls`. The server passes all replies so
+//! far, and [`Connection::ask`] returns them in order. A handler must therefore make the same calls
+//! for the same replies.
+
+use crate::answer::{Context, Given, Refusal};
+use crate::model::{Framework, FrameworkState};
+use crate::query::start;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The most values in one reply. A value of two bytes needs many more once it is parsed.
+const VALUES_MAX: usize = 500_000;
+
+/// Longer messages of a scheduler are cut, in bytes.
+const MESSAGE_MAX: usize = 2000;
+
+/// The most further schedulers that a page names.
+const OTHERS_MAX: usize = 10;
+
+/// The REST API that a framework serves at its `webui_url`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    Marathon,
+    Chronos,
+}
+
+impl Api {
+    /// The key of the framework's label whose value is [`Api::name`].
+    pub const LABEL: &str = "tepui.api";
+
+    /// Also the default name of the framework.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Api::Marathon => "marathon",
+            Api::Chronos => "chronos",
+        }
+    }
+
+    #[must_use]
+    pub fn named(name: &str) -> Option<Api> {
+        let mut all = [Api::Marathon, Api::Chronos].into_iter();
+        all.find(|api| api.name() == name)
+    }
+
+    /// What it schedules, which is also the path of their list.
+    #[must_use]
+    pub const fn things(self) -> &'static str {
+        match self {
+            Api::Marathon => "apps",
+            Api::Chronos => "jobs",
+        }
+    }
+
+    /// The command that starts an instance.
+    #[must_use]
+    pub const fn command(self) -> &'static str {
+        match self {
+            Api::Marathon => "tepui service",
+            Api::Chronos => "tepui cron",
+        }
+    }
+}
+
+/// A request to a scheduler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub method: &'static str,
+    /// The path and the query, encoded.
+    pub path: String,
+    /// JSON, or nothing.
+    pub body: String,
+    /// The sentence for the timeline if the request succeeds. `None` if it changes nothing.
+    pub done: Option<String>,
+}
+
+impl Call {
+    pub(crate) fn new(method: &'static str, path: String, body: Option<&Value>) -> Call {
+        Call {
+            method,
+            path,
+            body: body.map(Value::to_string).unwrap_or_default(),
+            done: None,
+        }
+    }
+
+    pub(crate) fn get(path: String) -> Call {
+        Call::new("GET", path, None)
+    }
+}
+
+/// Requests to one scheduler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Calls {
+    /// `host:port`, as the framework chose it.
+    pub address: String,
+    pub calls: Vec<Call>,
+}
+
+/// A scheduler's answer.
+#[derive(Clone, Debug, Default)]
+pub struct Reply {
+    pub status: u16,
+    /// The header `X-Total-Count`.
+    pub total: Option<usize>,
+    pub body: Vec<u8>,
+}
+
+impl Reply {
+    pub(crate) const fn is_success(&self) -> bool {
+        matches!(self.status, 200..300)
+    }
+
+    /// Fails with the scheduler's own message unless the request succeeded.
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        Err(match self.status {
+            200..300 => return Ok(()),
+            400 | 403 | 409 | 422 => Refusal::Invalid(self.message()),
+            401 => Refusal::Failed(String::from(
+                "The scheduler requires a password (--http_credentials), which masters do not \
+                 have. Use its own API.",
+            )),
+            404 => Refusal::NotFound(self.message(), String::new()),
+            _ => Refusal::Failed(self.message()),
+        })
+    }
+
+    /// The body of a request that succeeded.
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        self.check()?;
+        self.parse()
+    }
+
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        let values = self.body.iter().filter(|byte| b",[{".contains(byte));
+        if values.count() > VALUES_MAX {
+            let text = "The scheduler's answer is too large to show. Use its own API.";
+            return Err(Refusal::Failed(text.to_string()));
+        }
+        // Serde's message quotes the body, which can be from any server that the master reaches.
+        serde_json::from_slice(&self.body).map_err(|_| unreadable())
+    }
+
+    /// The error in either API's shape, with Marathon's details.
+    fn message(&self) -> String {
+        let body: Value = self.parse().unwrap_or_default();
+        let Some(message) = body["message"].as_str() else {
+            return format!("The scheduler answers with status {}.", self.status);
+        };
+        let mut text = format!("{}.", message.trim_end_matches('.'));
+        for detail in body["details"].as_array().into_iter().flatten().take(20) {
+            let errors = detail["errors"].as_array().into_iter().flatten();
+            for error in errors.filter_map(Value::as_str).take(5) {
+                let path = start(detail["path"].as_str().unwrap_or_default(), 200);
+                text.push_str(&format!(" {path}: {}.", error.trim_end_matches('.')));
+            }
+        }
+        start(&text, MESSAGE_MAX).to_string()
+    }
+}
+
+pub(super) fn unreadable() -> Refusal {
+    let text = "The scheduler's answer has an unknown form. It may be of another version.";
+    Refusal::Failed(text.to_string())
+}
+
+/// The framework that answered.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Scheduler {
+    pub framework_id: String,
+    pub name: String,
+    /// The value of `framework` that selects it. Empty for the default one.
+    pub selector: String,
+    /// Id and name of the other frameworks with the same API.
+    pub others: Vec<(String, String)>,
+}
+
+/// Why a handler ends early.
+#[derive(Debug)]
+pub(crate) enum Stop {
+    Needs(Calls),
+    Refused(Refusal),
+}
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Stop {
+        Stop::Refused(refusal)
+    }
+}
+
+/// The exchange of one request with one scheduler.
+pub(crate) struct Connection<'a> {
+    scheduler: Scheduler,
+    framework: &'a Framework,
+    /// The replies that the handler has not read yet.
+    replies: &'a [Result<Reply, String>],
+}
+
+impl<'a> Connection<'a> {
+    /// `selector` is a framework's id or name, or empty. `None` if there is no such scheduler.
+    pub fn open(context: &Context<'a>, api: Api, selector: &str) -> Option<Connection<'a>> {
+        let all = context.cluster.frameworks().values();
+        let all = all.filter(|one| one.api == Some(api) && one.state != FrameworkState::Ended);
+        let mut all: Vec<&Framework> = all.collect();
+        // A framework that subscribes later under the same name does not take over.
+        all.sort_by_key(|one| (&*one.name != api.name(), one.registered_at, &one.id));
+        let is_selected = |one: &&Framework| [&*one.id, &*one.name, ""].contains(&selector);
+        let framework = all.remove(all.iter().position(is_selected)?);
+        let others = all.iter().take(OTHERS_MAX);
+        let others = others.map(|one| (one.id.to_string(), one.name.to_string()));
+        Some(Connection {
+            scheduler: Scheduler {
+                framework_id: framework.id.to_string(),
+                name: framework.name.to_string(),
+                selector: selector.to_string(),
+                others: others.collect(),
+            },
+            framework,
+            replies: match context.request.given {
+                Some(Given::Replies(replies)) => replies,
+                _ => &[],
+            },
+        })
+    }
+
+    pub const fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
+    }
+
+    /// Returns a reply for each call, whatever its status.
+    pub fn ask<const N: usize>(&mut self, calls: [Call; N]) -> Result<[&'a Reply; N], Stop> {
+        let name = start(&self.framework.name, 100);
+        let Some((replies, later)) = self.replies.split_at_checked(N) else {
+            let next = "Check that an instance of it runs.";
+            let unusable = || Refusal::Failed(format!("{name} has no valid address. {next}"));
+            let address = address(&self.framework.webui_url).ok_or_else(unusable)?;
+            return Err(Stop::Needs(Calls {
+                address: address.to_string(),
+                calls: calls.into(),
+            }));
+        };
+        self.replies = later;
+        let replies = replies.iter().zip(&calls).map(|(reply, call)| {
+            let next = match call.done {
+                Some(_) => "The change may have been made: look before you try again.",
+                None => "Its tasks go on. Check that an instance of it runs.",
+            };
+            let failed = |why| Refusal::Failed(format!("{name} does not answer: {why}. {next}"));
+            reply.as_ref().map_err(failed)
+        });
+        let replies: Vec<&Reply> = replies.collect::<Result<_, _>>()?;
+        Ok(std::array::from_fn(|index| replies[index]))
+    }
+
+    /// Reads one path.
+    pub fn get<T: DeserializeOwned>(&mut self, path: String) -> Result<T, Stop> {
+        let [reply] = self.ask([Call::get(path)])?;
+        Ok(reply.read()?)
+    }
+}
+
+/// The `host:port` of a URL without a path. With a path, a framework could direct the master's
+/// requests to any resource of any server.
+fn address(url: &str) -> Option<&str> {
+    let address = url.strip_prefix("http://")?.trim_end_matches('/');
+    let (host, port) = address.rsplit_once(':')?;
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.:[]".contains(c);
+    let is_valid = !host.is_empty() && host.chars().all(is_valid) && port.parse::<u16>().is_ok();
+    is_valid.then_some(address)
+}

@@ -1,0 +1,208 @@
+//! One field of a form, and its place in the JSON.
+
+use super::is_empty;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+/// How a value is written in its field.
+#[derive(Clone, Copy, Debug)]
+pub enum Kind {
+    Text,
+    /// A text that can have several lines.
+    Script,
+    Number,
+    /// One of these texts, or none.
+    Choice(&'static [&'static str]),
+    /// A list of texts, separated by commas.
+    Names,
+    /// A list of objects, of which only this key is shown; separated by spaces.
+    Each(&'static str),
+    /// An object, as lines of `KEY=value`.
+    Map,
+    /// A list of objects with `name` and `value`, as lines of `NAME=value`.
+    Variables,
+    /// A list of lists, as lines of `field:OPERATOR:value`.
+    Constraints,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Field {
+    pub name: &'static str,
+    pub label: &'static str,
+    /// An example, or the default.
+    pub hint: &'static str,
+    /// A JSON pointer.
+    pub pointer: &'static str,
+    #[serde(skip)]
+    pub kind: Kind,
+}
+
+fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// A text that is no number stays a text, so that the scheduler reports it.
+fn number(text: &str) -> Value {
+    text.parse().map_or_else(|_| json!(text), Value::Number)
+}
+
+impl Field {
+    pub const fn has_lines(&self) -> bool {
+        use Kind::{Constraints, Map, Script, Variables};
+        matches!(self.kind, Script | Map | Variables | Constraints)
+    }
+
+    pub const fn is_narrow(&self) -> bool {
+        matches!(self.kind, Kind::Number)
+    }
+
+    pub const fn choices(&self) -> &'static [&'static str] {
+        match self.kind {
+            Kind::Choice(choices) => choices,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn read(&self, definition: &Value) -> String {
+        let value = definition.pointer(self.pointer).unwrap_or(&Value::Null);
+        let each = |value: &Value, text: &dyn Fn(&Value) -> String, between: &str| {
+            let items = value.as_array().into_iter().flatten();
+            items.map(text).collect::<Vec<_>>().join(between)
+        };
+        match self.kind {
+            Kind::Script => plain(value).replace("\r\n", "\n"),
+            // A field of one line drops the ends of lines, which would count as an edit.
+            Kind::Text | Kind::Number => plain(value).replace(['\r', '\n'], " "),
+            Kind::Choice(choices) => {
+                let found = choices.iter().find(|choice| value == **choice);
+                found.copied().unwrap_or_default().to_string()
+            }
+            Kind::Names => each(value, &plain, ", "),
+            Kind::Each(key) => each(value, &|item| plain(&item[key]), " "),
+            Kind::Map => {
+                let pairs = value.as_object().into_iter().flatten();
+                let lines = pairs.map(|(key, value)| line(key, value));
+                lines.collect::<Vec<_>>().join("\n")
+            }
+            Kind::Variables => each(
+                value,
+                &|one| line(&plain(&one["name"]), &one["value"]),
+                "\n",
+            ),
+            Kind::Constraints => each(value, &|parts| each(parts, &plain, ":"), "\n"),
+        }
+    }
+
+    pub(super) fn write(&self, definition: &mut Value, text: &str) {
+        let text = text.trim();
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let value = match self.kind {
+            Kind::Text | Kind::Script | Kind::Choice(_) => json!(text),
+            Kind::Number => number(text),
+            Kind::Names => {
+                let names = text.split(',').map(str::trim);
+                names.filter(|name| !name.is_empty()).collect()
+            }
+            Kind::Each(key) => items(definition.pointer(self.pointer), key, text),
+            Kind::Map => lines.map(pair).collect(),
+            Kind::Variables => {
+                let pairs = lines.map(pair);
+                let pairs = pairs.map(|(name, value)| json!({ "name": name, "value": value }));
+                pairs.collect()
+            }
+            Kind::Constraints => lines
+                .map(|one| Value::from_iter(one.splitn(3, ':')))
+                .collect(),
+        };
+        let path: Vec<&str> = self.pointer.split('/').skip(1).collect();
+        let removes = is_empty(&value);
+        set(definition, &path, value);
+        match (self.name, removes) {
+            // The other settings of a health check, or of an image, mean nothing without these.
+            ("health", true) => set(definition, &["healthChecks", "0"], Value::Null),
+            ("image", true) => set(definition, &path[..path.len() - 1], Value::Null),
+            ("image", false) if definition["container"]["type"].is_null() => {
+                set(definition, &["container", "type"], json!("DOCKER"));
+            }
+            _ => {}
+        }
+        if removes && definition["container"] == json!({ "type": "DOCKER" }) {
+            set(definition, &["container"], Value::Null);
+        }
+    }
+}
+
+/// `KEY=value`. A value that one line cannot show is written as JSON.
+fn line(key: &str, value: &Value) -> String {
+    let text = plain(value);
+    match text.contains(['\r', '\n']) || text.starts_with('"') || text.trim() != text {
+        true => format!("{key}={value}"),
+        false => format!("{key}={text}"),
+    }
+}
+
+fn pair(line: &str) -> (&str, Value) {
+    let (key, text) = line.split_once('=').unwrap_or((line, ""));
+    let quoted = serde_json::from_str::<String>(text);
+    (key.trim(), json!(quoted.as_deref().unwrap_or(text)))
+}
+
+/// A list with one object for each word. Objects keep their other keys.
+fn items(before: Option<&Value>, key: &str, text: &str) -> Value {
+    let before = before
+        .and_then(Value::as_array)
+        .map_or(&[][..], Vec::as_slice);
+    let words: Vec<Value> = text.split_whitespace().map(number).collect();
+    let items = words.iter().enumerate().map(|(index, word)| {
+        let in_place = before.get(index);
+        let moved = before.iter().take(100).find(|item| item[key] == *word);
+        // If the list has the same length, a word was edited. Otherwise one was added or removed.
+        let old = match words.len() == before.len() {
+            true => in_place,
+            false => in_place.filter(|item| item[key] == *word).or(moved),
+        };
+        let mut item = match old.filter(|item| item.is_object()) {
+            Some(item) => item.clone(),
+            None if key == "containerPort" => json!({ "hostPort": 0 }),
+            None => json!({}),
+        };
+        item[key] = word.clone();
+        item
+    });
+    items.collect()
+}
+
+/// Sets a value, and creates what leads to it. An empty value is removed, and so is each object or
+/// list that becomes empty by that. The step `0` is the first item of a list.
+fn set(place: &mut Value, path: &[&str], value: Value) {
+    let Some((&step, rest)) = path.split_first() else {
+        *place = value;
+        return;
+    };
+    match place {
+        Value::Array(items) if step == "0" => {
+            if items.is_empty() {
+                items.push(Value::Null);
+            }
+            set(&mut items[0], rest, value);
+            if is_empty(&items[0]) {
+                items.remove(0);
+            }
+        }
+        Value::Object(keys) if step != "0" => {
+            let inner = keys.entry(step).or_insert(Value::Null);
+            set(inner, rest, value);
+            if is_empty(inner) {
+                keys.remove(step);
+            }
+        }
+        _ => {
+            *place = if step == "0" { json!([]) } else { json!({}) };
+            set(place, path, value);
+        }
+    }
+}

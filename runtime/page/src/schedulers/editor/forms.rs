@@ -1,0 +1,140 @@
+//! The fields of the two forms.
+
+use super::field::Kind::{Choice, Constraints, Each, Map, Names, Number, Script, Text, Variables};
+use super::field::{Field, Kind};
+use crate::schedulers::Api;
+
+pub fn of(api: Api) -> &'static [Field] {
+    match api {
+        Api::Marathon => APP,
+        Api::Chronos => JOB,
+    }
+}
+
+const fn field([name, label, hint]: [&'static str; 3], pointer: &'static str, kind: Kind) -> Field {
+    Field {
+        name,
+        label,
+        hint,
+        pointer,
+        kind,
+    }
+}
+
+const HEALTH: &[&str] = &[
+    "HTTP",
+    "HTTPS",
+    "TCP",
+    "MESOS_HTTP",
+    "MESOS_HTTPS",
+    "MESOS_TCP",
+    "COMMAND",
+];
+
+const APP: &[Field] = &[
+    field(["id", "Id", "/shop/web"], "/id", Text),
+    field(
+        ["cmd", "Command", "python3 -m http.server $PORT0"],
+        "/cmd",
+        Script,
+    ),
+    field(["instances", "Instances", "1"], "/instances", Number),
+    field(["cpus", "CPUs", "1"], "/cpus", Number),
+    field(["mem", "Memory, MiB", "128"], "/mem", Number),
+    field(["disk", "Disk, MiB", "0"], "/disk", Number),
+    field(
+        ["image", "Image", "nginx:1.27"],
+        "/container/docker/image",
+        Text,
+    ),
+    field(
+        ["network", "Network", "host"],
+        "/networks/0/mode",
+        Choice(&["host", "container/bridge", "container"]),
+    ),
+    field(
+        ["ports", "Service ports on the host network", "0 for any"],
+        "/portDefinitions",
+        Each("port"),
+    ),
+    field(
+        ["mapped", "Ports in the container", "80 443"],
+        "/container/portMappings",
+        Each("containerPort"),
+    ),
+    field(
+        ["health", "Health check", "none"],
+        "/healthChecks/0/protocol",
+        Choice(HEALTH),
+    ),
+    field(
+        ["path", "Path of the health check", "/"],
+        "/healthChecks/0/path",
+        Text,
+    ),
+    field(
+        ["check", "Command of the health check", "test -f ready"],
+        "/healthChecks/0/command/value",
+        Text,
+    ),
+    field(
+        ["fetch", "Files to fetch", "https://example.org/web.tgz"],
+        "/fetch",
+        Each("uri"),
+    ),
+    field(["env", "Environment", "NAME=value"], "/env", Map),
+    field(["labels", "Labels", "team=shop"], "/labels", Map),
+    field(
+        ["constraints", "Constraints", "hostname:UNIQUE"],
+        "/constraints",
+        Constraints,
+    ),
+];
+
+const JOB: &[Field] = &[
+    field(["name", "Name", "backup"], "/name", Text),
+    field(["description", "Description", ""], "/description", Text),
+    field(["command", "Command", "./backup.sh"], "/command", Script),
+    field(
+        ["schedule", "Schedule: cron or ISO 8601", "30 2 * * *"],
+        "/schedule",
+        Text,
+    ),
+    field(["zone", "Time zone", "UTC"], "/scheduleTimeZone", Text),
+    field(
+        [
+            "parents",
+            "Parents, in place of a schedule",
+            "export, clean",
+        ],
+        "/parents",
+        Names,
+    ),
+    field(
+        ["catch-up", "Catch up missed runs", "none"],
+        "/catchUp",
+        Choice(&["none", "one", "all"]),
+    ),
+    field(["cpus", "CPUs", "0.1"], "/cpus", Number),
+    field(["mem", "Memory, MiB", "128"], "/mem", Number),
+    field(["disk", "Disk, MiB", ""], "/disk", Number),
+    field(["retries", "Retries", "2"], "/retries", Number),
+    field(["epsilon", "May start late by", "PT60S"], "/epsilon", Text),
+    field(["image", "Image", "alpine:3.20"], "/container/image", Text),
+    field(
+        ["owner", "Owner's address", "ops@example.org"],
+        "/owner",
+        Text,
+    ),
+    field(["owner-name", "Owner's name", ""], "/ownerName", Text),
+    field(
+        ["env", "Environment", "NAME=value"],
+        "/environmentVariables",
+        Variables,
+    ),
+    field(
+        ["constraints", "Constraints", "rack:EQUALS:r1"],
+        "/constraints",
+        Constraints,
+    ),
+];

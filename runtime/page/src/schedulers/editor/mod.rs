@@ -1,0 +1,102 @@
+//! A definition as a form and as JSON, each of which can be edited.
+//!
+//! The JSON is the definition. The form sends each field with the value that it was shown with, and
+//! only fields that differ are written into the JSON. So keys that no field shows are never lost.
+
+mod field;
+mod forms;
+
+pub use field::Field;
+
+use super::Api;
+use crate::answer::Parameters;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+/// A field with its text.
+#[derive(Clone, Debug, Serialize)]
+pub struct Filled {
+    #[serde(flatten)]
+    pub field: &'static Field,
+    pub value: String,
+    /// The text that matches the JSON.
+    pub was: String,
+}
+
+impl Filled {
+    pub fn is(&self, choice: &str) -> bool {
+        self.value == choice
+    }
+}
+
+/// Both sides of the editor.
+#[derive(Clone, Debug, Serialize)]
+pub struct Editor {
+    pub fields: Vec<Filled>,
+    /// The JSON as text.
+    pub text: String,
+    /// An error if `text` is no JSON object.
+    #[serde(skip)]
+    pub definition: Result<Value, String>,
+}
+
+/// Whether a value says the same as no value.
+pub(super) fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(keys) => keys.is_empty(),
+        _ => false,
+    }
+}
+
+impl Editor {
+    /// For a new app or job.
+    pub fn blank(api: Api) -> Editor {
+        let definition = match api {
+            Api::Marathon => json!({ "instances": 1, "cpus": 0.1, "mem": 128 }),
+            Api::Chronos => json!({ "cpus": 0.1, "mem": 128 }),
+        };
+        Editor::of(api, definition)
+    }
+
+    pub fn of(api: Api, definition: Value) -> Editor {
+        let fields = forms::of(api).iter().map(|field| Filled {
+            field,
+            value: field.read(&definition),
+            was: field.read(&definition),
+        });
+        Editor {
+            fields: fields.collect(),
+            text: format!("{definition:#}"),
+            definition: Ok(definition),
+        }
+    }
+
+    /// Reads a form that was sent.
+    pub fn sent(api: Api, form: &Parameters) -> Editor {
+        // Browsers send the ends of lines as CR LF.
+        let text = |name: &str| form.get(name).replace("\r\n", "\n");
+        let fields = forms::of(api).iter().map(|field| Filled {
+            field,
+            value: text(field.name),
+            was: text(&format!("was-{}", field.name)),
+        });
+        let error = match serde_json::from_str(form.get("definition")) {
+            Ok(mut definition @ Value::Object(_)) => {
+                for changed in fields.filter(|one| one.value != one.was) {
+                    changed.field.write(&mut definition, &changed.value);
+                }
+                return Editor::of(api, definition);
+            }
+            Ok(_) => "The JSON must be an object.".to_string(),
+            Err(error) => format!("The JSON is invalid: {error}."),
+        };
+        Editor {
+            fields: fields.collect(),
+            text: text("definition"),
+            definition: Err(error),
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Jobs with their parents, laid out in columns: each job stands right of all its parents.
+
+use super::{Call, Connection, Job, Scheduler, Stop};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most jobs and links in a graph. More cannot be read on a page.
+const NODES_MAX: usize = 200;
+const LINKS_MAX: usize = 1000;
+
+/// The most lines that are read of the scheduler's answer.
+const LINES_MAX: usize = 400_000;
+
+/// The jobs that have a parent or a child.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Graph {
+    pub scheduler: Scheduler,
+    pub nodes: Vec<Node>,
+    /// Parent and child, as indices of `nodes`.
+    pub links: Vec<(usize, usize)>,
+    /// Whether jobs or links were left out.
+    pub more: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Node {
+    pub name: String,
+    /// See [`Job::word`].
+    pub status: String,
+    pub column: usize,
+    pub row: usize,
+}
+
+/// All jobs, or only those that are connected to `job` if that is not empty.
+pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
+    let [reply] = to.ask([Call::get("/scheduler/graph/csv".to_string())])?;
+    reply.check()?;
+    Ok(Graph {
+        scheduler: to.scheduler().clone(),
+        ..Graph::of(&String::from_utf8_lossy(&reply.body), job)
+    })
+}
+
+impl Graph {
+    /// `csv` has lines `node,NAME,RESULT,STATE` and `link,PARENT,CHILD`.
+    fn of(csv: &str, job: &str) -> Graph {
+        let mut states = BTreeMap::new();
+        let mut links = BTreeSet::new();
+        let mut neighbours: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for line in csv.lines().take(LINES_MAX) {
+            match line.splitn(4, ',').collect::<Vec<_>>()[..] {
+                ["node", name, result, state] => drop(states.insert(name, (result, state))),
+                ["link", parent, child] if links.insert((parent, child)) => {
+                    neighbours.entry(parent).or_default().push(child);
+                    neighbours.entry(child).or_default().push(parent);
+                }
+                _ => {}
+            }
+        }
+        let mut graph = Graph::default();
+        let mut indices: BTreeMap<&str, usize> = BTreeMap::new();
+        let firsts = neighbours.keys();
+        for first in firsts.filter(|name| job.is_empty() || **name == job) {
+            if indices.contains_key(first) {
+                continue;
+            }
+            let start = graph.nodes.len();
+            let (family, is_cut) = family(first, &neighbours, NODES_MAX - start);
+            for name in family {
+                let (result, state) = states.get(name).copied().unwrap_or_default();
+                let job = Job {
+                    status: result.to_string(),
+                    state: state.to_string(),
+                    ..Job::default()
+                };
+                indices.insert(name, graph.nodes.len());
+                graph.nodes.push(Node {
+                    name: name.to_string(),
+                    status: job.word().to_string(),
+                    ..Node::default()
+                });
+            }
+            let index = |name| indices.get(name).copied().filter(|index| *index >= start);
+            let members = indices.iter().filter(|(_, index)| **index >= start);
+            let own = members.flat_map(|(&name, _)| {
+                let from = links.range((name, "")..);
+                from.take_while(move |(parent, _)| *parent == name)
+            });
+            let own = own.filter_map(|&(parent, child)| index(parent).zip(index(child)));
+            let own: Vec<_> = own.take(LINKS_MAX - graph.links.len()).collect();
+            graph.arrange(start, &own);
+            graph.links.extend(own);
+            if is_cut || graph.links.len() == LINKS_MAX {
+                graph.more = true;
+                break;
+            }
+        }
+        graph
+    }
+
+    /// Places the nodes from `start` on below all earlier ones.
+    fn arrange(&mut self, start: usize, links: &[(usize, usize)]) {
+        let (earlier, count) = (&self.nodes[..start], self.nodes.len() - start);
+        let top = earlier.iter().map(|node| node.row + 1).max().unwrap_or(0);
+        // No path is longer than `count`. The bound also ends the loop if there is a cycle.
+        for _ in 0..count {
+            for &(parent, child) in links {
+                let right = (self.nodes[parent].column + 1).min(count);
+                self.nodes[child].column = self.nodes[child].column.max(right);
+            }
+        }
+        for column in 0..=count {
+            let own = (start..self.nodes.len()).filter(|at| self.nodes[*at].column == column);
+            // A job stands as near to the row of its first parent as it can, so few links cross.
+            let own = own.map(|at| {
+                let parents = links.iter().filter(|(_, child)| *child == at);
+                let rows = parents.map(|(parent, _)| self.nodes[*parent].row);
+                (rows.min().unwrap_or(top), at)
+            });
+            let mut free = top;
+            for (wanted, at) in own.collect::<BTreeSet<_>>() {
+                self.nodes[at].row = wanted.max(free);
+                free = self.nodes[at].row + 1;
+            }
+        }
+    }
+}
+
+/// At most `most` jobs connected to `first`, the nearest first; and whether there are more.
+fn family<'a>(
+    first: &'a str,
+    neighbours: &BTreeMap<&'a str, Vec<&'a str>>,
+    most: usize,
+) -> (Vec<&'a str>, bool) {
+    let (mut found, mut known) = (vec![first], BTreeSet::from([first]));
+    let mut next = 0;
+    while next < found.len() && found.len() <= most {
+        let near = neighbours.get(found[next]).into_iter().flatten().copied();
+        found.extend(near.filter(|name| known.insert(name)).take(most));
+        next += 1;
+    }
+    let is_cut = found.len() > most;
+    found.truncate(most);
+    (found, is_cut)
+}

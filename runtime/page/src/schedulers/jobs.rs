@@ -1,0 +1,286 @@
+//! Jobs and their runs, from Chronos' API.
+
+use super::{Call, Connection, Rows, Scheduler, Stop, Wanted, with_query};
+use crate::answer::Refusal;
+use crate::html::link::encoded;
+use crate::time::{Moment, clock_millis};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The most runs, next runs, parents and children in the view of a job.
+const LISTED_MAX: usize = 50;
+
+/// The most attempts of one run. The last ones are kept.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Keys that are no part of a definition.
+const STATUS: [&str; 6] = [
+    "successCount",
+    "errorCount",
+    "errorsSinceLastSuccess",
+    "lastSuccess",
+    "lastError",
+    "nextRun",
+];
+
+/// A job in a list.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    pub name: String,
+    pub description: String,
+    /// Its last result: `fresh`, `success` or `failure`.
+    pub status: String,
+    /// `idle`, `queued`, or as in `2 running`.
+    pub state: String,
+    pub disabled: bool,
+    pub schedule: String,
+    #[serde(alias = "scheduleTimeZone")]
+    pub zone: String,
+    pub parents: Vec<String>,
+    /// With the offset of the job's zone: see [`instant`].
+    #[serde(alias = "nextRun")]
+    pub next_run: Option<String>,
+    #[serde(alias = "lastRun")]
+    pub last_run: Option<Run>,
+    pub waiting: Vec<Waiting>,
+    pub totals: Totals,
+}
+
+/// What a job or one of its runs waits for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Waiting {
+    pub reason: String,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Totals {
+    pub succeeded: u64,
+    pub failed: u64,
+    pub missed: u64,
+    pub skipped: u64,
+}
+
+impl Job {
+    /// What it does now, or else how its last run ended, in one word.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        match (self.state.as_str(), self.status.as_str()) {
+            (state, _) if state.ends_with("running") => "running",
+            ("queued", _) => "queued",
+            _ if self.disabled => "disabled",
+            (_, "success") => "succeeded",
+            (_, "failure") => "failed",
+            _ => "new",
+        }
+    }
+
+    /// What starts it.
+    #[must_use]
+    pub fn trigger(&self) -> String {
+        match (self.schedule.is_empty(), self.parents.is_empty()) {
+            (false, _) => format!("{} {}", self.schedule, self.zone).trim().into(),
+            (true, false) => format!("after {}", self.parents.join(", ")),
+            (true, true) => "on request".to_string(),
+        }
+    }
+
+    /// Why an open run does not go on. Waiting for the next due time is no reason.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<&str> {
+        let usual = ["disabled", "usedUp", "request", "dueTime", "parents"];
+        let mut all = self.waiting.iter();
+        let found = all.find(|one| !usual.contains(&one.reason.as_str()));
+        found.map(|one| one.text.as_str())
+    }
+}
+
+/// A run that is open or has ended.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Run {
+    pub id: Value,
+    pub due: Moment,
+    /// `schedule`, `catchUp`, `parents` or `manual`.
+    pub cause: String,
+    /// Of an open run its phase, such as `queued`. Of another one its outcome, such as `failed`.
+    #[serde(alias = "phase", alias = "outcome")]
+    pub status: String,
+    /// Why it was missed or skipped.
+    pub why: Option<String>,
+    /// How many due times in a row were missed or skipped.
+    pub count: u64,
+    pub attempts: Vec<Attempt>,
+}
+
+/// One task of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Attempt {
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    pub hostname: String,
+    pub seconds: Option<f64>,
+    pub ending: Option<String>,
+    pub exit: Option<i32>,
+    pub message: Option<String>,
+}
+
+impl Run {
+    /// Why it has its status. Empty for a run that succeeded at once.
+    #[must_use]
+    pub fn note(&self) -> String {
+        let last = self.attempts.last();
+        let failed = last.filter(|last| last.ending.as_deref() != Some("succeeded"));
+        let message = failed.and_then(|last| last.message.clone());
+        let exit = || Some(format!("exit status {}", failed?.exit?));
+        let notes = [
+            self.why.clone(),
+            message.filter(|text| !text.is_empty()).or_else(exit),
+            (self.count > 1).then(|| format!("{} due times", self.count)),
+            (self.attempts.len() > 1).then(|| "retried".to_string()),
+        ];
+        notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    /// How long its last attempt took. Empty while it runs.
+    #[must_use]
+    pub fn took(&self) -> String {
+        let seconds = self.attempts.last().and_then(|last| last.seconds);
+        seconds.map(took).unwrap_or_default()
+    }
+}
+
+fn took(seconds: f64) -> String {
+    match seconds {
+        0.0..60.0 => format!("{seconds:.1} s"),
+        _ => crate::time::span((seconds * 1e3) as u64),
+    }
+}
+
+/// How long the runs that succeeded took, in seconds.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Durations {
+    pub count: u64,
+    pub median: f64,
+    #[serde(alias = "75thPercentile")]
+    pub p75: f64,
+    #[serde(alias = "95thPercentile")]
+    pub p95: f64,
+    #[serde(alias = "99thPercentile")]
+    pub p99: f64,
+}
+
+impl Durations {
+    /// Empty before the first success.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let [median, p75, p95, p99] = [self.median, self.p75, self.p95, self.p99].map(took);
+        match self.count {
+            0 => String::new(),
+            _ => format!("median {median}; percentile 75: {p75}, 95: {p95}, 99: {p99}"),
+        }
+    }
+}
+
+/// Everything about one job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobDetail {
+    pub scheduler: Scheduler,
+    #[serde(flatten)]
+    pub row: Job,
+    #[serde(alias = "nextRuns")]
+    pub next_runs: Vec<String>,
+    pub children: Vec<String>,
+    /// The runs that are open.
+    pub runs: Vec<Run>,
+    /// The runs that have ended, the newest first.
+    pub history: Vec<Run>,
+    #[serde(alias = "histogram")]
+    pub durations: Durations,
+    #[serde(alias = "job")]
+    pub definition: Value,
+}
+
+/// Reads a time in UTC, or with an offset as in `2026-12-18T02:30:00.000+01:00`.
+#[must_use]
+pub fn instant(text: &str) -> Option<Moment> {
+    if text.ends_with('Z') {
+        return Moment::parse(text);
+    }
+    let (local, offset) = text.split_at(text.rfind(['+', '-'])?);
+    let (local, millis) = (Moment::parse(local)?.0, clock_millis(&offset[1..])?);
+    match offset.starts_with('+') {
+        true => local.checked_sub(millis).map(Moment),
+        false => Some(Moment(local + millis)),
+    }
+}
+
+pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<Job>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        total: usize,
+        jobs: Vec<Job>,
+    }
+    let query = [
+        ("name", wanted.name),
+        ("status", wanted.status),
+        ("offset", &wanted.offset.to_string()),
+        ("limit", &wanted.limit.to_string()),
+    ];
+    let Listed { total, jobs } = to.get(with_query("/scheduler/status", &query))?;
+    Ok(wanted.rows(to.scheduler(), jobs, total))
+}
+
+/// `None` if there is no such job.
+pub(super) fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
+    let path = format!("/scheduler/status/{}?next=5", encoded(name));
+    let [reply] = to.ask([Call::get(path)])?;
+    if reply.status == 404 {
+        return Ok(None);
+    }
+    let mut job: JobDetail = reply.read()?;
+    job.scheduler = to.scheduler().clone();
+    job.row.waiting.truncate(LISTED_MAX);
+    for names in [&mut job.next_runs, &mut job.children, &mut job.row.parents] {
+        names.truncate(LISTED_MAX);
+    }
+    for runs in [&mut job.runs, &mut job.history] {
+        runs.truncate(LISTED_MAX);
+        for Run { attempts, .. } in runs {
+            attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_MAX));
+        }
+    }
+    let keys = job.definition.as_object_mut();
+    let keys = keys.ok_or_else(super::connection::unreadable)?;
+    keys.retain(|key, value| !STATUS.contains(&&**key) && !super::editor::is_empty(value));
+    Ok(Some(job))
+}
+
+pub(crate) fn job(to: &mut Connection<'_>, name: &str) -> Result<JobDetail, Stop> {
+    let next = "Look at the list of jobs.".to_string();
+    let unknown = || Refusal::NotFound(format!("There is no job {name}."), next).into();
+    find(to, name)?.ok_or_else(unknown)
+}
+
+/// The next due times of a schedule. Fails if it is invalid.
+pub(super) fn due(
+    to: &mut Connection<'_>,
+    schedule: &str,
+    zone: &str,
+) -> Result<Vec<String>, Stop> {
+    #[derive(Deserialize)]
+    struct Listed {
+        #[serde(rename = "nextRuns")]
+        times: Vec<String>,
+    }
+    let query = [("schedule", schedule), ("zone", zone)];
+    let Listed { mut times } = to.get(with_query("/scheduler/preview?next=5", &query))?;
+    times.truncate(5);
+    Ok(times)
+}

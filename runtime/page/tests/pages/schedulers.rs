@@ -1,0 +1,288 @@
+//! Apps and jobs, with made-up answers of their schedulers.
+
+use crate::crawl::check;
+use crate::html::read;
+use crate::{Asked, text};
+use serde_json::{Value, json};
+use tepui_page::model::{Cluster, Framework};
+use tepui_page::rights::{Caller, Object, Policy, Verb};
+use tepui_page::sample::{self, Size};
+use tepui_page::schedulers::{Call, Graph, Reply, instant};
+use tepui_page::time::Moment;
+use tepui_page::{Answer, Given, Need, Response};
+
+const PAGES: [&str; 13] = [
+    "/ui/apps",
+    "/ui/apps/shop%2Fsearch",
+    "/ui/deployments",
+    "/ui/define/app?app=/shop/web",
+    "/ui/change?do=restart&app=/shop/search",
+    "/ui/change?do=rollback&deployment=d-1",
+    "/ui/jobs",
+    "/ui/jobs/export",
+    "/ui/jobs/poll",
+    "/ui/calendar",
+    "/ui/graph",
+    "/ui/define/job?job=export",
+    "/ui/change?do=delete-job&job=export",
+];
+
+/// The final answer, and the calls that changed something.
+pub fn exchange(
+    asked: Asked<'_>,
+    cluster: &Cluster,
+    reply: impl Fn(&Call) -> Reply,
+) -> (Response, Vec<Call>) {
+    let (mut replies, mut changes) = (Vec::new(), Vec::new());
+    // A master answers four times at most.
+    for _ in 0..4 {
+        match asked.send(cluster, Some(&Given::Replies(replies.clone()))) {
+            Answer::Done(response) => return (response, changes),
+            Answer::Needs(Need::Calls(calls)) => {
+                replies.extend(calls.calls.iter().map(|call| Ok(reply(call))));
+                let is_change =
+                    |call: &Call| call.method != "GET" && !call.path.contains("dryRun=true");
+                changes.extend(calls.calls.into_iter().filter(is_change));
+            }
+            Answer::Needs(need) => panic!("{need:?}"),
+        }
+    }
+    panic!("{} has no end", asked.address)
+}
+
+fn send(asked: Asked<'_>) -> (Response, Vec<Call>) {
+    exchange(asked, &sample::cluster(Size::Well), sample::reply)
+}
+
+fn encoded(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// What a browser sends for the hidden fields of a page.
+fn hidden(page: &Response) -> String {
+    let tags = read(&text(page));
+    let fields = tags.iter().filter(|tag| tag.get("type") == "hidden");
+    let fields = fields.map(|tag| format!("{}={}&", tag.get("name"), encoded(tag.get("value"))));
+    fields.collect()
+}
+
+#[test]
+fn pages_show_what_the_scheduler_reports() {
+    for (address, wanted) in [
+        ("/ui/apps", "1 of 4"),
+        ("/ui/apps/shop%2Fsearch", "No agent has 2 CPUs free"),
+        ("/ui/apps/shop%2Fsearch", "status 500"),
+        ("/ui/apps/shop%2Fweb", "href=\"http://agent-0001:31007/\""),
+        ("/ui/apps/shop%2Fweb", "version=2026-12-09T09:30:00.000Z"),
+        ("/ui/deployments", "step 1 of 2"),
+        ("/ui/jobs", "2026-12-18T01:30:00Z"),
+        ("/ui/jobs/report", "exit status 3"),
+        ("/ui/calendar", "1 failed, 11 runs to come"),
+        ("/ui/graph", "report Failed, after export"),
+        (PAGES[4], "at least 2 will serve, and up to 6 run"),
+        (PAGES[4], "A deployment is under way"),
+    ] {
+        let (page, changes) = send(Asked::get(address));
+        assert!(text(&page).contains(wanted), "{address}: {}", text(&page));
+        assert_eq!(changes, []);
+    }
+    assert_eq!(
+        instant("1970-01-01T00:00:00-01:00"),
+        Some(Moment(3_600_000))
+    );
+    let empty = sample::cluster(Size::Empty);
+    for (address, command) in [("/ui/apps", "service"), ("/tepui/v1/jobs", "cron")] {
+        let shown = text(&Asked::get(address).answer(&empty));
+        assert!(shown.contains(&format!("tepui {command} --master=10.0.0.2:5050")));
+    }
+}
+
+#[test]
+fn hostile_answers_stay_texts() {
+    fn spoil(value: &mut Value) {
+        match value {
+            Value::String(text) if instant(text).is_none() && !text.ends_with("Application") => {
+                text.push_str("\"'></textarea><script>alert(1)</script>\u{202e}\0");
+            }
+            Value::Number(number) if number.is_u64() => *value = json!(u32::MAX),
+            Value::Array(items) => items.iter_mut().for_each(spoil),
+            Value::Object(keys) => keys.values_mut().for_each(spoil),
+            _ => {}
+        }
+    }
+    let hostile = |call: &Call| {
+        let mut reply = sample::reply(call);
+        reply.body = match serde_json::from_slice::<Value>(&reply.body) {
+            Ok(mut body) => {
+                spoil(&mut body);
+                body.to_string()
+                    .replace("\"exit\":4294967295", "\"exit\":-1")
+                    .into()
+            }
+            Err(_) => "link,<script>alert(1)\u{202e},\"b\nlink,\"b,<script>alert(1)\u{202e}".into(),
+        };
+        reply
+    };
+    let cluster = sample::cluster(Size::Well);
+    for address in PAGES {
+        check(address, &send(Asked::get(address)).0);
+        let (page, _) = exchange(Asked::get(address), &cluster, hostile);
+        check(address, &page);
+        assert!(!text(&page).contains("<script>alert"), "{address}");
+        for body in ["", "7", "{\"app\":7,\"jobs\":\"secret\"}", "<html>secret"] {
+            let (status, body) = (200, body.as_bytes());
+            let strange = |_: &Call| Reply {
+                status,
+                total: None,
+                body: body.to_vec(),
+            };
+            let (page, _) = exchange(Asked::get(address), &cluster, strange);
+            assert!(page.status == 502 || address == "/ui/graph", "{address}");
+            assert!(!text(&page).contains("secret"), "{address}");
+        }
+    }
+}
+
+#[test]
+fn a_framework_cannot_take_over_or_choose_a_path() {
+    let mut cluster = sample::cluster(Size::Well);
+    let real = cluster.framework("d3f1-0000").unwrap().clone();
+    cluster.put_framework(Framework {
+        id: "a-later-one".into(),
+        registered_at: sample::NOW,
+        webui_url: "http://10.0.0.2:5050/teardown?x=:1".into(),
+        ..real
+    });
+    let asked = Asked::get("/ui/apps").send(&cluster, None);
+    let is_real = |address: &str| address == "marathon.example:8080";
+    assert!(matches!(asked, Answer::Needs(Need::Calls(calls)) if is_real(&calls.address)));
+    let asked = Asked::get("/ui/apps?framework=a-later-one").send(&cluster, None);
+    assert!(matches!(asked, Answer::Done(response) if response.status == 502));
+}
+
+#[test]
+fn only_a_confirmed_form_changes_something() {
+    let address = "/ui/change?do=destroy&app=/shop/web&confirmed=yes&typed=/shop/web";
+    assert_eq!(send(Asked::post(address, "")).1, []);
+    let fields = hidden(&send(Asked::get(address)).0);
+    let post = |body: String| send(Asked::post("/ui/change", &body));
+    let (page, changes) = post(format!("{fields}typed=web"));
+    assert_eq!((page.status, changes), (400, vec![]));
+    let (page, changes) = post(format!("expect=old&{fields}typed=/shop/web"));
+    assert_eq!((page.status, changes), (409, vec![]));
+    let (page, changes) = post(format!("{fields}typed=/shop/web"));
+    assert_eq!(page.header("location"), Some("/ui/apps"));
+    let [call] = &changes[..] else {
+        panic!("{changes:?}")
+    };
+    assert_eq!(
+        (call.method, &*call.path),
+        ("DELETE", "/v2/apps/shop/web?force=false")
+    );
+    assert_eq!(call.done.as_deref(), Some("Destroyed app /shop/web."));
+}
+
+#[test]
+fn a_change_needs_the_right_to_its_object() {
+    struct OnlyWeb;
+    impl Policy for OnlyWeb {
+        fn may(&self, _: &Caller, verb: Verb, object: &Object) -> bool {
+            verb.name().starts_with("view_") || *object == Object::App("/shop/web".into())
+        }
+    }
+    for (body, status) in [
+        (r#"{"do":"restart","app":"shop/web"}"#, 200),
+        (r#"{"do":"restart","app":"/shop/search","force":true}"#, 403),
+        (r#"{"do":"put-group","definition":{"id":"/shop/web"}}"#, 403),
+        (r#"{"do":"cancel","deployment":"d-1"}"#, 403),
+        (r#"{"do":"run-job","job":"export"}"#, 403),
+    ] {
+        let (answer, changes) = send(Asked {
+            policy: &OnlyWeb,
+            ..Asked::post("/tepui/v1/change", body)
+        });
+        assert_eq!(answer.status, status, "{body}");
+        assert_eq!(changes.len(), usize::from(status == 200), "{body}");
+    }
+}
+
+#[test]
+fn the_editor_merges_the_fields_that_changed_into_the_json() {
+    let definition = json!({
+        "id": "/shop/web", "cpus": 4, "env": { "A": "1\u{200d}" }, "killSelection": "OLDEST_FIRST",
+        "portDefinitions": [{ "port": 1, "name": "a" }, { "port": 2, "name": "b" }],
+        "healthChecks": [{ "protocol": "HTTP", "path": "/" }],
+    });
+    let form = format!(
+        "definition={}&cpus=2&was-cpus=2&mem=64&image=nginx&ports=2&was-ports=1+2&was-health=HTTP\
+         &constraints=rack:LIKE:a:b%0D%0Ahostname:UNIQUE",
+        encoded(&definition.to_string())
+    );
+    let wanted = json!({
+        "id": "/shop/web", "cpus": 4, "env": { "A": "1\u{200d}" }, "killSelection": "OLDEST_FIRST",
+        "portDefinitions": [{ "port": 2, "name": "b" }], "mem": 64,
+        "container": { "type": "DOCKER", "docker": { "image": "nginx" } },
+        "constraints": [["rack", "LIKE", "a:b"], ["hostname", "UNIQUE"]],
+    });
+    let (review, changes) = send(Asked::post(
+        "/ui/define/app",
+        &format!("{form}&step=review"),
+    ));
+    assert!(text(&review).contains("Changes cpus from 2 to 4."));
+    assert_eq!(changes, []);
+    let (_, changes) = send(Asked::post("/ui/change", &hidden(&review)));
+    assert_eq!(
+        serde_json::from_str::<Value>(&changes[0].body).unwrap(),
+        wanted
+    );
+    for (address, form, problem) in [
+        ("app", "definition={&id=kept", "The JSON is invalid"),
+        (
+            "app",
+            "definition={}&id=kept&cpus=many",
+            "/cpus: must be a number",
+        ),
+        (
+            "job",
+            "definition={}&name=kept&schedule=never",
+            "not a schedule",
+        ),
+    ] {
+        let (address, form) = (
+            format!("/ui/define/{address}"),
+            format!("{form}&step=review"),
+        );
+        let page = text(&send(Asked::post(&address, &form)).0);
+        assert!(page.contains(problem) && page.contains("value=\"kept\""));
+    }
+}
+
+#[test]
+fn a_graph_has_children_right_of_parents_and_is_bounded() {
+    let cluster = sample::cluster(Size::Well);
+    let graph = |csv: &str, query: &str| {
+        let reply = |_: &Call| Reply {
+            status: 200,
+            total: None,
+            body: csv.into(),
+        };
+        let address = format!("/tepui/v1/graph?{query}");
+        let (answer, _) = exchange(Asked::get(&address), &cluster, reply);
+        serde_json::from_slice::<Graph>(&answer.body).unwrap()
+    };
+    let csv = "link,z,b\nlink,z,c\nlink,b,a\nlink,c,a\nlink,z,a\nlink,x,y\n";
+    let places = |graph: Graph| {
+        let places = graph
+            .nodes
+            .iter()
+            .map(|n| format!("{}{}{}", n.name, n.column, n.row));
+        places.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(places(graph(csv, "")), "a20 b10 c11 z00 x02 y12");
+    assert_eq!(places(graph(csv, "job=y")), "y10 x00");
+    let ring: String = (0..900)
+        .map(|n| format!("link,{n},{}\n", (n + 1) % 900))
+        .collect();
+    let ring = graph(&ring, "");
+    assert_eq!((ring.nodes.len(), ring.more), (200, true));
+}

@@ -1,0 +1,75 @@
+//! Sends the requests of pages to the REST APIs of `tepui service` and `tepui cron`.
+//!
+//! Any framework can name any address. So redirects are not followed, no header of the client is
+//! passed on, and the time, the size and the number of answers are bounded.
+
+use super::{Mirror, audit};
+use crate::http::client;
+use axum::body::Bytes;
+use axum::http::{Request, header};
+use http_body_util::{BodyExt, Full, Limited};
+use std::time::Duration;
+use tepui_page::rights::Caller;
+use tepui_page::schedulers::{Call, Calls, Reply};
+use tokio::sync::Semaphore;
+
+/// How long all calls of one need may take. A page has up to three needs, and a master that has
+/// passed the request on waits for 30 s.
+const TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The longest answer.
+const BYTES_MAX: usize = 8 << 20;
+
+/// How many answers are read at the same time.
+const REQUESTS_MAX: usize = 16;
+
+static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
+
+/// Sends one call after another, and adds those that changed something to the timeline.
+pub async fn call(mirror: &Mirror, caller: &Caller, calls: Calls) -> Vec<Result<Reply, String>> {
+    let (mirror, caller, count) = (mirror.clone(), caller.clone(), calls.calls.len());
+    // It goes on if the client leaves, so that the timeline does not miss a change.
+    let calling = tokio::spawn(async move {
+        let end = tokio::time::Instant::now() + TIMEOUT;
+        let mut replies = Vec::new();
+        for call in &calls.calls {
+            let reply = tokio::time::timeout_at(end, send(&calls.address, call)).await;
+            let reply = reply.unwrap_or_else(|_| Err(format!("{} is silent", calls.address)));
+            let succeeded = matches!(
+                reply,
+                Ok(Reply {
+                    status: 200..300,
+                    ..
+                })
+            );
+            if let Some(done) = call.done.as_ref().filter(|_| succeeded) {
+                audit::record(&mirror, &caller, done);
+            }
+            replies.push(reply);
+        }
+        replies
+    });
+    let ended = |_| vec![Err(String::from("this master is ending")); count];
+    calling.await.unwrap_or_else(ended)
+}
+
+async fn send(address: &str, call: &Call) -> Result<Reply, String> {
+    let _turn = REQUESTS.acquire().await;
+    let request = Request::builder()
+        .method(call.method)
+        .uri(&call.path)
+        .header(header::HOST, address)
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::CONNECTION, "close")
+        .body(Full::new(Bytes::from(call.body.clone())));
+    let request = request.map_err(|error| error.to_string())?;
+    let (head, body) = client::send(None, address, request).await?.into_parts();
+    let body = Limited::new(body, BYTES_MAX).collect().await;
+    let body = body.map_err(|error| format!("cannot read the answer of {address}: {error}"))?;
+    let total = head.headers.get("x-total-count");
+    Ok(Reply {
+        status: head.status.as_u16(),
+        total: total.and_then(|total| total.to_str().ok()?.parse().ok()),
+        body: body.to_bytes().into(),
+    })
+}
