@@ -1,8 +1,7 @@
 //! When a job is due: ISO 8601 repeats and cron lines, in a time zone.
 //!
-//! A [`Schedule`] is what the user wrote. A [`Calendar`] adds the zone's rules and the time at which
-//! the schedule was posted, and computes due times. A [`Cursor`] is the first due time that is not
-//! spent yet.
+//! A [`Schedule`] is what the user wrote. A [`Calendar`] adds the zone's rules and the time of the
+//! post, and computes due times. A [`Cursor`] is the first due time that is not spent yet.
 //!
 //! Due time `k` of `Rn/START/PERIOD` is `START + k x PERIOD`, always counted from the first start.
 //! Years, months, weeks and days are added to the local date; hours, minutes and seconds are real

@@ -24,7 +24,7 @@ mod updates;
 pub use reads::Metrics;
 
 use crate::schedule::Zones;
-use crate::{Answer, Config, JobName, JobStatus, Output, Request};
+use crate::{Answer, Config, JobName, JobStatus, Output, Request, Run};
 use agenda::Agenda;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -244,7 +244,7 @@ impl Jobs {
             storage::put_state(&status, step);
         }
         for run in &before.runs {
-            let mut current = status.runs().iter().filter_map(|run| run.current());
+            let mut current = status.runs().iter().filter_map(Run::current);
             if let Some(old) = run.current()
                 && current.all(|attempt| attempt.task_id != old.task_id)
             {

@@ -61,7 +61,8 @@ impl Model {
         let is_going = self.running > 0 || runs.iter().any(|run| run.failures > 0);
         // Runs that catch up go one at a time, even for concurrent jobs.
         let is_behind = runs.iter().any(|run| run.cause == Cause::CatchUp);
-        !is_cut_off && !(is_going && (!self.job.concurrent || is_behind))
+        let is_held_up = is_going && (!self.job.concurrent || is_behind);
+        !is_cut_off && !is_held_up
     }
 
     fn judge(&self, cx: &mut Context<'_>, due: i64) -> Result<(), Broken> {

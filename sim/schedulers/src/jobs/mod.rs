@@ -8,7 +8,7 @@
 //! | `jobs.starts-when-due` | a task is launched only for a due time that has come, in any zone |
 //! | `jobs.launches-in-window` | without catch-up, a first attempt is launched within the window |
 //! | `jobs.no-run-is-missed` | a due time with 10 calm seconds in its window starts in the window |
-//! | `jobs.no-run-is-doubled` | a run starts again only after a failure, and at most `retries` times |
+//! | `jobs.no-run-is-doubled` | a run starts again only after it ended, `retries` times at most |
 //! | `jobs.no-runs-overlap` | unless a job is concurrent, one of its processes runs at a time |
 //! | `jobs.one-result-each` | each due time has exactly one stored result, which never changes |
 //! | `jobs.results-are-true` | results and counters agree with how the processes ended |

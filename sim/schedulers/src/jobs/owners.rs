@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::message::scheduler::Call;
+use tepui_core::model::OfferOperation;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_jobs::{
@@ -335,7 +336,7 @@ impl Users for Owners {
             return;
         }
         self.on_handled(cx);
-        for task in operations.iter().flat_map(|operation| operation.tasks()) {
+        for task in operations.iter().flat_map(OfferOperation::tasks) {
             let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
             report(
                 cx,

@@ -16,7 +16,9 @@ use core::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{MasterInfo, Offer, Reason, Source, TaskInfo, TaskState, TaskStatus};
+use tepui_core::model::{
+    MasterInfo, Offer, OfferOperation, Reason, Source, TaskInfo, TaskState, TaskStatus,
+};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
@@ -117,7 +119,7 @@ impl Bench {
             match call {
                 Call::Kill { task_id, .. } => self.killed.push(task_id),
                 Call::Accept { operations, .. } => {
-                    let tasks = operations.iter().flat_map(|one| one.tasks());
+                    let tasks = operations.iter().flat_map(OfferOperation::tasks);
                     self.launched.extend(tasks.cloned());
                 }
                 _ => {}
