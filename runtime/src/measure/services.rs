@@ -1,4 +1,4 @@
-//! What the service scheduler's own steps cost with many apps. No master and no network is involved:
+//! What the service scheduler's own steps cost with many apps. No master is involved: the
 //! offers are made up, and all tasks run at once.
 
 use super::Figures;
@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId};
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{MasterInfo, Offer, Source, TaskInfo, TaskState, TaskStatus};
+use tepui_core::model::{
+    MasterInfo, Offer, OfferOperation, Source, TaskInfo, TaskState, TaskStatus,
+};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
@@ -63,7 +65,7 @@ impl Bench {
         }
         for call in step.calls {
             if let Call::Accept { operations, .. } = call {
-                let tasks = operations.iter().flat_map(|operation| operation.tasks());
+                let tasks = operations.iter().flat_map(OfferOperation::tasks);
                 self.launched.extend(tasks.cloned());
             }
         }

@@ -51,3 +51,18 @@ fn jobs_keep_their_promises_under_random_faults() {
 fn many_jobs_start_at_once() {
     run("jobs/small_burst", 1);
 }
+
+#[test]
+fn services_keep_their_promises_while_users_change_them() {
+    run("services/calm", 6);
+}
+
+#[test]
+fn deployments_continue_across_failovers() {
+    run("services/failovers", 4);
+}
+
+#[test]
+fn services_keep_their_promises_under_random_faults() {
+    run("services/swarm", 10);
+}

@@ -1,8 +1,8 @@
 //! The wanted state: apps and groups, and their earlier versions.
 //!
 //! A change has three stages. A [`Draft`] collects and validates what the request asks for. It
-//! becomes a [`Proposal`], which has only the differences. [`Catalog::commit`] applies it and cannot
-//! fail, so a change is never applied in part.
+//! becomes a [`Proposal`], which has only the differences. [`Catalog::commit`] applies it and
+//! cannot fail, so a change is never applied in part.
 
 mod archive;
 mod dependencies;

@@ -74,7 +74,7 @@ impl Running {
 }
 
 impl Deployments {
-    /// All actions of the current steps are open again. Those that were finished will be so at once.
+    /// All actions of the current steps are open again. Finished ones end again at once.
     pub fn restore(entries: &Entries, archive: &mut Archive) -> Result<Deployments, DecodeError> {
         let mut deployments = Deployments::default();
         for (name, bytes) in keys::with_prefix(entries, DEPLOYMENT) {

@@ -76,8 +76,8 @@ impl Services {
         }
     }
 
-    /// Ends a deployment where it is. Its apps launch the wanted version from now on, but keep their
-    /// outdated tasks. Those that `successor` locks wait for their step in it.
+    /// Ends a deployment where it is. Its apps launch the wanted version from now on, but keep
+    /// their outdated tasks. Those that `successor` locks wait for their step in it.
     pub(super) fn cancel(
         &mut self,
         id: &DeploymentId,

@@ -3,7 +3,8 @@
 use super::Services;
 use crate::api::ActionKind;
 use crate::definition::PathId;
-use alloc::collections::BTreeMap;
+use crate::deployments::Running;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use tepui_core::invariant::{Cost, Invariant};
@@ -130,7 +131,7 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     let mut needed: BTreeMap<_, u32> = BTreeMap::new();
     let services = state.services.iter();
     let tasks = services.flat_map(|(id, service)| service.references().map(move |v| (id, v)));
-    let deployments = state.deployments.iter().flat_map(|one| one.references());
+    let deployments = state.deployments.iter().flat_map(Running::references);
     for reference in state.catalog.references().chain(deployments).chain(tasks) {
         *needed.entry(reference).or_default() += 1;
     }
@@ -163,7 +164,7 @@ fn counts_are_exact(state: &Services) -> Result<(), String> {
         .shared
         .by_agent
         .values()
-        .map(|on| on.len())
+        .map(BTreeSet::len)
         .sum::<usize>()
     {
         listed if listed == tasks => Ok(()),

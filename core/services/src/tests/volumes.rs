@@ -64,6 +64,7 @@ fn a_volume_is_followed_to_its_agents_new_id() {
         bench.deploy(&resident("/db", 1));
         let first = Arc::clone(&bench.launched[0]);
         bench.report(&first.task_id, state);
+        bench.wait(SECOND);
         let new_id = AgentId::new("agent-1").expect("valid");
         bench.reserved = [(new_id.clone(), first.resources.clone())].into();
         bench.agents = 2;

@@ -13,8 +13,8 @@
 //! | `volumes-are-kept` | at each `DESTROY`, and at each start of a process |
 //! | `tasks-are-drained`, `failures-delay-launches` | in runs without faults |
 //!
-//! After the healing, the processes must become exactly those that are defined. After the removal of
-//! all apps, no process and no entry may remain.
+//! After the healing, the processes must become exactly those that are defined. After the removal
+//! of all apps, no process and no entry may remain.
 
 mod acknowledged;
 mod apps;
