@@ -5,7 +5,6 @@ use crate::net::find::Masters;
 use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
-use tepui_sim::framework::Schedulers;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -29,7 +28,8 @@ pub(super) enum Command {
 pub(super) fn run(command: Command) -> ExitCode {
     match command {
         Command::Sim { arguments } => {
-            tepui_sim::cli::run_watched(arguments, &Schedulers::new(), &process::watch_interrupts)
+            let schedulers = tepui_sim_schedulers::schedulers();
+            tepui_sim::cli::run_watched(arguments, &schedulers, &process::watch_interrupts)
         }
         Command::Plan { arguments } => tepui_plan::cli::run(arguments, &ask_master),
     }
