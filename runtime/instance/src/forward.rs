@@ -7,14 +7,15 @@
 use crate::attempt::{Trace, traced};
 use crate::proxy::Link;
 use crate::{Hosted, Instance, Leader, Status, Unavailable};
-use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
+use axum::{BoxError, Router};
 use hyper::body::{Frame, Incoming, SizeHint};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -41,6 +42,9 @@ const VIA: &str = "x-marathon-via";
 
 /// Marks the answer of an instance that did not handle a forwarded request.
 const RETURNED: &str = "x-tepui-not-leading";
+
+/// The content type of a stream of events.
+const EVENTS: &[u8] = b"text/event-stream";
 
 /// Builds an error answer in the form that the clients of an API read.
 pub type Refuse = fn(StatusCode, &str) -> Response;
@@ -134,6 +138,10 @@ impl Forwarder {
         };
         let mut head = head.clone();
         head.headers.insert(VIA, self.via.clone());
+        let client = head.extensions.get::<ConnectInfo<SocketAddr>>();
+        if let Some(Ok(ip)) = client.map(|client| client.0.ip().to_string().try_into()) {
+            head.headers.append("x-forwarded-for", ip);
+        }
         let mut sent = Box::pin(link.send(&head, body.clone()));
         let (answer, change) = tokio::select! {
             biased;
@@ -149,7 +157,15 @@ impl Forwarder {
             Ok(mut answer) => {
                 answer.headers_mut().insert(VIA, self.via.clone());
                 let change = change.map(|change| -> Change { change });
-                Ok(answer.map(|body| Body::new(WhileLeading { body, change })))
+                let kind = answer.headers().get(header::CONTENT_TYPE);
+                let is_stream = kind.is_some_and(|kind| kind.as_bytes().starts_with(EVENTS));
+                Ok(answer.map(|body| {
+                    Body::new(WhileLeading {
+                        body,
+                        is_stream,
+                        change,
+                    })
+                }))
             }
             Err(why) if head.method.is_safe() => Err(why),
             Err(_) => Ok(self.unavailable(&Unavailable::Unconfirmed.to_string())),
@@ -182,26 +198,28 @@ type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// otherwise a stream from a silent host would never end.
 struct WhileLeading {
     body: Incoming,
+    /// A stream may end anywhere. Any other answer must not look complete if it is not.
+    is_stream: bool,
     /// `None` once the leader has changed.
     change: Option<Change>,
 }
 
 impl hyper::body::Body for WhileLeading {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
-            return Poll::Ready(frame);
+            return Poll::Ready(frame).map_err(BoxError::from);
         }
         if let Some(change) = &mut self.change {
             std::task::ready!(change.as_mut().poll(context));
             self.change = None;
         }
-        Poll::Ready(None)
+        Poll::Ready((!self.is_stream).then(|| Err("the leader changed".into())))
     }
 
     fn size_hint(&self) -> SizeHint {

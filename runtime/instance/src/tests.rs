@@ -180,14 +180,17 @@ async fn a_forwarded_stream_ends_with_its_leader() {
             std::task::Poll::Pending
         }
     }
-    let stream = Router::new().route("/", get(|| async { Body::new(Endless) }));
-    let (leader, follower) = (Served::start(stream).await, Served::start(echo()).await);
-    leader.lead();
-    follower.follow(&leader.address);
-    let answer = send(follower.router.clone(), "GET", "").await;
-    assert_eq!(answer.status(), 200);
-    follower.lead();
-    assert!(to_bytes(answer.into_body(), 100).await.is_ok());
+    for (kind, ends_well) in [("text/event-stream", true), ("application/json", false)] {
+        let endless = move || async move { ([("content-type", kind)], Body::new(Endless)) };
+        let leader = Served::start(Router::new().route("/", get(endless))).await;
+        let follower = Served::start(echo()).await;
+        leader.lead();
+        follower.follow(&leader.address);
+        let answer = send(follower.router.clone(), "GET", "").await;
+        assert_eq!(answer.status(), 200);
+        follower.lead();
+        assert_eq!(to_bytes(answer.into_body(), 100).await.is_ok(), ends_well);
+    }
 }
 
 #[tokio::test]

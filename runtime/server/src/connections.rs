@@ -36,7 +36,8 @@ struct Open {
     /// How many times a connection became idle. The count at that moment is the connection's key in
     /// `silent`.
     silences: u64,
-    silent: BTreeMap<u64, Hangup>,
+    /// The idle connections, and since when they are idle.
+    silent: BTreeMap<u64, (Hangup, Instant)>,
 }
 
 impl Connections {
@@ -55,6 +56,16 @@ impl Connections {
         self.0.open.lock().count
     }
 
+    /// Whether a place is free, or is taken by a connection that has been idle for `idle`. In a
+    /// burst, connections count as idle only because their requests were not read yet.
+    #[must_use]
+    pub fn has_place(&self, idle: Duration) -> bool {
+        let open = self.0.open.lock();
+        let longest = open.silent.first_key_value();
+        open.count < self.0.connections_max
+            || longest.is_some_and(|(_, (_, since))| since.elapsed() >= idle)
+    }
+
     /// Admits a new connection, if necessary in place of an idle one. `None` if the maximum is
     /// reached and every connection has a request.
     #[must_use]
@@ -64,7 +75,7 @@ impl Connections {
             if open.count >= self.0.connections_max {
                 // The tokio task of the evicted connection ends soon. Stop counting the connection
                 // now.
-                let (_, longest) = open.silent.pop_first()?;
+                let (_, (longest, _)) = open.silent.pop_first()?;
                 longest.now();
                 open.count -= 1;
             }
@@ -86,7 +97,8 @@ impl Connections {
 impl Open {
     fn fall_silent(&mut self, hangup: &Hangup) -> u64 {
         self.silences += 1;
-        self.silent.insert(self.silences, hangup.clone());
+        let idle = (hangup.clone(), Instant::now());
+        self.silent.insert(self.silences, idle);
         self.silences
     }
 }

@@ -16,7 +16,7 @@ use axum::extract::ConnectInfo;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use browser::Guard;
-use connections::{AnswerBody, Connections, Watched};
+use connections::{AnswerBody, Connection, Connections, Watched};
 use hangup::Hangup;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -43,17 +43,25 @@ pub struct Served {
 }
 
 /// Serves one connection. Refuses it if the maximum is reached and every connection has a request.
-pub async fn serve(stream: TcpStream, served: Served) {
+/// The connection is counted from this call on, not only when the future runs.
+pub fn serve(stream: TcpStream, served: Served) -> impl Future<Output = ()> {
+    let hangup = Hangup::default();
+    let connection = served.connections.enter(hangup.clone());
+    async move {
+        match connection {
+            Some(connection) => converse(stream, served, connection, hangup).await,
+            None => tracing::warn!("refused an HTTP connection: all places have requests"),
+        }
+    }
+}
+
+async fn converse(stream: TcpStream, served: Served, connection: Connection, hangup: Hangup) {
     let Served {
         router,
         guard,
-        connections,
         head_bytes_max,
+        ..
     } = served;
-    let hangup = Hangup::default();
-    let Some(connection) = connections.enter(hangup.clone()) else {
-        return tracing::warn!("refused an HTTP connection: all places have requests");
-    };
     let client = stream.peer_addr().ok();
     let routed = TowerToHyperService::new(router);
     let here = connection.clone();

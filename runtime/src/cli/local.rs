@@ -178,8 +178,8 @@ impl Flags {
         }
     }
 
-    /// The resources of one agent: those of `--resources`, or its share of the host's resources. The
-    /// agents share one host, so each offers other ports.
+    /// The resources of one agent: those of `--resources`, or its share of the host's resources.
+    /// The agents share one host, so each offers other ports.
     fn resources(&self, agent: u16) -> String {
         let count = u64::from(self.agents.max(1));
         let at = |agent: u16| {

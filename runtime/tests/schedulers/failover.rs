@@ -79,20 +79,35 @@ fn every_instance_answers_and_the_leadership_moves() {
 #[test]
 #[ignore = "measures times: run it on an idle host"]
 fn the_leadership_moves_in_time() {
-    let site = Site::start(3, 0);
+    let mut site = Site::start(3, 0);
     let mut instances = [site.cron(&[]), site.cron(&[]), site.cron(&[])];
-    for (signal, limit) in [(Signal::SIGKILL, 1), (Signal::SIGSTOP, 5)] {
-        let mut times = Vec::new();
-        for _ in 0..5 {
-            let (former, time) = depose(&instances, signal, "job");
-            times.push(time);
-            instances[former].kill();
-            instances[former].start();
-            names(&instances[former].api);
+    let mut are_in_time = true;
+    for (signal, limit_ms) in [(Signal::SIGKILL, 1_000), (Signal::SIGSTOP, 5_000)] {
+        // With the master, both leaders were on the host that fails.
+        for (what, with_master) in [("instance", false), ("instance and master", true)] {
+            let mut times = Vec::new();
+            for _ in 0..4 {
+                let master = with_master.then(|| site.leading_master());
+                master.inspect(|master| site.masters[*master].signal(signal));
+                let (former, time) = depose(&instances, signal, "job");
+                times.push(time.as_millis());
+                let master = master.map(|master| &mut site.masters[master]);
+                for node in master.into_iter().chain([&mut instances[former]]) {
+                    node.kill();
+                    node.start();
+                }
+                names(&instances[former].api);
+                for master in &site.masters {
+                    master
+                        .api
+                        .until("/tepui/v1/masters", "the master follows", |_| true);
+                }
+            }
+            println!("from {signal} of the leading {what} to the next stored job: {times:?} ms");
+            are_in_time &= times.iter().all(|time| *time < limit_ms);
         }
-        println!("from {signal} to the next stored job: {times:.0?}");
-        assert!(times.iter().all(|time| *time < Duration::from_secs(limit)));
     }
+    assert!(are_in_time);
 }
 
 #[test]
@@ -137,8 +152,8 @@ fn ten_thousand_posts_at_once_are_all_answered() {
     files.current = files.maximum;
     let _ = setrlimit(Resource::Nofile, files);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    // An instance uses a third of its files for clients.
-    let at_once = count.min(files as usize / 4);
+    // The other tests of this process need files too.
+    let at_once = count.min(files as usize / 4 * 3);
     let site = Site::start(1, 0);
     let instances = [site.cron(&[]), site.cron(&[])];
     let leader = leader_of(&instances);

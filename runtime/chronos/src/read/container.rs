@@ -2,6 +2,7 @@
 
 use super::Fields;
 use crate::write::{KINDS, MODES};
+use std::collections::BTreeMap;
 use tepui_workload::{Container, NamedNetwork, Network, Volume, VolumeSource};
 
 /// Reads the field `container` of `job`.
@@ -44,7 +45,7 @@ fn network(fields: Fields) -> Result<Network, String> {
     if let Some(name) = fields.optional_text("networkName")?
         && !named.iter().any(|network| network.name == name)
     {
-        let labels = Default::default();
+        let labels = BTreeMap::new();
         named.insert(0, NamedNetwork { name, labels });
     }
     let modes = ["HOST", "BRIDGE", "USER", "NONE"].map(|mode| (mode, mode));

@@ -142,7 +142,10 @@ fn container(container: &Container, network: &Network) -> Value {
         Network::None => ("NONE", &[][..]),
         Network::Named(named) => ("USER", &named[..]),
     };
-    let info = |network: &NamedNetwork| json!({ "name": network.name, "labels": pairs("key", network.labels.iter()) });
+    let info = |network: &NamedNetwork| {
+        let labels = pairs("key", network.labels.iter());
+        json!({ "name": network.name, "labels": labels })
+    };
     let mut shown = json!({
         "type": name_of(&KINDS, &container.kind),
         "image": container.image.as_deref().unwrap_or_default(),

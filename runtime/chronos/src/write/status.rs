@@ -72,7 +72,7 @@ pub fn detail(status: &JobStatus, waiting: &[Waiting], next: usize) -> Value {
     detail
 }
 
-/// An entry of `/calendar`, with at most `most` due times. `None` if the job has nothing in `range`.
+/// An entry of `/calendar`, with at most `most` due times. `None` if nothing is in `range`.
 pub fn between(status: &JobStatus, range: Range<Wall>, most: usize) -> Option<Value> {
     let next = status
         .next_run()

@@ -107,13 +107,8 @@ impl Cluster {
             if let Some(folder) = &flags.webui_dir {
                 arguments.push(format!("--webui_dir={}", folder.display()));
             }
-            self.spawn(
-                flags,
-                ports,
-                folder,
-                format!("master-{}", n + 1),
-                &arguments,
-            )?;
+            let name = format!("master-{}", n + 1);
+            self.spawn(flags, ports, folder, name, &arguments)?;
         }
         for (n, port) in ports.agents.iter().enumerate() {
             let arguments = [
@@ -128,18 +123,17 @@ impl Cluster {
                 // If an agent ends and is not started again, its tasks must end soon too.
                 String::from("--recovery_timeout=30secs"),
             ];
-            self.spawn(flags, ports, folder, format!("agent-{}", n + 1), &arguments)?;
+            let name = format!("agent-{}", n + 1);
+            self.spawn(flags, ports, folder, name, &arguments)?;
         }
         for api in &ports.apis {
-            let mut arguments = vec![
-                String::from(api.kind.command),
-                format!("--master={masters}"),
-            ];
+            let command = api.kind.command;
+            let mut arguments = vec![String::from(command), format!("--master={masters}")];
             let cron = ports.apis.iter().find(|other| other.kind == CRON);
             if let Some(cron) = cron.filter(|_| api.kind != CRON) {
                 arguments.push(format!("--cron={}:{}", self.host, cron.port));
             }
-            self.spawn(flags, ports, folder, api.kind.command.into(), &arguments)?;
+            self.spawn(flags, ports, folder, command.into(), &arguments)?;
         }
         Ok(())
     }

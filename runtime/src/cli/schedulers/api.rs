@@ -15,6 +15,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
+use std::time::Duration;
 use tepui_core::invariant::{self, Cost};
 use tepui_instance::{Hosted, Instance, Refuse};
 
@@ -23,6 +24,12 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The largest number of HTTP connections. One more replaces the one that was idle for longest.
 const CONNECTIONS_MAX: u64 = 16_384;
+
+/// A connection is replaced only after it has been idle for this long.
+const IDLE_MIN: Duration = Duration::from_secs(5);
+
+/// The pause between two checks whether a connection can be accepted.
+const PLACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Opens the API's port.
 pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, Failure> {
@@ -111,6 +118,10 @@ fn connections_max() -> usize {
 /// Serves connections for ever.
 pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
     loop {
+        // Further clients wait in the kernel's queue, so that a burst is slow but loses no request.
+        while !served.connections.has_place(IDLE_MIN) {
+            tokio::time::sleep(PLACE_PAUSE).await;
+        }
         match listener.accept().await {
             Ok((stream, _)) => {
                 // An error means that the connection has ended already.

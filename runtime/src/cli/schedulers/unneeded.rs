@@ -5,7 +5,7 @@ use crate::cli::report;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 /// Groups of flags, each with the reason why it is not needed.
-const UNNEEDED: [(&[&str], &str); 4] = [
+const UNNEEDED: [(&[&str], &str); 5] = [
     (
         &[
             "zk",
@@ -39,6 +39,16 @@ const UNNEEDED: [(&[&str], &str); 4] = [
             "event_subscriber",
         ],
         "this is always enabled",
+    ),
+    (
+        &[
+            "decline_offer_duration",
+            "min_revive_offers_interval",
+            "max_tasks_per_offer",
+            "reconciliation_initial_delay",
+            "reconciliation_interval",
+        ],
+        "the scheduler decides itself when it uses offers and asks about tasks",
     ),
     (&["schedule_horizon"], "each run starts at its due time"),
 ];
