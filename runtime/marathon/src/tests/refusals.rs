@@ -120,7 +120,7 @@ async fn one_bad_app_refuses_the_whole_request() {
 }
 
 #[tokio::test]
-async fn a_mistake_is_never_a_server_error() {
+async fn a_malformed_body_is_never_a_server_error() {
     let api = Api::start();
     let deep = "[".repeat(100_000);
     let changes = [
@@ -142,6 +142,11 @@ async fn a_mistake_is_never_a_server_error() {
             api.expect(422, line, body).await;
         }
     }
+}
+
+#[tokio::test]
+async fn other_errors_have_marathons_statuses_and_messages() {
+    let api = Api::start();
     let cases = [
         (404, "GET /v2/nothing", "URI not found"),
         (404, "GET /v2/apps/x", "App '/x' does not exist"),

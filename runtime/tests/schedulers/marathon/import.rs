@@ -30,6 +30,13 @@ const GROUPS: &str = r#"{
   ]
 }"#;
 
+const REFUSED: [&str; 4] = [
+    "app /secret refused secrets: Feature secrets is not enabled.",
+    "pod /pod refused",
+    "job broken refused",
+    "job orphan refused its parent 'broken' does not exist here",
+];
+
 fn jobs() -> Value {
     let job = |name, key: &str, value| json!({ "name": name, "command": "true", key: value });
     json!([
@@ -81,13 +88,7 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
 
     let (code, rows) = with("--dry_run");
     assert_eq!(code, Some(1), "{rows:#?}");
-    let refused = [
-        "app /secret refused secrets: Feature secrets is not enabled.",
-        "pod /pod refused",
-        "job broken refused",
-        "job orphan refused its parent 'broken' does not exist here",
-    ];
-    assert_rows(&rows, &refused);
+    assert_rows(&rows, &REFUSED);
     assert_rows(
         &rows,
         &[
@@ -99,7 +100,7 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
     assert_eq!(cron.api.get("/scheduler/jobs").json(), json!([]));
 
     let (_, rows) = with("--suspended");
-    assert_rows(&rows, &refused);
+    assert_rows(&rows, &REFUSED);
     assert_rows(
         &rows,
         &["app /v1-4/web created suspended; 2 instances", "7 created"],
