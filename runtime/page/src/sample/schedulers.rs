@@ -46,14 +46,11 @@ fn change(call: &Call, parts: &[&str], query: &str) -> (u16, Value) {
             json!({ "message": "Invalid JSON", "details": details }),
         );
     }
-    if parts.contains(&"search") && query.contains("force=false") {
-        return (409, json!({ "message": "App is locked" }));
-    }
     if !query.contains("dryRun=true") {
         return (200, json!({ "version": VERSION, "deploymentId": "d-2" }));
     }
     let app = match parts {
-        ["apps", id @ .., "restart"] | ["apps", id @ ..] => format!("/{}", id.join("/")),
+        ["apps", id @ .., "restart"] | ["apps" | "groups", id @ ..] => format!("/{}", id.join("/")),
         _ => "/shop/search".to_string(),
     };
     let action = match (call.method, parts) {

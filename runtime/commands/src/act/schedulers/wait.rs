@@ -78,7 +78,7 @@ impl Watch {
     fn show(&mut self, session: &mut Session<'_, '_>, progress: String, why: Option<&str>) {
         let now = session.now();
         if progress != self.progress {
-            session.hint(format_args!("{}", session.shown(&progress)));
+            session.hint(format_args!("{}", session.shown(progress.trim_end())));
             self.progress = progress;
         }
         if let Some(why) = why.filter(|why| *why != self.why && now >= self.why_at) {

@@ -3,9 +3,10 @@
 use super::{Change, NAMED, Plan};
 use crate::answer::Refusal;
 use crate::schedulers::apps::{absolute, definition, found, path, unknown};
-use crate::schedulers::{Call, Connection, Reply, Stop, counted, with_query};
+use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 #[derive(Deserialize)]
 struct DryRun {
@@ -50,9 +51,9 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         Change::PutGroup { .. } => format!("{}?embed=group.groups", path("groups", &id)),
         _ => own,
     };
-    let [current, gentle, forced] = to.ask([
+    let [current, running, forced] = to.ask([
         Call::get(current),
-        with("false", "true"),
+        Call::get("/v2/deployments".to_string()),
         with("true", "true"),
     ])?;
     let current = match change {
@@ -60,7 +61,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         Change::PutApp { .. } => found(current)?,
         _ => Some(found(current)?.ok_or_else(|| unknown(&id))?),
     };
-    let is_locked = gentle.status == 409 && forced.is_success();
+    let is_locked = is_locked(&id, forced, running)?;
     if is_locked && !force {
         let text = format!("A deployment of {id} is under way. Wait for it, or use --force.");
         return Err(Refusal::Invalid(text).into());
@@ -72,10 +73,20 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     }
     let current = current.unwrap_or_default();
     say_steps(&mut plan, forced, change, &current)?;
-    // An app can be new in a group that is not, so the steps decide.
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
+}
+
+/// Whether a deployment concerns `id` or an app that the dry run changes. A dry run itself succeeds
+/// in spite of deployments.
+fn is_locked(id: &str, dry_run: &Reply, running: &Reply) -> Result<bool, Refusal> {
+    let DryRun { steps } = dry_run.read()?;
+    let actions = steps.iter().flat_map(|step| &step.actions);
+    let changed: BTreeSet<&str> = actions.map(|action| &*action.app).chain([id]).collect();
+    let running: Vec<Deployment> = running.read()?;
+    let mut locked = running.iter().flat_map(|deployment| &deployment.apps);
+    Ok(locked.any(|app| changed.contains(app.as_str())))
 }
 
 fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
@@ -150,6 +161,7 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
                 let count = counted(after - before.unwrap_or(0), "instance");
                 (0, format!("Starts {count} of {app}."))
             }
+            ("ScaleApplication", ..) if plan.planned.only_adds => (0, format!("Starts {app}.")),
             ("ScaleApplication", ..) => (0, format!("Starts or ends instances of {app}.")),
             ("RestartApplication", ..) => {
                 let limits = after.and_then(|count| limits(strategy, count));
@@ -207,7 +219,7 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     let own = format!("/v2/deployments/{}", crate::html::link::encoded(id));
     let delete = |query: &str| Call::new("DELETE", format!("{own}{query}"), None);
     let [current, dry_run] = to.ask([Call::get(own.clone()), delete("?dryRun=true")])?;
-    let current: crate::schedulers::Deployment = current.read()?;
+    let current: Deployment = current.read()?;
     let what = match &current.apps[..] {
         [app] => format!("the deployment of {app}"),
         apps => format!("the deployment of {} apps", apps.len()),
