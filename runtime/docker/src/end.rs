@@ -46,7 +46,9 @@ impl End {
         }
     }
 
-    pub(crate) fn unknown(reason: &str) -> End {
+    /// The end of a container whose exit status is not known, for this reason.
+    #[must_use]
+    pub fn unknown(reason: &str) -> End {
         End {
             status: None,
             out_of_memory: false,

@@ -3,38 +3,35 @@
 
 use crate::container::Folder;
 use crate::error::Error;
-use rustix::fs::AtFlags;
 use rustix::fs::{
-    CWD, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, fstat, mkdirat, openat, openat2,
+    CWD, Gid, Mode, OFlags, ResolveFlags, Stat, Uid, fchmod, fchown, fstat, mkdirat, openat,
+    openat2,
 };
 use rustix::io::Errno;
+use std::ffi::OsStr;
 use std::os::fd::OwnedFd;
 use std::path::Component;
 
-/// Creates what is missing. Blocks.
+/// Opens a file or folder as a path. Creates what is missing, if that is allowed. Blocks.
 ///
 /// # Errors
-/// When a path has a link in it, or cannot be created.
-pub(crate) fn prepare(folders: &[Folder]) -> Result<(), Error> {
-    for folder in folders {
-        let path = folder.root.join(&folder.below);
-        create(folder).map_err(|error| Error::Host {
-            action: "mount a volume",
-            reason: match error {
-                Errno::LOOP => format!("{}: links are not allowed in its path", path.display()),
-                error => format!("{}: {error}", path.display()),
-            },
-        })?;
-    }
-    Ok(())
+/// When the path has a link in it, or does not exist and is not created.
+pub(crate) fn open(folder: &Folder) -> Result<OwnedFd, Error> {
+    let path = folder.root.join(&folder.below);
+    walk(folder).map_err(|error| Error::Host {
+        action: "mount a volume",
+        reason: match error {
+            Errno::LOOP => format!("{}: links are not allowed in its path", path.display()),
+            error => format!("{}: {error}", path.display()),
+        },
+    })
 }
 
-fn create(folder: &Folder) -> Result<(), Errno> {
+fn walk(folder: &Folder) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = openat(CWD, &folder.root, flags, Mode::empty())?;
-    // Folders belong to the owner of the root, so that a task can write to those in its sandbox.
-    let owner = fstat(&root)?;
-    let owner = (Uid::from_raw(owner.st_uid), Gid::from_raw(owner.st_gid));
+    // New folders are like the root, so that a task can write to those in its sandbox.
+    let like = fstat(&root)?;
     let mut current: OwnedFd = root;
     for part in folder.below.components() {
         let Component::Normal(name) = part else {
@@ -45,22 +42,22 @@ fn create(folder: &Folder) -> Result<(), Errno> {
             openat2(&current, name, flags, Mode::empty(), within)
         };
         let entered = match enter() {
-            Err(Errno::NOENT) => {
-                mkdirat(&current, name, Mode::from_raw_mode(0o755))?;
-                chownat(
-                    &current,
-                    name,
-                    Some(owner.0),
-                    Some(owner.1),
-                    AtFlags::SYMLINK_NOFOLLOW,
-                )?;
-                enter()?
-            }
+            Err(Errno::NOENT) if folder.is_created => create(&current, name, &like)?,
             entered => entered?,
         };
         current = entered;
     }
-    Ok(())
+    Ok(current)
+}
+
+fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno> {
+    mkdirat(around, name, Mode::RWXU)?;
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let made = openat(around, name, flags, Mode::empty())?;
+    let (user, group) = (Uid::from_raw(like.st_uid), Gid::from_raw(like.st_gid));
+    fchown(&made, Some(user), Some(group))?;
+    fchmod(&made, Mode::from_raw_mode((like.st_mode & 0o1777) | 0o755))?;
+    Ok(made)
 }
 
 #[cfg(test)]
@@ -80,16 +77,17 @@ mod tests {
             let folder = Folder {
                 root: root.clone(),
                 below: below.into(),
+                is_created: below != "only/read",
             };
-            prepare(&[folder])
+            open(&folder).map(drop)
         };
         for fine in ["", ".", "file", "a/b/c", "a"] {
             assert_eq!(try_create(fine), Ok(()), "{fine}");
         }
         assert!(root.join("a/b/c").is_dir());
-        for below in ["out", "out/x", "file/x"] {
+        for below in ["out", "out/x", "file/x", "only/read"] {
             assert!(try_create(below).is_err(), "{below}");
         }
-        assert!(!around.path().join("x").exists());
+        assert!(!around.path().join("x").exists() && !root.join("only").exists());
     }
 }

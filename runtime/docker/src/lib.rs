@@ -28,8 +28,8 @@
 //! # }
 //! ```
 //!
-//! A restarted agent calls [`Engine::recover`], then [`Engine::resume`] for each container of
-//! its records, and [`Engine::remove_orphans`] from time to time.
+//! A restarted agent calls [`remove_pins`] and [`Engine::recover`], then [`Engine::resume`] for
+//! each container of its records, and [`Engine::remove_orphans`] from time to time.
 //!
 //! The client library logs requests, and so the environment of tasks, at the level `debug` of its
 //! target `bollard`.
@@ -45,6 +45,7 @@ mod image;
 mod info;
 mod login;
 mod output;
+mod pins;
 mod process;
 mod pull;
 mod recovery;
@@ -53,6 +54,7 @@ mod start;
 mod statistics;
 mod upgrade;
 mod visit;
+mod written;
 
 pub use container::{Container, Resources, Rules, SANDBOX, Task};
 pub use end::End;
@@ -63,6 +65,7 @@ pub use health::Health;
 pub use info::Info;
 pub use login::Logins;
 pub use output::Sandbox;
+pub use pins::remove_pins;
 pub use pull::{LayerProgress, Progress, Pull, Step};
 pub use recovery::Found;
 pub use running::{Port, Running};

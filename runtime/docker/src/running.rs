@@ -5,6 +5,7 @@ use crate::engine::Engine;
 use crate::error::Error;
 use crate::output::{Output, Pieces};
 use crate::process::Process;
+use crate::written;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::KillContainerOptions;
 use rustix::process::Signal;
@@ -66,6 +67,9 @@ pub(crate) struct State {
     pub(crate) memory_max_bytes: Option<u64>,
     /// The file by which a restarted agent would continue the output.
     record: PathBuf,
+    written: Vec<PathBuf>,
+    /// Whether the container had to be signalled without the engine.
+    is_bypassed: watch::Sender<bool>,
 }
 
 impl Running {
@@ -132,6 +136,23 @@ impl Running {
         &self.state.ports
     }
 
+    /// The folders of the host with what the container has written outside of its sandbox and of
+    /// the volumes that it has requested. The changes to its image are among them only if the
+    /// engine uses overlayfs.
+    #[must_use]
+    pub fn written(&self) -> &[PathBuf] {
+        &self.state.written
+    }
+
+    /// Resolves when the container has ended after a signal that the engine could not deliver.
+    /// [`Running::wait`] may wait for the engine much longer then.
+    pub async fn stopped_without_engine(&self) {
+        let mut is_bypassed = self.state.is_bypassed.subscribe();
+        // The sender lives as long as this value.
+        let _ = is_bypassed.wait_for(|is_bypassed| *is_bypassed).await;
+        self.state.ended(&self.engine).await;
+    }
+
     /// Waits until the container has ended and all its output is in the sandbox.
     pub async fn wait(&self) -> End {
         let mut end = self.end.clone();
@@ -171,6 +192,7 @@ impl Running {
         if let Some(process) = process
             && !self.engine.is_healthy()
         {
+            self.state.is_bypassed.send_replace(true);
             process.signal(signal_of(name));
             return Ok(());
         }
@@ -184,6 +206,7 @@ impl Running {
             // It has ended.
             (Err(error), _) if error.is_missing() || error.is_conflict() => Ok(()),
             (Err(Error::Timeout { .. } | Error::Unavailable { .. }), Some(process)) => {
+                self.state.is_bypassed.send_replace(true);
                 process.signal(signal_of(name));
                 Ok(())
             }
@@ -208,11 +231,11 @@ impl Running {
 
 impl State {
     fn new(name: String, inspected: ContainerInspectResponse, record: PathBuf) -> State {
-        let id = inspected.id.unwrap_or_default();
-        let pid = inspected
-            .state
-            .and_then(|state| state.pid)
-            .filter(|pid| *pid > 0);
+        let id = inspected.id.clone().unwrap_or_default();
+        let pid = inspected.state.as_ref().and_then(|state| state.pid);
+        let pid = pid.filter(|pid| *pid > 0);
+        let process = pid.and_then(|pid| Process::of_container(pid, &id));
+        let written = written::folders(&inspected, pid.filter(|_| process.is_some()));
         let config = inspected.config.unwrap_or_default();
         let memory = inspected
             .host_config
@@ -232,7 +255,7 @@ impl State {
         ports.sort_unstable();
         ports.dedup();
         State {
-            process: pid.and_then(|pid| Process::of_container(pid, &id)),
+            process,
             name,
             id,
             pid: pid.and_then(|pid| u32::try_from(pid).ok()),
@@ -247,6 +270,8 @@ impl State {
             ports,
             memory_max_bytes: memory.and_then(|most| u64::try_from(most).ok()),
             record,
+            written,
+            is_bypassed: watch::Sender::new(false),
         }
     }
 

@@ -3,12 +3,13 @@
 use crate::container::{Container, LABEL_AGENT, name_of};
 use crate::engine::Engine;
 use crate::error::Error;
-use crate::folders;
 use crate::output::{Output, Pieces, Sandbox, attach};
+use crate::pins::Pins;
 use crate::running::Running;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::CreateContainerOptions;
 use std::fs;
+use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 const ACTION: &str = "start a container";
@@ -45,13 +46,47 @@ impl Engine {
     }
 
     async fn try_start(&self, container: Container, sandbox: Sandbox) -> Result<Running, Error> {
+        let pins = Pins::beside(&sandbox.record);
+        let started = async {
+            let name = container.name.clone();
+            let body = self.pin(container, pins.clone()).await?;
+            self.start_pinned(name, body, sandbox).await
+        };
+        let started = started.await;
+        // The next agent removes what is left after a panic.
+        let _ = tokio::task::spawn_blocking(move || pins.remove()).await;
+        started
+    }
+
+    /// The request to create a container, with paths that no task can change.
+    async fn pin(&self, container: Container, pins: Pins) -> Result<ContainerCreateBody, Error> {
         let Container {
-            name,
-            mut body,
-            folders,
-            ..
+            mut body, sources, ..
         } = container;
-        blocking(move || folders::prepare(&folders)).await?;
+        if sources.is_empty() {
+            return Ok(body);
+        }
+        let engine = UnixStream::connect(self.socket()).await.ok();
+        let pid = engine.and_then(|engine| engine.peer_cred().ok()?.pid());
+        blocking(move || {
+            // The pid is 0 if the engine has other process ids.
+            let paths = pins.make(sources.values(), pid.filter(|pid| *pid > 0))?;
+            let host = body.host_config.get_or_insert_default();
+            let mounts = host.mounts.get_or_insert_default();
+            for (index, path) in sources.keys().zip(paths) {
+                mounts[*index].source = Some(path.display().to_string());
+            }
+            Ok(body)
+        })
+        .await
+    }
+
+    async fn start_pinned(
+        &self,
+        name: String,
+        mut body: ContainerCreateBody,
+        sandbox: Sandbox,
+    ) -> Result<Running, Error> {
         let labels = body.labels.get_or_insert_default();
         labels.insert(LABEL_AGENT.to_owned(), self.owner().to_owned());
         let created = match self.create(&name, body.clone()).await {

@@ -14,6 +14,7 @@ use super::networks::address;
 use super::own::{TaskContainer, name_of};
 use super::pid_file::{Fields, PidFile};
 use super::proc_fs::{self, Process};
+use super::sandbox::seclude;
 use super::share::Share;
 use super::stop::Stop;
 use super::volumes;
@@ -25,7 +26,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::model::{Reason, TaskInfo, Termination};
-use tepui_docker::{Container, Engine, Error, Logins, Rules, Running, Sandbox, Task};
+use tepui_docker::{
+    Container, End, Engine, Error, Logins, Rules, Running, Sandbox, Task, remove_pins,
+};
 use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::watch;
 
@@ -36,12 +39,18 @@ const RESUME_PAUSE: Duration = Duration::from_secs(1);
 /// How often containers are removed that the agent does not know.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
 
+/// How long the end of a task is held back for its exit status and its last output, if it was
+/// stopped while the engine did not answer.
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The agent's use of Docker Engine.
 #[derive(Debug)]
 pub struct Docker {
     engine: Engine,
     socket: PathBuf,
     logins: Logins,
+    /// The named volumes that tasks may mount.
+    volumes: Vec<String>,
     /// The folder with the records of containers' output.
     records: PathBuf,
     /// The containers that are still in the engine.
@@ -57,19 +66,34 @@ impl Docker {
     /// Prepares to use the engine at `socket`, which need not run yet. `owner` distinguishes this
     /// agent from others of the host. Call this within a runtime.
     #[must_use]
-    pub fn connect(socket: &Path, owner: &str, logins: Logins, records: PathBuf) -> Docker {
+    pub fn connect(
+        socket: &Path,
+        owner: &str,
+        logins: Logins,
+        volumes: Vec<String>,
+        records: PathBuf,
+    ) -> Docker {
+        remove_pins(&records);
         Docker {
             engine: Engine::connect(socket, owner),
             socket: socket.to_owned(),
             logins,
+            volumes,
             records,
             running: Mutex::default(),
         }
     }
 
-    /// Whether an engine listens. It may still hang.
-    fn is_there(&self) -> bool {
-        self.engine.is_healthy() || UnixStream::connect(&self.socket).is_ok()
+    /// Checks that an engine listens. It may still hang.
+    fn reach(&self) -> Result<(), String> {
+        if self.engine.is_healthy() {
+            return Ok(());
+        }
+        let connected = UnixStream::connect(&self.socket);
+        let socket = self.socket.display();
+        connected
+            .map(drop)
+            .map_err(|error| format!("{socket}: {error}"))
     }
 
     fn sandbox(&self, id: &str, folder: &Path) -> Sandbox {
@@ -89,10 +113,12 @@ impl Containers {
     /// When the description asks for something that only the engine can do.
     pub(super) fn without_engine(&self, kind: &Kind) -> Result<Option<Kind>, String> {
         let docker = self.settings().docker.as_ref();
-        match docker.is_some_and(|docker| docker.is_there()) {
-            true => Ok(None),
-            false => substitute::with_own_image(kind).map(Some),
-        }
+        let unused = || Err(String::from("--containerizers does not name it"));
+        let Err(why) = docker.map_or_else(unused, |docker| docker.reach()) else {
+            return Ok(None);
+        };
+        substitute::is_possible(&self.settings().missing, &why)?;
+        substitute::with_own_image(kind).map(Some)
     }
 
     /// Starts a command task through Docker Engine.
@@ -150,6 +176,8 @@ impl Containers {
         let mut info = kind.container.clone().unwrap_or_default();
         check(&info, &settings.host_paths)?;
         let prepared = self.make(launch, kind, stop)?;
+        seclude(&prepared.sandbox)
+            .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
         let mut host_paths: Vec<PathBuf> = settings.host_paths.iter().map(HostPath::path).collect();
         let work_dir = settings.work_dir.root();
         for found in volumes::find(work_dir, &task.resources, &prepared.user)? {
@@ -167,6 +195,11 @@ impl Containers {
         let rules = Rules {
             privileged: settings.isolation.trusts_tasks(),
             host_paths,
+            volumes: settings
+                .docker
+                .iter()
+                .flat_map(|docker| docker.volumes.clone())
+                .collect(),
         };
         let share = Share::of_task(task, &launch.resources);
         if share.gpus()? > 0 {
@@ -306,7 +339,10 @@ impl Containers {
                 Ok(removed) => tracing::info!(?removed, "removed old containers"),
                 Err(error) => tracing::warn!("{error}"),
             }
-            tokio::time::sleep(ORPHANS_INTERVAL).await;
+            // Containers that end while the engine is away are removed as soon as it is back.
+            let mut health = docker.engine.health();
+            let is_away = async { health.wait_for(Result::is_err).await.is_ok() };
+            let _ = tokio::time::timeout(ORPHANS_INTERVAL, is_away).await;
         }
     }
 }
@@ -374,7 +410,14 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         ended,
     };
     tokio::spawn(async move {
-        let over = running.wait().await;
+        let unreported = async {
+            running.stopped_without_engine().await;
+            tokio::time::sleep(STOP_PATIENCE).await;
+        };
+        let over = tokio::select! {
+            over = running.wait() => over,
+            () = unreported => End::unknown("Docker Engine does not answer"),
+        };
         let limit = over
             .out_of_memory
             .then(|| Termination::new(Reason::ContainerLimitationMemory, over.message));

@@ -411,7 +411,7 @@ impl Containers {
         self.remove_docker(id.as_str());
         let message = match status {
             Some(status) => format!("exited with status {status}"),
-            None => String::from("ended"),
+            None => String::from("the agent has stopped it"),
         };
         let ended = Ended {
             status,

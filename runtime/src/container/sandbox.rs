@@ -9,7 +9,9 @@ use rustix::process::geteuid;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::fs::{
+    DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink,
+};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tepui_core::agent::ContainerLaunch;
@@ -182,12 +184,41 @@ impl WorkDir {
         let sandbox = self.sandbox(launch);
         let runs = self.runs(launch);
         create_passable(&runs)?;
+        reopen(&runs)?;
         create_private(&sandbox)?;
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
         symlink(launch.container_id.as_str(), &fresh)?;
         fs::rename(&fresh, runs.join("latest"))?;
         Ok(sandbox)
     }
+}
+
+/// Closes the sandbox of a container of Docker Engine to all users of the host, and opens it to
+/// whichever user the image has. The container can change the mode of its sandbox and leave setuid
+/// programs there, so the folder around it is closed.
+///
+/// # Errors
+/// When the disk refuses.
+pub fn seclude(sandbox: &Path) -> io::Result<()> {
+    let runs = sandbox.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    fs::set_permissions(runs, Permissions::from_mode(0o700))?;
+    fs::set_permissions(sandbox, Permissions::from_mode(0o777))
+}
+
+/// Lets tasks through a folder that [`seclude`] has closed, because its executor runs again. The
+/// former sandboxes in it stay closed.
+fn reopen(runs: &Path) -> io::Result<()> {
+    if !geteuid().is_root() || fs::metadata(runs)?.mode() & 0o001 != 0 {
+        return Ok(());
+    }
+    for entry in fs::read_dir(runs)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            chown(entry.path(), Some(0), Some(0))?;
+            fs::set_permissions(entry.path(), Permissions::from_mode(0o700))?;
+        }
+    }
+    make_passable(runs)
 }
 
 /// Sets the modification time of an ended container's sandbox to now: its age counts from then.

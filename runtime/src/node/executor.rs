@@ -320,7 +320,7 @@ fn describe(status: Option<i32>) -> String {
     match status {
         Some(status) if status > 128 => format!("terminated with signal {}", status - 128),
         Some(status) => format!("exited with status {status}"),
-        None => String::from("ended; its status is not known"),
+        None => String::from("Command ended, but its exit status is not known"),
     }
 }
 

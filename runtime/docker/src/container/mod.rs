@@ -8,7 +8,7 @@ mod parameters;
 mod resources;
 mod volumes;
 
-pub(crate) use volumes::Folder;
+pub(crate) use volumes::{Folder, Source};
 
 use crate::image;
 use bollard::models::{ContainerCreateBody, HostConfig};
@@ -73,12 +73,13 @@ pub struct Resources {
 /// What the agent's operator allows. Nothing, by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Whether tasks may request `privileged` containers, which can do anything on the host.
+    /// Whether tasks may be root of the host. Only then they keep all of the engine's usual
+    /// capabilities, can request `privileged` containers, and can mount any named volume.
     pub privileged: bool,
-    /// Folders of the host that tasks may mount, with all that is in them. If a task can write to
-    /// such a folder, allow its subfolders one by one instead: the task could replace a subfolder
-    /// by a link to any other folder at the moment in which another container mounts it.
+    /// Folders of the host that tasks may mount, with all that is in them.
     pub host_paths: Vec<PathBuf>,
+    /// The named volumes that tasks may mount. A `*` at the end stands for any rest of a name.
+    pub volumes: Vec<String>,
 }
 
 /// A container to create.
@@ -88,8 +89,9 @@ pub struct Container {
     pub(crate) image: String,
     pub(crate) force_pull: bool,
     pub(crate) body: ContainerCreateBody,
-    /// What must exist on the host before the container starts.
-    pub(crate) folders: Vec<Folder>,
+    /// What is mounted from the host, by its place among the body's mounts. These get their paths
+    /// when the container starts.
+    pub(crate) sources: BTreeMap<usize, Source>,
 }
 
 /// The two parts of a request to create a container.
@@ -125,18 +127,34 @@ impl Container {
         draft.host.init = Some(true);
         command::apply(task, &name, &mut draft)?;
         resources::apply(task.resources, &mut draft.host);
-        let folders = volumes::apply(task, docker, rules, &mut draft.host)?;
+        let sources = volumes::apply(task, docker, rules, &mut draft.host)?;
         network::apply(task, docker, &mut draft)?;
         parameters::apply(&docker.parameters, &mut draft)?;
+        if !rules.privileged {
+            confine(&mut draft.host);
+        }
         draft.body.host_config = Some(draft.host);
         Ok(Container {
             name,
             image,
             force_pull: docker.force_pull_image == Some(true),
             body: draft.body,
-            folders,
+            sources,
         })
     }
+}
+
+/// Takes from the container's root what would give it power outside of the container.
+fn confine(host: &mut HostConfig) {
+    let dropped = host.cap_drop.get_or_insert_default();
+    // Device files, the traffic of others, and programs with capabilities of their own.
+    dropped.extend(["MKNOD", "NET_RAW", "SETFCAP"].map(String::from));
+    if host.network_mode.as_deref() == Some("host") {
+        // Others trust what listens on the host's low ports.
+        dropped.push(String::from("NET_BIND_SERVICE"));
+    }
+    // Parameters can request no other option.
+    host.security_opt = Some(vec![String::from("no-new-privileges")]);
 }
 
 /// The engine's name for a container. Tools around Mesos rely on this form.

@@ -67,7 +67,8 @@ fn refused(of_docker: Value, of_container: Value) -> String {
 fn rules() -> Rules {
     Rules {
         privileged: false,
-        host_paths: vec!["/data".into()],
+        host_paths: vec!["/data/x".into(), "/data".into()],
+        volumes: vec!["v".into(), "web-*".into()],
     }
 }
 
@@ -256,6 +257,28 @@ fn networks_and_ports() {
     }
 }
 
+fn named(name: &str) -> Value {
+    json!({"type": "DOCKER_VOLUME", "docker_volume": {"name": name}})
+}
+
+#[test]
+fn paths_begin_at_the_outermost_allowed_folder() {
+    let volumes = json!({"volumes": [
+        {"mode": "RW", "container_path": "/a", "source": named("web-1")},
+        {"mode": "RO", "container_path": "/b", "host_path": "/data/x/y"}]});
+    let container = build(
+        &docker(json!({}), volumes),
+        &json!({"value": "x"}),
+        &rules(),
+    );
+    let folder = Folder {
+        root: "/data".into(),
+        below: "x/y".into(),
+        is_created: false,
+    };
+    assert!(container.unwrap().sources == BTreeMap::from([(2, Source::Folder(folder))]));
+}
+
 #[test]
 fn volumes_are_mounted_or_refused() {
     let mount = |volume: Value| {
@@ -264,11 +287,11 @@ fn volumes_are_mounted_or_refused() {
     };
     assert_eq!(
         mount(json!({"mode": "RO", "container_path": "/c", "host_path": "/data/x"})),
-        json!({"Type": "bind", "Source": "/data/x", "Target": "/c", "ReadOnly": true})
+        json!({"Type": "bind", "Target": "/c", "ReadOnly": true})
     );
     assert_eq!(
         mount(json!({"mode": "RW", "container_path": "/c", "host_path": "x:y"})),
-        json!({"Type": "bind", "Source": "/sandboxes/c1/x:y", "Target": "/c"})
+        json!({"Type": "bind", "Target": "/c"})
     );
     let source =
         json!({"type": "DOCKER_VOLUME", "docker_volume": {"driver": "rexray", "name": "v"}});
@@ -310,7 +333,11 @@ fn volumes_are_mounted_or_refused() {
         ),
         (
             json!({"container_path": "/c", "source": {"type": "SECRET"}}),
-            "SECRET volumes are not supported",
+            "--secrets_dir has no such secret",
+        ),
+        (
+            json!({"container_path": "/c", "source": named("v2")}),
+            "allow it with --docker_volumes=v2",
         ),
     ] {
         let mut volume = volume;
@@ -367,8 +394,8 @@ fn safe_parameters_have_their_effect() {
         (&json!(64 << 20), &json!(false))
     );
     assert_eq!(
-        (&host["CapDrop"], &host["ReadonlyRootfs"]),
-        (&json!(["ALL"]), &json!(true))
+        (&host["CapDrop"][0], &host["ReadonlyRootfs"]),
+        (&json!("ALL"), &json!(true))
     );
     assert_eq!(host["Tmpfs"], json!({"/run": "size=1m"}));
 }
@@ -415,4 +442,5 @@ fn privileged_containers_need_the_operators_consent() {
     };
     let host = built(&allowed).unwrap().body.host_config.unwrap();
     assert_eq!(host.privileged, Some(true));
+    assert_eq!((host.cap_drop, host.security_opt), (None, None));
 }

@@ -4,11 +4,12 @@ use super::{Rules, SANDBOX, Task};
 use bollard::models::{
     HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
 use tepui_mesos::v1::Volume;
 use tepui_mesos::v1::container_info::DockerInfo;
 use tepui_mesos::v1::volume::source::{DockerVolume, Type, sandbox_path};
-use tepui_mesos::v1::volume::{Mode, Source};
+use tepui_mesos::v1::volume::{self, Mode};
 
 /// A file or folder of the host that a container mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,23 +18,42 @@ pub(crate) struct Folder {
     pub(crate) root: PathBuf,
     /// The path in it. Links there could lead anywhere, and are refused.
     pub(crate) below: PathBuf,
+    /// Whether the folders of that path are created if they are missing.
+    pub(crate) is_created: bool,
+}
+
+impl Folder {
+    /// Whether it is the operator's folder itself, whose path no task can change.
+    pub(crate) fn is_root(&self) -> bool {
+        let mut parts = self.below.components();
+        parts.all(|part| part == Component::CurDir)
+    }
+}
+
+/// What a container gets from the agent's host.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Source {
+    Folder(Folder),
+    /// A file with this value.
+    Secret(Vec<u8>),
 }
 
 /// What is mounted.
 enum Mounted {
     Folder(Folder),
+    Secret(Vec<u8>),
     /// A volume that the engine or its plug-in manages.
     Named(DockerVolume),
 }
 
-/// Returns the folders that must exist before the container starts.
+/// Returns what is mounted from the host, by its place among the mounts.
 pub(super) fn apply(
     task: &Task<'_>,
     docker: &DockerInfo,
     rules: &Rules,
     host: &mut HostConfig,
-) -> Result<Vec<Folder>, String> {
-    let mut folders = Vec::new();
+) -> Result<BTreeMap<usize, Source>, String> {
+    let mut sources = BTreeMap::new();
     let mut mounts = vec![Mount {
         target: Some(SANDBOX.to_owned()),
         source: Some(text(task.sandbox)?),
@@ -43,24 +63,28 @@ pub(super) fn apply(
     for volume in &task.container.volumes {
         let mode = volume.mode.ok_or("Unsupported volume mode")?;
         let target = Path::new(SANDBOX).join(volume.container_path.as_deref().unwrap_or_default());
-        let mut mount = match mounted(volume, task, docker, rules)? {
-            Mounted::Folder(folder) => {
-                let source = text(&folder.root.join(&folder.below))?;
-                folders.push(folder);
-                Mount {
-                    source: Some(source),
-                    typ: Some(MountType::BIND),
-                    ..Mount::default()
-                }
-            }
-            Mounted::Named(volume) => named(&volume)?,
+        let mut mount = Mount {
+            typ: Some(MountType::BIND),
+            ..Mount::default()
         };
+        let mut read_only = mode == Mode::Ro;
+        match mounted(volume, task, docker, rules)? {
+            Mounted::Folder(folder) => {
+                sources.insert(mounts.len(), Source::Folder(folder));
+            }
+            Mounted::Secret(value) => {
+                sources.insert(mounts.len(), Source::Secret(value));
+                // Its memory does not count as the container's.
+                read_only = true;
+            }
+            Mounted::Named(volume) => mount = named(&volume, rules)?,
+        }
         mount.target = Some(text(&target)?);
-        mount.read_only = (mode == Mode::Ro).then_some(true);
+        mount.read_only = read_only.then_some(true);
         mounts.push(mount);
     }
     host.mounts = Some(mounts);
-    Ok(folders)
+    Ok(sources)
 }
 
 fn mounted(
@@ -70,11 +94,14 @@ fn mounted(
     rules: &Rules,
 ) -> Result<Mounted, String> {
     let container_path = volume.container_path.as_deref().unwrap_or_default();
+    let is_written = volume.mode != Some(Mode::Ro);
     match (volume.host_path.as_deref(), volume.source.as_deref()) {
         (Some(_), Some(_)) => Err(String::from(
             "Only one of them should be set: 'host_path', 'image' and 'source'",
         )),
-        (Some(path), None) if path.starts_with('/') => allowed(path, rules).map(Mounted::Folder),
+        (Some(path), None) if path.starts_with('/') => {
+            allowed(path, is_written, rules).map(Mounted::Folder)
+        }
         (Some(path), None) if !container_path.starts_with('/') => Err(format!(
             "Both host_path '{path}' and container_path '{container_path}' of a volume are relative"
         )),
@@ -84,14 +111,14 @@ fn mounted(
             driver_options: None,
         })),
         (Some(path), None) => in_sandbox(path, task).map(Mounted::Folder),
-        (None, Some(source)) => from_source(source, container_path, task, rules),
+        (None, Some(source)) => from_source(source, (container_path, is_written), task, rules),
         (None, None) => Err(String::from("Host path or volume source is required")),
     }
 }
 
 fn from_source(
-    source: &Source,
-    container_path: &str,
+    source: &volume::Source,
+    (container_path, is_written): (&str, bool),
     task: &Task<'_>,
     rules: &Rules,
 ) -> Result<Mounted, String> {
@@ -107,7 +134,7 @@ fn from_source(
                 .host_path
                 .as_ref()
                 .and_then(|volume| volume.path.as_deref());
-            allowed(path.unwrap_or_default(), rules).map(Mounted::Folder)
+            allowed(path.unwrap_or_default(), is_written, rules).map(Mounted::Folder)
         }
         Some(Type::SandboxPath) => {
             let volume = source.sandbox_path.clone().unwrap_or_default();
@@ -122,6 +149,14 @@ fn from_source(
                 ));
             }
             in_sandbox(&volume.path.unwrap_or_default(), task).map(Mounted::Folder)
+        }
+        Some(Type::Secret) => {
+            let secret = source.secret.as_ref();
+            let value = secret.and_then(|secret| secret.value.as_ref());
+            let value = value.ok_or_else(|| {
+                format!("volume '{container_path}': the agent's --secrets_dir has no such secret")
+            })?;
+            Ok(Mounted::Secret(value.data.clone().unwrap_or_default()))
         }
         other => Err(format!(
             "{} volumes are not supported for Docker containers",
@@ -141,10 +176,12 @@ fn in_sandbox(path: &str, task: &Task<'_>) -> Result<Folder, String> {
     Ok(Folder {
         root: task.sandbox.to_owned(),
         below: below.to_owned(),
+        is_created: true,
     })
 }
 
-fn allowed(path: &str, rules: &Rules) -> Result<Folder, String> {
+/// A missing folder is only created for a task that may write to it.
+fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Folder, String> {
     let wanted = Path::new(path);
     let plain = |part: Component<'_>| matches!(part, Component::Normal(_) | Component::RootDir);
     let is_plain = wanted.is_absolute() && wanted.components().all(plain);
@@ -153,16 +190,19 @@ fn allowed(path: &str, rules: &Rules) -> Result<Folder, String> {
         Some(Folder {
             root: root.clone(),
             below: below.to_owned(),
+            is_created: is_written,
         })
     };
-    let folder = rules.host_paths.iter().find_map(below);
+    // Begin at the outermost one: tasks may be able to replace the others.
+    let folders = rules.host_paths.iter().filter_map(below);
+    let folder = folders.min_by_key(|folder| folder.root.components().count());
     folder.filter(|_| is_plain).ok_or_else(|| {
         format!("this agent does not allow the volume '{path}': its operator must allow host paths")
     })
 }
 
 /// A volume that the engine creates if it is missing.
-fn named(volume: &DockerVolume) -> Result<Mount, String> {
+fn named(volume: &DockerVolume, rules: &Rules) -> Result<Mount, String> {
     let name = volume.name.clone().unwrap_or_default();
     let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || !name.chars().all(valid) {
@@ -175,7 +215,7 @@ fn named(volume: &DockerVolume) -> Result<Mount, String> {
         .driver_options
         .iter()
         .flat_map(|options| &options.parameter);
-    let options: std::collections::HashMap<_, _> = options
+    let options: HashMap<_, _> = options
         .map(|option| {
             let key = option.key.clone().unwrap_or_default();
             (key, option.value.clone().unwrap_or_default())
@@ -187,6 +227,15 @@ fn named(volume: &DockerVolume) -> Result<Mount, String> {
     if !options.is_empty() && driver.as_deref().is_none_or(|driver| driver == "local") {
         return Err(String::from(
             "options of Docker's own volume driver are not allowed: they give access to the host",
+        ));
+    }
+    let allows = |rule: &String| match rule.strip_suffix('*') {
+        Some(start) => name.starts_with(start),
+        None => *rule == name,
+    };
+    if !rules.privileged && !rules.volumes.iter().any(allows) {
+        return Err(format!(
+            "tasks may not mount the Docker volume '{name}': allow it with --docker_volumes={name}"
         ));
     }
     Ok(Mount {

@@ -176,6 +176,22 @@ async fn volumes_are_mounted_and_links_refused() {
         refused.to_string().contains("links are not allowed"),
         "{refused}"
     );
+
+    // The folder becomes a link as soon as the agent has made it.
+    let (made, old) = (case.path("c", "made/here"), case.path("c", "old"));
+    let container = case.container("c", "cat /own/file", json!({}), volume("", "RO"));
+    let swap = async {
+        while fs::rename(&made, &old).is_err() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        std::os::unix::fs::symlink(&shared, &made).unwrap();
+    };
+    // The start is refused if the link comes early.
+    if let (Ok(running), ()) = tokio::join!(case.engine.start(container, case.sandbox("c")), swap) {
+        assert_eq!(running.wait().await.status, Some(1));
+        running.remove().await.unwrap();
+    }
+    assert_eq!(case.read("c", "stdout"), "");
     case.finish().await;
 }
 

@@ -30,7 +30,7 @@ pub struct Joined {
     pub request: Join,
     /// The name of the interface in the container.
     pub interface: String,
-    /// The last plug-in's answer. `None` if the agent died before it came.
+    /// The latest answer of a plug-in. `None` if the agent died before the first one came.
     pub result: Option<Value>,
 }
 
@@ -53,18 +53,26 @@ impl Joined {
         self.check_ports()
     }
 
-    /// Attaches the container and stores the result.
+    /// Attaches the container. `store` is called whenever the result has changed, before the next
+    /// plug-in runs: plug-ins such as `firewall` can only undo their part if they get it again.
     ///
     /// # Errors
     /// When a plug-in fails. The caller must then call [`Joined::delete`], because earlier plug-ins
     /// have done their part.
-    pub fn add(&mut self, plugins: &Plugins, target: &Target) -> Result<(), String> {
-        let mut result = None;
+    pub fn add(
+        &mut self,
+        plugins: &Plugins,
+        target: &Target,
+        mut store: impl FnMut(&Joined) -> Result<(), String>,
+    ) -> Result<(), String> {
         for plugin in &self.config.plugins {
-            let config = self.prepare(plugin, result.as_ref());
-            result = Some(plugins.call(Action::Add, target, &config)?);
+            let config = self.prepare(plugin, self.result.as_ref());
+            let result = Some(plugins.call(Action::Add, target, &config)?);
+            if result != self.result {
+                self.result = result;
+                store(self)?;
+            }
         }
-        self.result = result;
         Ok(())
     }
 

@@ -25,6 +25,7 @@ mod join;
 pub(crate) mod loopback;
 mod namespace;
 mod networks;
+mod orphans;
 mod plugin;
 mod program;
 mod record;

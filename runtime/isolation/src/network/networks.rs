@@ -7,7 +7,7 @@ use super::join::Join;
 use super::plugin::{Plugins, Target};
 use super::program::Children;
 use super::record::Record;
-use super::{firewall, namespace};
+use super::{firewall, namespace, orphans};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,6 +21,9 @@ const NAMESPACE: &str = "ns";
 
 /// The record's file in a container's folder.
 const RECORD: &str = "record.json";
+
+/// The file that is in a container's folder while plug-ins attach it.
+const ATTACHING: &str = "attaching";
 
 /// Where the parts of networks are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -122,7 +125,10 @@ impl Networks {
         let failed = |error| format!("cannot create {}: {error}", folder.display());
         fs::create_dir_all(&self.settings.state_dir).map_err(failed)?;
         fs::create_dir(&folder).map_err(failed)?;
-        let attached = self.join(container, &folder, joined);
+        let marked = fs::write(folder.join(ATTACHING), "").map_err(failed);
+        let attached = marked.and_then(|()| self.join(container, &folder, joined));
+        // If the file stays, it only costs a search for plug-ins.
+        let _ = fs::remove_file(folder.join(ATTACHING));
         if attached.is_err() {
             // The first error tells more. If this fails too, the next agent repeats it.
             let _ = self.detach(container);
@@ -178,10 +184,11 @@ impl Networks {
                 namespace: Some(&namespace),
                 interface: &interface,
             };
-            network.add(&self.plugins(), &target)?;
-            record.joined.pop();
-            record.joined.push(network);
-            record.write(&folder.join(RECORD))?;
+            network.add(&self.plugins(), &target, |network| {
+                record.joined.pop();
+                record.joined.push(network.clone());
+                record.write(&folder.join(RECORD))
+            })?;
         }
         Ok(attached(namespace, &record))
     }
@@ -232,6 +239,9 @@ impl Networks {
         let folder = self.folder(container)?;
         if !folder.exists() {
             return Ok(());
+        }
+        if folder.join(ATTACHING).exists() {
+            orphans::wait(container, self.settings.plugin_timeout);
         }
         let namespace = folder.join(NAMESPACE);
         let is_there = namespace::exists(&namespace);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 use tepui_isolation::network::{Attached, Dns, Join, Networks, OwnChildren, PortMapping};
-use tepui_isolation::network::{Settings, within};
+use tepui_isolation::network::{Children, Running, Settings, within};
 
 /// Longer than any plug-in takes, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -83,8 +83,9 @@ impl Bed {
         }
         let links = output("ip", &["-brief", "link"]);
         assert!(!links.contains("veth"), "{links}");
-        let rules = output("iptables-save", &["-t", "nat"]);
+        let rules = output("iptables-save", &[]);
         assert!(!rules.contains("id: "), "{rules}");
+        assert!(!rules.contains("-A CNI-FORWARD -s"), "{rules}");
     }
 }
 
@@ -244,6 +245,51 @@ fn the_next_agent_recovers_and_sweeps() {
     next.check("kept").unwrap();
     next.detach("kept").unwrap();
     bed.assert_clean();
+}
+
+#[test]
+#[ignore = "all_cases_hold_in_namespaces_of_their_own runs it"]
+fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
+    let bed = Bed::new();
+    let at = |name: &str| bed.folder.path().join(name);
+    // It does the work of `firewall`, but late.
+    let script = format!(
+        "cd {}; test $CNI_COMMAND = DEL || {{ touch began; sleep 1; }}\n\
+         /usr/lib/cni/firewall; test $CNI_COMMAND = DEL || touch ended",
+        bed.folder.path().display()
+    );
+    bed.install("slow", &script);
+    bed.configure("10-front.conflist", &FRONT.replace("portmap", "slow"));
+    // The first agent never learns of the plug-in's end.
+    let settings = bed.networks.settings().clone();
+    let first = Networks::new(settings, Arc::new(Dying(at("plugins/slow"))));
+    let attaching = thread::spawn(move || first.attach("x", &joins(&["front"])));
+    assert!(attaching.join().is_err());
+    let waits = |name: &str| {
+        let began = Instant::now();
+        while !at(name).exists() {
+            assert!(began.elapsed() < PATIENCE, "{name}");
+            thread::sleep(Duration::from_millis(5));
+        }
+    };
+    waits("began");
+    assert_eq!(sweep(&bed.networks, |_| true), [""; 0]);
+    waits("ended");
+    bed.assert_clean();
+}
+
+/// Ends its thread as soon as it has started this program.
+#[derive(Debug)]
+struct Dying(PathBuf);
+
+impl Children for Dying {
+    fn start(&self, command: &mut Command) -> std::io::Result<Running> {
+        let running = OwnChildren.start(command);
+        if Path::new(command.get_program()) == self.0 {
+            std::panic::resume_unwind(Box::new(()));
+        }
+        running
+    }
 }
 
 #[test]

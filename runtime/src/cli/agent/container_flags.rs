@@ -71,6 +71,14 @@ pub(crate) struct ContainerFlags {
         default_value = "/var/run/docker.sock"
     )]
     pub(super) docker_socket: PathBuf,
+    /// The named volumes of Docker Engine that tasks may mount, for example pgdata,web-* [default:
+    /// none, or all with --task_users=root].
+    #[arg(
+        long = "docker_volumes",
+        env = "TEPUI_DOCKER_VOLUMES",
+        value_delimiter = ','
+    )]
+    pub(super) docker_volumes: Vec<String>,
     /// Docker's config.json with the credentials for image registries.
     #[arg(long = "docker_config", env = "TEPUI_DOCKER_CONFIG")]
     pub(super) docker_config: Option<PathBuf>,
@@ -156,7 +164,8 @@ impl ContainerFlags {
         let records = work_dir.root().join("meta/docker");
         let made = fs::create_dir_all(&records).and_then(|()| work_dir.root().canonicalize());
         let owner = name_of(&made.map_err(|error| error.to_string())?);
-        let docker = Docker::connect(&self.docker_socket, &owner, logins, records);
+        let volumes = self.docker_volumes.clone();
+        let docker = Docker::connect(&self.docker_socket, &owner, logins, volumes, records);
         Ok(Some(Arc::new(docker)))
     }
 

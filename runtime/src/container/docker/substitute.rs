@@ -1,9 +1,23 @@
 //! Runs images of Docker tasks without Docker Engine, where their descriptions allow it.
 
+use crate::container::claims::{Ability, Missing};
 use crate::container::kind::Kind;
 use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 use tepui_mesos::v1::container_info::{self, DockerInfo, MesosInfo};
 use tepui_mesos::v1::{self, image, network_info};
+
+/// Checks that the agent can run images itself. `no_engine` says why the engine cannot be used.
+///
+/// # Errors
+/// Names both reasons.
+pub(super) fn is_possible(missing: &Missing, no_engine: &str) -> Result<(), String> {
+    missing.get(&Ability::Images).map_or(Ok(()), |why| {
+        Err(format!(
+            "container.type: DOCKER needs Docker Engine ({no_engine}), or an agent that can run \
+             images itself ({why})"
+        ))
+    })
+}
 
 /// The same task, with its image in a container of the agent's own.
 ///
@@ -98,6 +112,14 @@ mod tests {
             as_docker: false,
         };
         with_own_image(&kind).map(|kind| kind.container.unwrap())
+    }
+
+    #[test]
+    fn without_engine_and_images_both_are_named() {
+        assert_eq!(is_possible(&Missing::new(), "no socket"), Ok(()));
+        let missing = Missing::from([(Ability::Images, String::from("not root"))]);
+        let why = is_possible(&missing, "no socket").unwrap_err();
+        assert!(why.contains("Engine (no socket)") && why.ends_with("(not root)"));
     }
 
     #[test]

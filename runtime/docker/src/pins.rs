@@ -1,0 +1,229 @@
+//! Gives the engine paths that no task can change.
+//!
+//! The engine mounts a volume by its path, as root, and follows links. A task that can write to a
+//! folder on that path could put a link there at the right moment. So the agent opens the volume
+//! without following links, and mounts what it has opened in a folder of its own: it *pins* the
+//! volume. The engine gets that path.
+//!
+//! The folder is a file system in memory, and also has the files of secrets. If the engine cannot
+//! see it, the paths do not exist and the start fails. A container that has started has mounts of
+//! its own, so the folder is removed then.
+
+use crate::container::Source;
+use crate::error::Error;
+use crate::folders;
+use rustix::fs::{CWD, FileType, fstat};
+use rustix::io::Errno;
+use rustix::mount::{
+    MountFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags, mount,
+    mount_change, move_mount, open_tree, unmount,
+};
+use rustix::process::geteuid;
+use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::thread;
+
+/// The ending of a folder with pins, which is beside the container's record.
+const ENDING: &str = "pins";
+
+/// The pins of a container that is being started.
+#[derive(Clone, Debug)]
+pub(crate) struct Pins {
+    folder: PathBuf,
+}
+
+/// What a pin shows.
+enum Pin<'a> {
+    /// An open file or folder, as a mount that has no place yet.
+    Mount(OwnedFd),
+    Secret(&'a [u8]),
+}
+
+impl Pins {
+    /// The pins of the container with this record. Creates nothing yet.
+    pub(crate) fn beside(record: &Path) -> Pins {
+        let mut folder = record.as_os_str().to_owned();
+        folder.push(format!(".{ENDING}"));
+        Pins {
+            folder: folder.into(),
+        }
+    }
+
+    /// Returns the path for the engine of each source. `engine` is the engine's pid, if it is
+    /// known. Blocks. Call [`Pins::remove`] afterwards, also after an error.
+    ///
+    /// # Errors
+    /// When a path has a link in it, or this process may not mount.
+    pub(crate) fn make<'a>(
+        &self,
+        sources: impl Iterator<Item = &'a Source>,
+        engine: Option<i32>,
+    ) -> Result<Vec<PathBuf>, Error> {
+        let (mut paths, mut pins) = (Vec::new(), Vec::new());
+        for source in sources {
+            let pin = match source {
+                Source::Secret(value) => Pin::Secret(value),
+                Source::Folder(folder) => {
+                    let opened = folders::open(folder)?;
+                    // An agent that is not root cannot mount. It has nothing to protect either:
+                    // its tasks have its user, and so can use the engine themselves.
+                    if folder.is_root() || !geteuid().is_root() {
+                        // Without a slash at the end: it may be a file.
+                        paths.push(folder.root.join(&folder.below).components().collect());
+                        continue;
+                    }
+                    Pin::Mount(detached(&opened).map_err(|error| self.failed(&error.into()))?)
+                }
+            };
+            let path = self.folder.join(pins.len().to_string());
+            paths.push(path.clone());
+            pins.push((path, pin));
+        }
+        if !pins.is_empty() {
+            // The thread cannot be used for anything else once it has the engine's mounts.
+            let attached = thread::scope(|scope| {
+                let attach = || self.attach(&pins, engine);
+                let ended = thread::Builder::new().spawn_scoped(scope, attach)?.join();
+                ended.unwrap_or_else(|_| Err(io::Error::other("a thread has failed")))
+            });
+            attached.map_err(|error| self.failed(&error))?;
+        }
+        Ok(paths)
+    }
+
+    fn attach(&self, pins: &[(PathBuf, Pin<'_>)], engine: Option<i32>) -> io::Result<()> {
+        fs::create_dir(&self.folder)?;
+        engine.map_or(Ok(()), use_mounts_of)?;
+        let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+        mount("tmpfs", &self.folder, "tmpfs", flags, c"mode=700")?;
+        for (path, pin) in pins {
+            match pin {
+                Pin::Secret(value) => {
+                    fs::write(path, value)?;
+                    // For whichever user the image has. Users of the host cannot enter the folder.
+                    fs::set_permissions(path, Permissions::from_mode(0o444))?;
+                }
+                Pin::Mount(tree) => {
+                    match FileType::from_raw_mode(fstat(tree)?.st_mode) {
+                        FileType::Directory => fs::create_dir(path)?,
+                        _ => fs::write(path, "")?,
+                    }
+                    move_mount(tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the pins, if there are any. Never deletes what is in them. Blocks.
+    pub(crate) fn remove(&self) {
+        match self.try_remove() {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!("cannot remove {}: {error}", self.folder.display());
+            }
+            _ => {}
+        }
+    }
+
+    fn try_remove(&self) -> io::Result<()> {
+        let unless_no_mount = |result: Result<(), Errno>| match result {
+            Err(Errno::INVAL | Errno::PERM) => Ok(()),
+            result => result,
+        };
+        for pin in fs::read_dir(&self.folder)? {
+            // Otherwise the disks that are mounted within a volume would be unmounted on the host.
+            let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
+            unless_no_mount(mount_change(pin?.path(), private))?;
+        }
+        unless_no_mount(unmount(&self.folder, UnmountFlags::DETACH))?;
+        // This also removes the mounts that other namespaces have there.
+        fs::remove_dir(&self.folder)
+    }
+
+    fn failed(&self, error: &io::Error) -> Error {
+        Error::Host {
+            action: "mount a volume",
+            reason: match error.kind() {
+                io::ErrorKind::PermissionDenied => String::from(
+                    "this volume needs an agent that is root and may mount file systems",
+                ),
+                _ => format!("{}: {error}", self.folder.display()),
+            },
+        }
+    }
+}
+
+/// Removes the mounts that an agent has left in the folder of its records if it died while it
+/// started a container. Call this before any container is started. Blocks.
+pub fn remove_pins(records: &Path) {
+    let entries = fs::read_dir(records).into_iter().flatten().flatten();
+    for folder in entries.map(|entry| entry.path()) {
+        if folder.extension().is_some_and(|ending| ending == ENDING) && folder.is_dir() {
+            Pins { folder }.remove();
+        }
+    }
+}
+
+/// A mount of an open file or folder, with the mounts in it.
+fn detached(opened: &OwnedFd) -> Result<OwnedFd, Errno> {
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE
+        | OpenTreeFlags::OPEN_TREE_CLOEXEC
+        | OpenTreeFlags::AT_EMPTY_PATH
+        | OpenTreeFlags::AT_RECURSIVE;
+    open_tree(opened, "", flags)
+}
+
+/// Moves this thread into the mount namespace of a process. The engine or the agent may have one
+/// that the other's mounts do not reach.
+fn use_mounts_of(pid: i32) -> io::Result<()> {
+    let namespace = File::open(format!("/proc/{pid}/ns/mnt"))?;
+    if namespace.metadata()?.ino() == fs::metadata("/proc/thread-self/ns/mnt")?.ino() {
+        return Ok(());
+    }
+    #[expect(
+        deprecated,
+        reason = "sound unless open files are unshared; the new one is unsafe"
+    )]
+    rustix::thread::unshare(UnshareFlags::FS)?;
+    let mounts = Some(LinkNameSpaceType::Mount);
+    Ok(move_into_link_name_space(namespace.as_fd(), mounts)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::Folder;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_pin_keeps_its_folder_until_the_next_agent_removes_it() {
+        if !geteuid().is_root() {
+            return println!("skipped: only root can mount");
+        }
+        let around = tempfile::tempdir().unwrap();
+        let at = |name: &str| around.path().join(name);
+        fs::create_dir_all(at("shared/x")).unwrap();
+        fs::write(at("shared/x/file"), "own").unwrap();
+        let source = Source::Folder(Folder {
+            root: at("shared"),
+            below: "x".into(),
+            is_created: false,
+        });
+        let paths = match Pins::beside(&at("c.1")).make([&source].into_iter(), None) {
+            Err(error) if error.to_string().contains("may mount") => {
+                return println!("skipped: this process may not mount");
+            }
+            paths => paths.unwrap(),
+        };
+        fs::rename(at("shared/x"), at("shared/y")).unwrap();
+        symlink("/etc", at("shared/x")).unwrap();
+        let read = fs::read_to_string(paths[0].join("file"));
+        remove_pins(around.path());
+        assert_eq!(read.unwrap(), "own");
+        assert!(!at("c.1.pins").exists() && at("shared/y/file").exists());
+    }
+}
