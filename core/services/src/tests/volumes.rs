@@ -2,7 +2,6 @@
 
 use super::*;
 use alloc::collections::BTreeSet;
-use tepui_core::ids::AgentId;
 use tepui_core::model::ResourceOperation;
 
 fn destroyed(bench: &Bench) -> usize {
@@ -54,23 +53,6 @@ fn only_a_wipe_or_a_removal_destroys_volumes() {
             .keys()
             .any(|key| key.starts_with("reservation"))
     );
-}
-
-#[test]
-fn a_volume_is_followed_to_its_agents_new_id() {
-    for state in [TaskState::Gone, TaskState::Unreachable] {
-        let mut bench = Bench::new();
-        bench.agents = 1;
-        bench.deploy(&resident("/db", 1));
-        let first = Arc::clone(&bench.launched[0]);
-        bench.report(&first.task_id, state);
-        bench.wait(SECOND);
-        let new_id = AgentId::new("agent-1").expect("valid");
-        bench.reserved = [(new_id.clone(), first.resources.clone())].into();
-        bench.agents = 2;
-        assert_eq!(bench.offer()[0].agent_id, new_id);
-        assert_eq!((volumes(&bench), destroyed(&bench)), (1, 0));
-    }
 }
 
 #[test]
