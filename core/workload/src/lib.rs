@@ -2,7 +2,7 @@
 //!
 //! # Map
 //!
-//! - `definition`: what a task consists of ([`TaskSpec`]), and its translation to Mesos' `TaskInfo`.
+//! - `definition`: what a task consists of ([`TaskSpec`]), and its translation to `TaskInfo`.
 //! - `protobuf`: the parts of Mesos' messages that the core's model does not contain.
 //! - `constraint`: where instances may run ([`Constraint`]), and where they do ([`Census`]).
 //! - `pool`: the offers of one step, and the choice among them ([`Pool`]).

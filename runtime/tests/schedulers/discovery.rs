@@ -228,8 +228,7 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
         let was_in_flight = *start <= dying_until && dying_from <= *end;
         assert!(
             was_in_flight,
-            "{:?} after the kill: {reply:?}",
-            *end - dying_from
+            "{start:?} is not in {dying_from:?}..{dying_until:?}: {reply:?}"
         );
     }
     if is_installed(&["dig"], "-v") {

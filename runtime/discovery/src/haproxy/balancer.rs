@@ -8,6 +8,7 @@ use crate::catalog::Snapshot;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
+use std::time::Instant;
 use tokio::process::Command;
 
 /// How HAProxy is made to use a new file.
@@ -66,6 +67,7 @@ impl Balancer {
 
     /// After an error, HAProxy goes on with its last configuration.
     pub async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
+        let start = Instant::now();
         let text = self.render(snapshot)?;
         if self.loaded.as_ref() == Some(&text) {
             return Ok(());
@@ -76,7 +78,8 @@ impl Balancer {
             Reload::Command(line) => file::run(Command::new("/bin/sh").args(["-c", line])).await?,
             Reload::Never => {}
         }
-        tracing::info!("updated {}", self.path.display());
+        let millis = start.elapsed().as_millis();
+        tracing::info!("updated {} in {millis} ms", self.path.display());
         self.loaded = Some(text);
         Ok(())
     }

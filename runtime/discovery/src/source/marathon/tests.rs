@@ -9,7 +9,11 @@ fn read(apps: &mut Apps, app: &Value) -> Arc<App> {
 }
 
 fn healthy(apps: &mut Apps, tasks: &[(&str, &str, &str, Value)]) -> Vec<String> {
-    let task = |(id, state, version, results): &(_, _, _, Value)| json!({ "id": id, "state": state, "version": version, "healthCheckResults": results });
+    let task = |(id, state, version, results): &(_, _, _, Value)| {
+        let mut task = json!({ "id": id, "state": state, "version": version });
+        task["healthCheckResults"] = results.clone();
+        task
+    };
     let app = json!({
         "id": "/web", "container": null, "healthChecks": [{ "protocol": "HTTP" }],
         "versionInfo": { "lastConfigChangeAt": "2" },
@@ -71,7 +75,8 @@ fn mappings_without_a_host_port_use_the_container() {
 
 #[test]
 fn events_name_their_applications_however_the_stream_is_cut() {
-    let stream = "event: x\r\ndata: {\"eventType\":\"status_update_event\",\"appId\":\"/a\"}\r\n\r\n\
+    let stream = "event: x\r\n\
+        data: {\"eventType\":\"status_update_event\",\"appId\":\"/a\"}\r\n\r\n\
         data: {\"eventType\":\"deployment_info\"}\n\n\
         data: {\"eventType\":\"api_post_event\",\"appDefinition\":{\"id\":\"/b\"}}\n\n";
     for size in [1, 7, 999] {
