@@ -148,6 +148,18 @@ fn kill_agent(site: &mut Site) -> Value {
     state["id"].clone()
 }
 
+/// Without this, the masters would wait for the agent for minutes.
+fn mark_gone(site: &Site, agent_id: &Value) {
+    let gone = json!({ "type": "MARK_AGENT_GONE",
+                       "mark_agent_gone": { "agent_id": { "value": agent_id } } });
+    until("the agent is marked as gone", || {
+        let reply = site.masters[site.leading_master()]
+            .api
+            .post("/api/v1", &gone);
+        (reply.status == 200).then_some(())
+    });
+}
+
 /// Waits until the name server lists exactly the ports of these tasks.
 fn until_named(dns_port: u16, tasks: &[Value]) {
     let expected: BTreeSet<String> = tasks
@@ -206,15 +218,7 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
     let dying_until = Instant::now();
     let leading_master = site.leading_master();
     site.masters[leading_master].kill();
-    // The masters would wait for the agent for minutes.
-    let gone = json!({ "type": "MARK_AGENT_GONE",
-                       "mark_agent_gone": { "agent_id": { "value": agent_id } } });
-    until("the agent is marked as gone", || {
-        let reply = site.masters[site.leading_master()]
-            .api
-            .post("/api/v1", &gone);
-        (reply.status == 200).then_some(())
-    });
+    mark_gone(&site, &agent_id);
     api.until("/v2/deployments", "the upgrade is complete", is_done);
     load.until_served_by("v2", INSTANCES);
 
