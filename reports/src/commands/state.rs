@@ -162,8 +162,8 @@ fn meanwhile(measured: &Measured, report: &mut Report) {
 fn pages(measured: &Pages, report: &mut Report) {
     report.text(format!(
         "The web interface of the same master, while 1000 tasks a second change and 50 other pages \
-         are open. The first page after a pause takes {:.0} ms, because the master copies the state \
-         for it (goal: 1000 ms until there is something to see).",
+         are open. The first page after a pause takes {:.0} ms, because the master copies the \
+         state for it (goal: 1000 ms until there is something to see).",
         measured.first_ms
     ));
     let mut table = Table::new(&["pages, ms", "p50", "p99", "longest", "goal, p50"]);

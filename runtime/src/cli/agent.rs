@@ -7,12 +7,13 @@ mod isolation_flags;
 mod journal;
 mod oversubscription_flags;
 mod recovery_flags;
+mod running;
 mod texts;
 mod variables;
 
 use super::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use super::limits::Limits;
-use super::process::{self, Ending, Signals, WorkDirLock};
+use super::process::{self, Signals, WorkDirLock};
 use super::{Failure, detect, logging};
 use crate::container::disk::{self, Figures, quota};
 use crate::container::fetcher::Fetcher;
@@ -31,7 +32,7 @@ use crate::http;
 use crate::http::browser::Guard;
 use crate::http::executor::{ExecutorApi, Streams};
 use crate::net::find::Masters;
-use crate::net::listener::{InboundNames, Incoming, accept, listen};
+use crate::net::listener::{InboundNames, listen};
 use crate::net::{FrameRoom, Links};
 use crate::node::agent::{AgentPorts, Host, forward_reports};
 use crate::node::executor::{Resumed, resume_all};
@@ -46,18 +47,17 @@ use isolation_flags::IsolationFlags;
 use journal::open_journal;
 use oversubscription_flags::OversubscriptionFlags;
 use recovery_flags::RecoveryFlags;
-use std::future::Future;
+use running::{accept_all, run_until_told};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
-use tepui_core::agent::{AgentNode, Config, Input, Recovered};
+use tepui_core::agent::{AgentNode, Config, Recovered};
 use tepui_core::durable::WriteSequence;
 use tepui_core::model::{AgentInfo, Domain};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_mesos::duration;
-use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use variables::Variables;
 
@@ -469,43 +469,4 @@ async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
 #[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
 fn failed(error: std::io::Error) -> Failure {
     Failure::run(format!("cannot start: {error}"))
-}
-
-/// Runs the node until it ends by itself, or a signal ends it.
-async fn run_until_told(
-    signals: &mut Signals,
-    node: &Handle<AgentNode>,
-    running: impl Future<Output = Ended>,
-) -> Ended {
-    let mut running = std::pin::pin!(running);
-    loop {
-        tokio::select! {
-            ended = &mut running => return ended,
-            told = signals.next() => match told {
-                // Do not wait until the queue accepts this input: the queue may be full, and only
-                // the running node empties it.
-                Ending::Retire => {
-                    let node = node.clone();
-                    tokio::spawn(async move { node.input(Input::Shutdown).await });
-                }
-                Ending::Stop => return tokio::join!(node.stop(), running).1,
-            },
-        }
-    }
-}
-
-/// Accepts connections and serves them.
-async fn accept_all(listener: TcpListener, frames: FrameRoom, served: http::Served) {
-    accept(listener, frames, move |incoming| {
-        let served = served.clone();
-        async move {
-            match incoming {
-                Incoming::Native(hello, _) => {
-                    tracing::warn!(kind = ?hello.kind, "refused a connection: this is an agent");
-                }
-                Incoming::Http(stream) => http::serve(stream, served).await,
-            }
-        }
-    })
-    .await;
 }

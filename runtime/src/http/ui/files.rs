@@ -43,7 +43,7 @@ fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
         .ok_or("This agent is not known any more, and its files are gone with it.")?;
     if state.is_away() {
         return Err(format!(
-            "The agent at {address} cannot be reached. The files are still there, in its --work_dir."
+            "The agent at {address} cannot be reached. The files are still in its --work_dir."
         ));
     }
     let Place {
