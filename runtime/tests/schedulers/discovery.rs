@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::net::TcpStream;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -135,16 +136,26 @@ fn start_haproxy(site: &Site, instances: &[Node], health_port: u16) -> Running {
 }
 
 /// Kills the first agent with all its tasks, as the failure of its host would. Returns its id.
-fn kill_agent(site: &mut Site) -> Value {
+fn kill_agent(site: &mut Site, tasks: &Value) -> Value {
     let mut agent = site.agents.remove(0);
     let state = agent.api.get("/state").json();
     let work_dir = format!("{}/", state["flags"]["work_dir"].as_str().unwrap());
+    let tasks = tasks["tasks"].as_array().unwrap().iter();
+    let ports: Vec<u16> = tasks
+        .filter(|task| task["slaveId"] == state["id"])
+        .map(|task| task["ports"][0].as_u64().unwrap() as u16)
+        .collect();
+    assert!(!ports.is_empty());
     agent.kill();
-    let processes = processes_with(&work_dir);
-    assert!(processes.iter().any(|(_, line)| line.contains("listener")));
-    for (pid, _) in processes {
-        let _ = kill(Pid::from_raw(pid as i32), Signal::SIGKILL);
-    }
+    // On a busy machine, a killed process accepts connections until it is scheduled again.
+    until("the agent's instances have ended", || {
+        let processes = processes_with(&work_dir);
+        for (pid, _) in &processes {
+            let _ = kill(Pid::from_raw(*pid as i32), Signal::SIGKILL);
+        }
+        let is_closed = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
+        (processes.is_empty() && ports.iter().all(is_closed)).then_some(())
+    });
     state["id"].clone()
 }
 
@@ -212,9 +223,10 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
         .expect(200);
     load.until_served_by("v2", 1);
     assert!(!is_done(&api.get("/v2/deployments").json()));
+    let tasks = api.get("/v2/tasks").json();
     instances[leader].kill();
     let dying_from = Instant::now();
-    let agent_id = kill_agent(&mut site);
+    let agent_id = kill_agent(&mut site, &tasks);
     let dying_until = Instant::now();
     let leading_master = site.leading_master();
     site.masters[leading_master].kill();
