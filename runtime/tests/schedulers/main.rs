@@ -8,5 +8,7 @@ mod api;
 mod chronos;
 mod discovery;
 mod failover;
+mod jepsen;
 mod marathon;
+mod pages;
 mod site;
