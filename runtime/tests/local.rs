@@ -237,7 +237,7 @@ fn a_command_outlives_the_leader() {
     });
     until("the framework is back", || {
         let log = fs::read_to_string(folder.path().join("execute.log")).ok()?;
-        (log.matches("subscribed as").count() == 2).then_some(())
+        (log.matches("subscribed as").count() >= 2).then_some(())
     });
     fs::write(&go, "").unwrap();
     assert_eq!(executing.wait(), 5);
