@@ -105,8 +105,8 @@ impl Images {
         &self.agent.options.folder
     }
 
-    /// Whether an image of this name is on the disk. A pull of it may still ask the registry whether
-    /// the caller may use it.
+    /// Whether an image of this name is on the disk. A pull of it may still ask the registry
+    /// whether the caller may use it.
     pub fn has(&self, reference: &Reference) -> bool {
         self.agent.store.named(&reference.to_string()).is_some()
     }

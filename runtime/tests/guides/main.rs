@@ -190,8 +190,8 @@ fn with_ports(guide: &str, first: u16) -> String {
     changed
 }
 
-/// The first of so many free ports as the tutorial needs. They are below those that the kernel gives
-/// to clients.
+/// The first of so many free ports as the tutorial needs. They are below those that the kernel
+/// gives to clients.
 fn free_ports_in_a_row() -> u16 {
     let start = 10_000 + (std::process::id() % 250) as u16 * PORTS;
     (start..20_000)

@@ -10,10 +10,10 @@
 //!    namespaces of its own has none: its supervisor does this work.
 //! 3. The **starter** takes on the program's user and restrictions, and then becomes the program.
 //!
-//! The supervisor has a socket as its standard input. Over the socket it receives the record and the
-//! program's real input. Nothing of a container is in arguments or environment variables of these
-//! processes, where other users could read it, or where it could change them. The others are forks:
-//! to load the binary three times would take longer than all the rest.
+//! The supervisor has a socket as its standard input. Over the socket it receives the record and
+//! the program's real input. Nothing of a container is in arguments or environment variables of
+//! these processes, where other users could read it, or where it could change them. The others are
+//! forks: to load the binary three times would take longer than all the rest.
 
 mod attend;
 mod builder;

@@ -115,8 +115,8 @@ impl Stage {
     /// Starts a process for the next stage. Returns its pid and the connection to it.
     pub(super) fn start(&mut self, role: &Role) -> Result<(Pid, UnixStream), String> {
         let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
-        // SAFETY: this process has a single thread, so no lock is held by another one, and the child
-        // may do all that this process may.
+        // SAFETY: this process has a single thread, so no lock is held by another one, and the
+        // child may do all that this process may.
         #[allow(unsafe_code)]
         let forked = unsafe { fork() };
         match forked.cannot("start a helper process")? {

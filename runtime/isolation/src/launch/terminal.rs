@@ -49,8 +49,8 @@ fn open_master(tree: &Tree) -> Result<OwnedFd, String> {
     const DEVPTS: u64 = 0x1cd1;
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let master = match tree.open("dev/pts/ptmx", flags) {
-        // On most hosts only root may use this file. Containers of an agent that is not root use the
-        // host's terminals.
+        // On most hosts only root may use this file. Containers of an agent that is not root use
+        // the host's terminals.
         Err(Errno::ACCESS) => return tree.open("dev/ptmx", flags).cannot("open a terminal"),
         master => master.cannot("open a terminal")?,
     };

@@ -178,8 +178,8 @@ impl TaskRow {
         }
     }
 
-    /// Whether a list says why the task is in its state. For a task that runs, that has finished, or
-    /// whose agent is away, the state says it all.
+    /// Whether a list says why the task is in its state. For a task that runs, that has finished,
+    /// or whose agent is away, the state says it all.
     #[must_use]
     pub fn has_reason(&self) -> bool {
         match self.state.family() {

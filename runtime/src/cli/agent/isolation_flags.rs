@@ -62,8 +62,8 @@ pub(crate) struct IsolationFlags {
         value_parser = gpus::parse
     )]
     pub(super) nvidia_gpu_devices: Option<Vec<u32>>,
-    /// How often the disk usage of tasks is measured, at least 100ms. Those that need more than they
-    /// requested are ended.
+    /// How often the disk usage of tasks is measured, at least 100ms. Those that need more than
+    /// they requested are ended.
     #[arg(
         long = "container_disk_watch_interval",
         env = "TEPUI_CONTAINER_DISK_WATCH_INTERVAL",

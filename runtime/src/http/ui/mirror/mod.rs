@@ -1,7 +1,7 @@
 //! A copy of the leader's state for the web interface, so that pages never make the leader wait.
 //!
-//! The first reader fills it. From then on, what changed is read again four times a second, a little
-//! at a time. It is dropped when no reader has come for a while.
+//! The first reader fills it. From then on, what changed is read again four times a second, a
+//! little at a time. It is dropped when no reader has come for a while.
 
 mod changes;
 pub mod copy;
