@@ -195,7 +195,7 @@ mod tests {
             panic!("no subscriber needs it")
         });
         hub.publish("wanted", Timestamp::now(), &|json, plans| {
-            json.put("a", plans == PlanFormat::Light)
+            json.put("a", plans == PlanFormat::Light);
         });
         let frame = String::from_utf8(mailbox.try_pop().unwrap().to_vec()).unwrap();
         assert!(frame.starts_with("event: wanted\r\ndata: {\"eventType\":\"wanted\","));

@@ -82,7 +82,7 @@ impl Reader {
 
     fn announce(&self, kind: &str) {
         self.hub.publish(kind, Timestamp::now(), &|json, _| {
-            json.put("remoteAddress", &self.client)
+            json.put("remoteAddress", &self.client);
         });
     }
 }

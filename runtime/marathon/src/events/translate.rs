@@ -45,7 +45,7 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
         Event::DeploymentFailed(plan, reason) => to.end("deployment_failed", plan, Some(reason)),
         Event::AppTerminated(id) => {
             to.send("app_terminated_event", |json| {
-                json.put("appId", id.as_str())
+                json.put("appId", id.as_str());
             });
         }
         Event::UnknownTaskEnded(id, state) => {
@@ -56,7 +56,7 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
                     PathId::of_task(id).as_ref().map(PathId::as_str),
                 );
                 json.put("condition", condition(*state));
-            })
+            });
         }
         Event::Registered {
             framework_id,
@@ -103,7 +103,7 @@ impl Publisher<'_> {
             instance(json, task);
             match task.state() {
                 TaskState::Unreachable if task.is_inactive => {
-                    json.put("condition", "UnreachableInactive")
+                    json.put("condition", "UnreachableInactive");
                 }
                 state => json.put("condition", condition(state)),
             }
@@ -151,7 +151,7 @@ impl Publisher<'_> {
         self.hub.publish(kind, self.at, &|json, format| {
             keys(json);
             json.object("plan", |json| {
-                deployment::plan(json, plan, format == PlanFormat::Full)
+                deployment::plan(json, plan, format == PlanFormat::Full);
             });
         });
     }

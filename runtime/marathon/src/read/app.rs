@@ -78,7 +78,9 @@ fn command(json: &Field<'_>, app: &mut App) {
         app.args.clear();
     }
     app.cmd = cmd.string().or(app.cmd.take());
-    replace(&mut app.args, &args, |item| item.string());
+    if !args.is_missing() {
+        app.args = args.strings();
+    }
     app.user = json.at("user").string().or(app.user.take());
     if let Some(executor) = json.at("executor").string() {
         app.executor = executor;

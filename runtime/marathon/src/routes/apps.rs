@@ -78,7 +78,7 @@ pub async fn show(call: &Call, id: &str) -> Answer {
     let (context, apps) = read.await??;
     aside(context.size(&apps), move || {
         json(write::object(|json| {
-            json.object("app", |json| context.app(json, &apps[0]))
+            json.object("app", |json| context.app(json, &apps[0]));
         }))
     })
     .await
@@ -102,7 +102,7 @@ pub async fn create(call: &Call) -> Answer {
             json.put(key, 0);
         }
         json.objects("deployments", [&changed.deployment.id], |json, id| {
-            json.put("id", id.as_str())
+            json.put("id", id.as_str());
         });
         json.empty_list("tasks");
     });
@@ -157,7 +157,7 @@ pub async fn versions(call: &Call, id: &str) -> Answer {
     let versions = read.await?.map_err(|id| Error::unknown("App", id))?;
     let versions = versions.into_iter().map(Timestamp::from);
     Ok(json(write::object(|json| {
-        json.values("versions", versions)
+        json.values("versions", versions);
     })))
 }
 
@@ -168,6 +168,6 @@ pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
         .read(move |services, _| services.app_at(&id, version))
         .await??;
     Ok(json(write::object(|json| {
-        write::app::definition(json, &definition)
+        write::app::definition(json, &definition);
     })))
 }

@@ -118,7 +118,7 @@ impl Call {
                     json.put("clientIp", self.client());
                     json.put("uri", self.head.uri.path());
                     json.object("appDefinition", |json| {
-                        write::app::definition(json, definition)
+                        write::app::definition(json, definition);
                     });
                 });
         }

@@ -6,7 +6,7 @@ use crate::write::status::Context;
 use crate::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use tepui_services::{AppView, Change, DeploymentId, DeploymentView, Request};
+use tepui_services::{AppView, Change, DeploymentId, DeploymentView, Request, Services};
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
@@ -74,7 +74,7 @@ pub async fn cancel(call: &Call, id: &str) -> Answer {
 
 pub async fn queue(call: &Call) -> Answer {
     let (with_offers, with_tepui) = (call.embeds("lastUnusedOffers"), call.embeds("tepui"));
-    let entries = call.read(|services, now| services.queue(now)).await?;
+    let entries = call.read(Services::queue).await?;
     aside(entries.len() * 4000, move || {
         json(write::object(|json| {
             json.objects("queue", &entries, |json, entry| {

@@ -31,7 +31,7 @@ pub async fn show(call: &Call, id: &str) -> Answer {
             Err(_) => write::app::definition(json, definition),
         };
         json(write::object(|json| {
-            write::group::group(json, &group, embed, &app)
+            write::group::group(json, &group, embed, &app);
         }))
     })
     .await
@@ -71,7 +71,7 @@ pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
         .await??;
     aside(usize::MAX, move || {
         json(write::object(|json| {
-            write::group::group(json, &group, embed, &write::app::definition)
+            write::group::group(json, &group, embed, &write::app::definition);
         }))
     })
     .await

@@ -43,7 +43,7 @@ pub async fn abdicate(call: &Call) -> Answer {
     }
     call.api.instance.abdicate().await?;
     Ok(json(write::object(|json| {
-        json.put("message", "Leadership abdicated")
+        json.put("message", "Leadership abdicated");
     })))
 }
 

@@ -24,7 +24,7 @@ async fn collect(api: &Api) -> Vec<Metric> {
             name,
             old_name,
             value,
-        })
+        });
     };
     let (events, uptime) = (api.events.hub().counts(), api.started.elapsed());
     add("marathon.uptime.gauge.seconds", None, uptime.as_secs());

@@ -104,10 +104,10 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
     aside(killed.len() * 400, move || {
         json(write::object(|json| match &killed[..] {
             [one] if is_one => json.object("task", |json| {
-                task::task(json, one, &one.definition.app, false)
+                task::task(json, one, &one.definition.app, false);
             }),
             all => json.objects("tasks", all, |json, one| {
-                task::task(json, one, &one.definition.app, false)
+                task::task(json, one, &one.definition.app, false);
             }),
         }))
     })

@@ -17,7 +17,7 @@ pub fn started(json: &mut Object<'_>, deployment: &Deployment) {
 
 pub fn steps(json: &mut Object<'_>, deployment: &Deployment) {
     json.objects("steps", &deployment.steps, |json, actions| {
-        step(json, actions)
+        step(json, actions);
     });
 }
 
@@ -72,7 +72,7 @@ pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bo
         json.object(key, |json| {
             json.put("id", "/");
             json.objects("apps", apps.filter_map(side), |json, one| {
-                app::definition(json, one)
+                app::definition(json, one);
             });
             json.empty_list("groups");
             json.empty_list("pods");

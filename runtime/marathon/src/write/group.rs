@@ -22,7 +22,7 @@ pub fn group(
     }
     if embed.groups {
         json.objects("groups", &own.groups, |json, inner| {
-            group(json, inner, embed, app)
+            group(json, inner, embed, app);
         });
     }
 }

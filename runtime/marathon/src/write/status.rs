@@ -75,7 +75,7 @@ impl Context {
         }
         if embed.deployments {
             json.objects("deployments", &view.deployment, |json, id| {
-                json.put("id", id.as_str())
+                json.put("id", id.as_str());
             });
         }
         if embed.readiness {
@@ -94,7 +94,7 @@ impl Context {
             .filter(|_| embed.last_task_failure)
         {
             json.object("lastTaskFailure", |json| {
-                failure(json, &view.definition.app.id, last)
+                failure(json, &view.definition.app.id, last);
             });
         }
         if embed.task_stats {
@@ -138,7 +138,7 @@ impl Context {
             let tasks: Vec<&Task> = tasks.filter(|task| belongs(task)).collect();
             if !tasks.is_empty() {
                 json.object(key, |json| {
-                    json.object("stats", |json| self.stats(json, &tasks))
+                    json.object("stats", |json| self.stats(json, &tasks));
                 });
             }
         };

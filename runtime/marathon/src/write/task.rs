@@ -28,7 +28,7 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     let has_results = task.health.iter().any(|health| health.alive.is_some());
     let results = task.health.iter().filter(|_| has_results);
     json.objects("healthCheckResults", results, |json, result| {
-        health(json, task, result)
+        health(json, task, result);
     });
     if let Some(reservation) = &task.reservation {
         let volumes = own.container.iter().flat_map(Container::persistent_volumes);
