@@ -3,15 +3,24 @@
 use super::disk::restart;
 use super::images::image;
 use super::installed::{Registry, available};
-use super::support::framework::task;
+use super::support::framework::{Framework, amount, task};
 use super::support::{tepui, until};
 use super::{Host, is_root, little};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::Path;
 use tepui_faults::docker::Engine;
 
 pub fn docker(image: &str) -> Value {
     json!({ "type": "DOCKER", "docker": { "image": image } })
+}
+
+/// The resources of a task may be offered again on their own, so all tasks before the one that
+/// exceeds its `disk` have these.
+fn with_disk() -> Vec<Value> {
+    [little(), vec![amount("disk", 2.0)]].concat()
 }
 
 #[test]
@@ -22,12 +31,20 @@ fn docker_tasks_run_through_the_engine() {
     let registry = Registry::start();
     let image = image(&registry);
     let engine = Engine::start(false).unwrap();
-    let socket = format!("--docker_socket={}", engine.socket());
-    let flags = [&socket, "--task_users=ordinary", "--logging_level=DEBUG"];
+    let folder = tempfile::tempdir().unwrap();
+    let link = folder.path().join("socket");
+    symlink(engine.socket(), &link).unwrap();
+    let socket = format!("--docker_socket={}", link.display());
+    let flags = [
+        &socket,
+        "--task_users=ordinary",
+        "--logging_level=DEBUG",
+        "--container_disk_watch_interval=300ms",
+    ];
     let mut host = Host::start(&flags);
     let mut framework = host.framework(true);
     let line = "test $(cat /etc/of-image) = yes && test $MESOS_TASK_ID = t && test -e .dockerenv";
-    let mut first = task("t", &format!("cd / && {line} && exit 5"), &little());
+    let mut first = task("t", &format!("cd / && {line} && exit 5"), &with_disk());
     first["container"] = docker(&image);
     first["command"]["environment"] =
         json!({ "variables": [{ "name": "PASSWORD", "value": "not-for-the-log" }] });
@@ -41,6 +58,7 @@ fn docker_tasks_run_through_the_engine() {
     );
     until("the container is removed", || engine.is_empty());
 
+    is_confined(&host, &mut framework, &image);
     let mut long = task(
         "long",
         "trap 'echo bye; exit 7' TERM; while true; do sleep 0.1; done",
@@ -65,11 +83,16 @@ fn docker_tasks_run_through_the_engine() {
     assert!(outputs.any(|output| output == "bye\n"));
     until("the container is removed", || engine.is_empty());
 
-    // Containers of frameworks without checkpointing end with the agent.
     drop(framework);
+    let mut framework = ends_with_the_agent(&mut host, &engine, &image, &socket);
+    is_killed_without_the_engine(&mut framework, &engine, &image, &link);
+}
+
+/// Containers of frameworks without checkpointing end with the agent.
+fn ends_with_the_agent(host: &mut Host, engine: &Engine, image: &str, socket: &str) -> Framework {
     let mut framework = host.framework(false);
     let mut short = task("short", "sleep 1000", &little());
-    short["container"] = docker(&image);
+    short["container"] = docker(image);
     framework.launch(&[short]);
     framework.until("short", "TASK_RUNNING");
     host.pair.agent_runs.kill();
@@ -77,8 +100,68 @@ fn docker_tasks_run_through_the_engine() {
         let running = engine.ask("/containers/json")?;
         running.as_array()?.is_empty().then_some(())
     });
-    restart(&mut host, &socket);
+    restart(host, socket);
     until("the next agent removes it", || engine.is_empty());
+    framework
+}
+
+/// `link` is the agent's only way to the engine.
+fn is_killed_without_the_engine(
+    framework: &mut Framework,
+    engine: &Engine,
+    image: &str,
+    link: &Path,
+) {
+    let mut last = task("last", "sleep 1000", &little());
+    last["container"] = docker(image);
+    framework.launch(&[last]);
+    framework.until("last", "TASK_RUNNING");
+    fs::remove_file(link).unwrap();
+    engine.signal(Signal::SIGKILL).unwrap();
+    framework.call("KILL", json!({ "task_id": { "value": "last" } }));
+    let killed = framework.until("last", "TASK_KILLED");
+    assert_ne!(killed["reason"], "REASON_EXECUTOR_TERMINATED", "{killed}");
+    engine.wait().unwrap();
+}
+
+/// The image's user has its sandbox and its secrets. Root has little power, and a limit for `disk`.
+fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
+    let line = "cd $MESOS_SANDBOX && touch file /own/file && test $(cat password) = pw && \
+                grep -q 'password tmpfs ro' /proc/mounts";
+    let mut user = task("user", line, &with_disk());
+    user["container"] = docker(image);
+    let secret = json!({ "type": "VALUE", "value": { "data": "cHc=" } });
+    user["container"]["volumes"] = json!([
+        { "mode": "RW", "container_path": "/own", "host_path": "own" },
+        { "mode": "RW", "container_path": "password",
+          "source": { "type": "SECRET", "secret": secret } },
+    ]);
+    framework.launch(&[user]);
+    framework.until("user", "TASK_FINISHED");
+
+    let line = "grep -q 'NoNewPrivs:.1' /proc/self/status && ! busybox mknod /node c 1 3 && \
+                head -c 3000000 /dev/zero >/big && sleep 1000";
+    let mut root = task("root", line, &with_disk());
+    root["command"]["user"] = "root".into();
+    root["container"] = docker(image);
+    framework.launch(&[root]);
+    let failed = framework.until("root", "TASK_FAILED");
+    assert_eq!(
+        failed["reason"], "REASON_CONTAINER_LIMITATION_DISK",
+        "{failed}"
+    );
+
+    // Users of the host reach no sandbox, also when a task's id is used again.
+    let former = super::sandboxes(&host.path("agent"));
+    let mut again = task("user", "touch $MESOS_SANDBOX/file", &little());
+    again["command"]["user"] = "nobody".into();
+    framework.launch(&[again]);
+    framework.until("user", "TASK_FINISHED");
+    for sandbox in former {
+        let found = sandbox.ancestors().take(2).flat_map(fs::metadata);
+        let mut owners = found.map(|found| (found.uid(), found.mode() & 0o777));
+        assert!(owners.any(|owner| owner == (0, 0o700)), "{sandbox:?}");
+    }
 }
 
 #[test]
