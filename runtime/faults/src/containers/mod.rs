@@ -200,7 +200,14 @@ impl Run<'_> {
     /// Launches tasks on an offer, as long as there may be more.
     fn answer(&mut self, framework: usize, offer: &Value) -> std::io::Result<()> {
         let mut operations = Vec::new();
-        while self.live < self.options.at_once && self.trials.len() < self.options.containers {
+        // What single tasks have freed may be offered on its own, and is too little.
+        let mut resources = offer["resources"].as_array().into_iter().flatten();
+        let is_large = resources
+            .any(|item| item["name"] == "cpus" && item["scalar"]["value"].as_f64() > Some(10.0));
+        while is_large
+            && self.live < self.options.at_once
+            && self.trials.len() < self.options.containers
+        {
             let drafts = draw((self.options.seed, self.next), &self.scene.allowed);
             // One task of eight ends with its agent.
             if (self.next % 8 == 7) != (framework == 1) {
