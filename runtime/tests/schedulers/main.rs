@@ -6,7 +6,6 @@ mod support;
 mod access;
 mod api;
 mod chronos;
-mod discovery;
 mod failover;
 mod jepsen;
 mod marathon;
