@@ -54,10 +54,23 @@ fn create(around: &OwnedFd, name: &OsStr, like: &Stat) -> Result<OwnedFd, Errno>
     mkdirat(around, name, Mode::RWXU)?;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let made = openat(around, name, flags, Mode::empty())?;
+    require_new(&made)?;
     let (user, group) = (Uid::from_raw(like.st_uid), Gid::from_raw(like.st_gid));
     fchown(&made, Some(user), Some(group))?;
     fchmod(&made, Mode::from_raw_mode((like.st_mode & 0o1777) | 0o755))?;
     Ok(made)
+}
+
+/// A task can rename another folder to the name of the new one. That must keep its owner and mode.
+fn require_new(folder: &OwnedFd) -> Result<(), Errno> {
+    let is_own = fstat(folder)?.st_uid == rustix::process::geteuid().as_raw();
+    // Every folder has `.` and `..`.
+    let is_empty = rustix::fs::Dir::read_from(folder)?.nth(2).is_none();
+    if is_own && is_empty {
+        Ok(())
+    } else {
+        Err(Errno::EXIST)
+    }
 }
 
 #[cfg(test)]
@@ -65,6 +78,15 @@ mod tests {
     use super::*;
     use std::fs;
     use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_folder_with_contents_is_not_taken_for_a_new_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let check = || require_new(&fs::File::open(folder.path()).unwrap().into());
+        assert_eq!(check(), Ok(()));
+        fs::write(folder.path().join("file"), "").unwrap();
+        assert_eq!(check(), Err(Errno::EXIST));
+    }
 
     #[test]
     fn folders_are_created_and_links_refused() {

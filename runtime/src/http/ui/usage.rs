@@ -22,6 +22,9 @@ const SPAN: Duration = Duration::from_secs(1);
 /// How long an agent may take for both samples. Less than [`INTERVAL`], so turns do not overlap.
 const PATIENCE: Duration = Duration::from_millis(3_500);
 
+/// Enough for some thousand executors. An agent with a longer answer counts as not measured.
+const SAMPLE_BYTES_MAX: usize = 4 << 20;
+
 const MIB: f64 = (1 << 20) as f64;
 
 /// One entry of an agent's `/monitor/statistics`.
@@ -91,7 +94,8 @@ impl Usage {
 
 async fn measure(address: &str) -> Option<Measured> {
     let sample = async || {
-        let answer = client::get(address, "/monitor/statistics").await.ok()?;
+        let answer = client::get_start(address, "/monitor/statistics", SAMPLE_BYTES_MAX);
+        let answer = answer.await.ok()?;
         serde_json::from_slice::<Vec<Sample>>(&answer.body).ok()
     };
     let before = sample().await?;
