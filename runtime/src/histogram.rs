@@ -12,7 +12,7 @@ const BOUNDS_MICROS: [u64; 16] = [
 ];
 
 /// How long durations count as new.
-const WINDOW: Duration = Duration::from_mins(1);
+const WINDOW: Duration = Duration::from_secs(60);
 
 /// Durations of one kind.
 #[derive(Debug)]

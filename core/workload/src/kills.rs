@@ -63,10 +63,10 @@ impl Kills {
                 }
             }
             Event::Disconnected => self.subscribed = false,
-            Event::Update { status } => {
-                if !matches!(status.state, Staging | Starting | Running | Killing) {
-                    self.remove(&status.task_id);
-                }
+            Event::Update { status }
+                if !matches!(status.state, Staging | Starting | Running | Killing) =>
+            {
+                self.remove(&status.task_id);
             }
             Event::LaunchDropped { task_ids } => {
                 for task_id in task_ids {

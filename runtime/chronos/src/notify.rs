@@ -85,7 +85,8 @@ impl Receiver {
 /// Starts one tokio task for the log, and one for each receiver.
 pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
     tokio::spawn(log(Outputs::new(instance)));
-    for receiver in receivers.iter().cloned() {
+    for receiver in receivers {
+        let receiver = receiver.clone();
         let mut outputs = Outputs::new(instance);
         let http = match tepui_http::connector(None) {
             Ok(tls) => Http::new(tls, Timeouts::default(), Proxies::of_environment()),

@@ -14,6 +14,9 @@ const LISTED: usize = 10;
 /// How much of a name an error repeats.
 const SHOWN: usize = 60;
 
+/// Whether a field of a row has this value.
+type Equals<R> = fn(&R, &str) -> bool;
+
 /// How things of one kind are found.
 pub struct Finder<R: 'static> {
     pub kind: &'static Kind<R>,
@@ -32,7 +35,7 @@ pub struct Finder<R: 'static> {
     pub beside: fn(&R, Moment) -> String,
     /// Fields whose whole value names the thing for a change, the one of the id first, each with
     /// the same comparison for a row.
-    pub whole: &'static [(&'static str, fn(&R, &str) -> bool)],
+    pub whole: &'static [(&'static str, Equals<R>)],
     /// The filter for things that can still be changed.
     pub live: &'static str,
     /// What is true of the others, as in `is gone already`.

@@ -6,15 +6,22 @@ use super::{Host, is_root, little, sandboxes};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Numbers that no real GPU has.
 const NUMBERS: [u32; 2] = [197, 198];
 
 /// The files of two devices, which are removed at the end.
-struct Files;
+struct Files {
+    _turn: MutexGuard<'static, ()>,
+}
+
+/// All tests use the same files.
+static TURN: Mutex<()> = Mutex::new(());
 
 impl Files {
     fn make() -> Files {
+        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         for number in NUMBERS {
             let path = format!("/dev/nvidia{number}");
             let mut make = Command::new("mknod");
@@ -23,7 +30,7 @@ impl Files {
                 .status();
             assert!(made.unwrap().success());
         }
-        Files
+        Files { _turn: turn }
     }
 }
 

@@ -7,12 +7,13 @@ use std::process::Output;
 use tepui_runtime::http::client;
 
 pub struct Masters {
-    pub folder: tempfile::TempDir,
     pub ports: Vec<u16>,
     /// The processes of the masters; that of master 1 is the first.
     pub running: Vec<Option<Running>>,
     /// More flags of masters that are started from now on.
     pub flags: Vec<String>,
+    /// Dropped last: a failed test shows the logs in it.
+    pub folder: tempfile::TempDir,
 }
 
 impl Masters {

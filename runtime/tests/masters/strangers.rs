@@ -36,6 +36,16 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     // Start the master as on another host, which does not have that file.
     let elsewhere = masters.folder.path().join("elsewhere");
     masters.start_in(1, &[1], &elsewhere);
+    // Masters that connect before it has a cluster of its own are not refused. After a restart,
+    // they connect again.
+    until("it has begun", || {
+        let whole = masters.running[0].as_ref().unwrap().log_text();
+        let marks = ["leads under ballot", "joins as a new incarnation"];
+        let life = whole.get(log.len()..)?;
+        marks.iter().any(|mark| life.contains(mark)).then_some(())
+    });
+    masters.kill(1);
+    masters.start_in(1, &[1], &elsewhere);
     until("it has met the others", || {
         let log = masters.running[0].as_ref().unwrap().log_text();
         let met = log.contains("refused master") || log.contains("joins as a new incarnation");

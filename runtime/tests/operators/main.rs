@@ -88,13 +88,13 @@ fn any_master_shows_the_cluster_and_steers_it() {
 fn history_survives(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let other = (leader + 1) % 3;
-    until("another master has copied it", || {
-        let history = cluster.get(other, "/tepui/v1/history")?;
-        history
-            .to_string()
-            .contains("quota of role web")
-            .then_some(())
-    });
+    // Either of the others may lead next.
+    for master in 0..3 {
+        until("the master has copied it", || {
+            let history = cluster.get(master, "/tepui/v1/history")?.to_string();
+            history.contains("quota of role web").then_some(())
+        });
+    }
     cluster.running[leader].take().unwrap().kill();
     let events = until("the next leader shows what happened", || {
         let events = cluster.get(other, "/tepui/v1/timeline")?;

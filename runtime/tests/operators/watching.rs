@@ -14,7 +14,7 @@ fn prometheus_accepts_the_metrics() {
     let cluster = Cluster::start();
     let mut launches = 0;
     // On a loaded host the leader can change, and the next one has not seen the launch.
-    let text = support::until("the leader has timed a launch", || {
+    let text = until("the leader has timed a launch", || {
         launches += 1;
         let name = format!("--name=t{launches}");
         cluster.run(

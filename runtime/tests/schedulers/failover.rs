@@ -8,6 +8,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 const POST: &str = "/scheduler/iso8601";
@@ -125,7 +126,7 @@ fn acknowledged_jobs_survive_the_death_of_all_processes() {
         let post = &post_until_failure;
         let clients = [0, 1, 2, 3].map(|client| scope.spawn(move || post(client)));
         until("jobs are stored", || {
-            let have_ended = clients.iter().all(|client| client.is_finished());
+            let have_ended = clients.iter().all(ScopedJoinHandle::is_finished);
             (have_ended || stored.load(Ordering::Relaxed) >= 100).then_some(())
         });
         site.masters.iter_mut().for_each(Node::kill);
@@ -165,7 +166,7 @@ fn ten_thousand_posts_at_once_are_all_answered() {
             if number % 100 == 99 {
                 job["schedule"] = json!("never");
             }
-            let api = &instances[(leader + usize::from(number % 10 == 0)) % 2].api;
+            let api = &instances[(leader + usize::from(number.is_multiple_of(10))) % 2].api;
             api.begin("POST", POST, &[], &job.to_string()).unwrap()
         };
         let streams: Vec<_> = numbers.iter().map(begin).collect();

@@ -93,6 +93,10 @@ impl Jobs {
             .ok_or(Error::Limit { what, max })
     }
 
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "a method's path cannot be generic over the lifetime of `Edit`"
+    )]
     pub(super) fn apply(&mut self, request: Request, step: &mut Step) -> Done {
         match request {
             Request::Post(posts) => {
@@ -133,6 +137,10 @@ impl Jobs {
         Done::Recorded
     }
 
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "a method's path cannot be generic over the lifetime of `Edit`"
+    )]
     fn kill(&mut self, names: impl IntoIterator<Item = JobName>, step: &mut Step) -> Done {
         let names = names.into_iter();
         let killed = names.filter_map(|name| self.edit(&name, step, |edit| edit.kill()));

@@ -55,7 +55,7 @@ impl Services {
                 for task_id in task_ids {
                     if let Some(id) = PathId::of_task(task_id) {
                         self.touch(&id, turn, |service, cx| {
-                            service.give_up(task_id, TaskState::Dropped, why, cx)
+                            service.give_up(task_id, TaskState::Dropped, why, cx);
                         });
                     }
                 }

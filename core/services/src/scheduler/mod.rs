@@ -12,7 +12,7 @@ mod requests;
 use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
 use crate::definition::PathId;
-use crate::deployments::Deployments;
+use crate::deployments::{Deployments, Running};
 use crate::keys::CALLBACKS;
 use crate::service::{self, Context, Service, Shared};
 use crate::{Config, Writes};
@@ -202,7 +202,7 @@ impl Replicated for Services {
         let mut shared = Shared::new(config, term, &rng);
         let deployments = Deployments::restore(entries, &mut catalog.archive)?;
         let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
-        for action in deployments.iter().flat_map(|running| running.actions()) {
+        for action in deployments.iter().flat_map(Running::actions) {
             match services.get_mut(&action.app) {
                 Some(service) => service.resume(action.kind, now.mono),
                 // The removed app has no tasks left, but others in its step have.

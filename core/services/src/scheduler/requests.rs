@@ -102,7 +102,7 @@ impl Services {
         }
         if let (Selection::App { id, host }, true) = (selection, wipe) {
             self.touch(id, turn, |service, cx| {
-                service.wipe_idle(host.as_deref(), cx)
+                service.wipe_idle(host.as_deref(), cx);
             });
         }
         Ok(Reply::Killed(killed))

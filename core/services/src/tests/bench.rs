@@ -104,7 +104,7 @@ impl Bench {
         for call in step.calls {
             match call {
                 Call::Accept { operations, .. } => {
-                    operations.into_iter().for_each(|o| self.apply(o))
+                    operations.into_iter().for_each(|o| self.apply(o));
                 }
                 Call::Kill { task_id, .. } => self.signalled.extend([task_id]),
                 _ => {}
@@ -173,7 +173,7 @@ impl Bench {
             if due.is_none() {
                 return;
             }
-            self.step(|services, now, step| services.on_tick(now, step));
+            self.step(Services::on_tick);
         }
         panic!("the deadline does not advance");
     }

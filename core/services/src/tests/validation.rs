@@ -41,10 +41,10 @@ fn general_rules() {
         ("/backoffFactor", |a| a.backoff.factor = Ratio::ZERO),
         ("/portDefinitions", |a| a.ports = vec![port(80), port(80)]),
         ("/networks", |a| {
-            a.network = Network::Named(vec![NamedNetwork::default()])
+            a.network = Network::Named(vec![NamedNetwork::default()]);
         }),
         ("/container/docker", |a| {
-            a.container = Some(Container::default())
+            a.container = Some(Container::default());
         }),
         ("/constraints(0)", |a| {
             a.constraints = constraint(&["rack", "UNIQUE"]);
@@ -74,25 +74,25 @@ fn rules_for_checks() {
     base.readiness_checks = vec![ReadinessCheck::default()];
     let cases: &[Case] = &[
         ("/healthChecks(0)/portIndex", |a| {
-            a.health_checks[0].port_index = Some(1)
+            a.health_checks[0].port_index = Some(1);
         }),
         ("/healthChecks(0)", |a| a.ports.push(port(0))),
         ("/healthChecks(0)/command", |a| {
-            a.health_checks[0].protocol = HealthProtocol::Command
+            a.health_checks[0].protocol = HealthProtocol::Command;
         }),
         ("/healthChecks(0)/intervalSeconds", |a| {
-            a.health_checks[0].interval = Duration::ZERO
+            a.health_checks[0].interval = Duration::ZERO;
         }),
         ("/healthChecks", |a| {
             a.health_checks[0].protocol = HealthProtocol::MesosTcp;
             a.health_checks.extend_from_within(..);
         }),
         ("/readinessChecks", |a| {
-            a.readiness_checks.extend_from_within(..)
+            a.readiness_checks.extend_from_within(..);
         }),
         ("/readinessChecks(0)/portName", |a| a.ports[0].name = None),
         ("/readinessChecks(0)/timeoutSeconds", |a| {
-            a.readiness_checks[0].interval = SECOND
+            a.readiness_checks[0].interval = SECOND;
         }),
     ];
     check(&base, cases);
@@ -105,17 +105,17 @@ fn rules_for_volumes() {
     }
     let cases: &[Case] = &[
         ("/container/volumes(0)/containerPath", |a| {
-            volume(a).container_path = "/data".into()
+            volume(a).container_path = "/data".into();
         }),
         ("/container/volumes(0)/mode", |a| volume(a).read_only = true),
         ("/container/volumes(0)/persistent/size", |a| {
             volume(a).source = VolumeSource::Persistent(PersistentVolume::default());
         }),
         ("/unreachableStrategy", |a| {
-            a.unreachable = UnreachableStrategy::DEFAULT
+            a.unreachable = UnreachableStrategy::DEFAULT;
         }),
         ("/upgradeStrategy/maximumOverCapacity", |a| {
-            a.upgrade = UpgradeStrategy::DEFAULT
+            a.upgrade = UpgradeStrategy::DEFAULT;
         }),
     ];
     check(&resident("/db", 1), cases);

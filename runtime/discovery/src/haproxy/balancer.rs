@@ -13,7 +13,7 @@ use tokio::process::Command;
 
 /// How HAProxy is made to use a new file.
 pub enum Reload {
-    Own(Process),
+    Own(Box<Process>),
     /// A line for the shell.
     Command(String),
     Never,

@@ -104,7 +104,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
     let reload = match flags.reload_command {
         Some(line) => Reload::Command(line),
         None if flags.once => Reload::Never,
-        None => Reload::Own(Process::new(&haproxy, &path)),
+        None => Reload::Own(Box::new(Process::new(&haproxy, &path))),
     };
     let mut balancer = Balancer::new(settings, template, haproxy, path, reload);
     match flags.once {

@@ -182,7 +182,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let free = [listener().await, listener().await, listener().await];
     let [http_port, health_port, service_port] = free.map(|(_, port)| port);
     let balancer = |template| {
-        let reload = Reload::Own(Process::new(&haproxy, &path));
+        let reload = Reload::Own(Box::new(Process::new(&haproxy, &path)));
         let settings = settings(http_port, health_port);
         Balancer::new(settings, template, haproxy.clone(), path.clone(), reload)
     };

@@ -52,14 +52,20 @@ pub(crate) struct Finder {
 }
 
 impl Finder {
-    fn add(&mut self, count: usize, since: Option<Moment>, text: String, at: (String, &[&str])) {
+    fn add(
+        &mut self,
+        count: usize,
+        since: Option<Moment>,
+        text: impl Into<String>,
+        at: (String, &[&str]),
+    ) {
         self.found.push(Fault {
             id: self.condition.id.to_string(),
             severity: self.condition.severity,
             count,
             since,
             // A name with a line break must not cut the sentence short.
-            text: text.replace(['\n', '\r'], " "),
+            text: text.into().replace(['\n', '\r'], " "),
             page: at.0,
             command: at.1.iter().map(ToString::to_string).collect(),
         });

@@ -46,7 +46,7 @@ pub struct TaskDetail {
     pub agent_answers: bool,
     /// What the task really uses, if it was measured.
     #[serde(default)]
-    pub used: Option<crate::model::Amounts>,
+    pub used: Option<Amounts>,
     pub labels: Pairs,
     /// Oldest first.
     pub statuses: Arc<[Status]>,

@@ -24,6 +24,9 @@ use super::master::{Member, member};
 /// Flags of `tepui masters`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
+// The commands below have a `--master` of their own, with another meaning in `rescue`.
+#[command(mut_arg("master", |flag| flag.global(false)))]
+#[command(mut_arg("context", |flag| flag.global(false)))]
 #[group(skip)]
 pub struct Flags {
     /// Without a command, the masters are shown as the leader sees them.

@@ -242,7 +242,7 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
                     ..event(EventKind::Framework, text.to_owned())
                 })
             })
-            .or_else(|| of_task(notice, &event)),
+            .or_else(|| of_task(notice, event)),
         _ => None,
     }
 }

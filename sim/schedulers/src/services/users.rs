@@ -289,7 +289,7 @@ impl Users for Deployers {
             // The masters reject the calls of earlier terms.
             _ if cx.term() != Some(term) => {}
             Call::Accept { operations, .. } => {
-                operations.iter().for_each(|o| self.on_accept(cx, o))
+                operations.iter().for_each(|o| self.on_accept(cx, o));
             }
             Call::Kill { task_id, .. } => self.on_kill(cx, task_id),
             _ => {}

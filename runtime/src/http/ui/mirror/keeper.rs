@@ -26,7 +26,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const SLOW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long the copy is kept without a reader.
-const UNUSED_MAX: Duration = Duration::from_mins(5);
+const UNUSED_MAX: Duration = Duration::from_secs(300);
 
 /// How many tasks are read again at once because of their acknowledgements.
 const AWAITING_MAX: usize = 10_000;

@@ -1,6 +1,7 @@
 //! What would help, with the names that people use and with commands to paste.
 
 use tepui_core::allocator::Remedy;
+use tepui_core::ids::AgentId;
 use tepui_page::model::{Cluster, Framework};
 use tepui_page::view;
 
@@ -14,7 +15,7 @@ pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) ->
     let one = |words: &[&str]| vec![with(remedy.to_string(), words)];
     match remedy {
         Remedy::Reactivate { agents } => {
-            let ids = agents.iter().map(|id| id.as_str());
+            let ids = agents.iter().map(AgentId::as_str);
             one(&["reactivate"].into_iter().chain(ids).collect::<Vec<_>>())
         }
         Remedy::RaiseLimits { role, to } => {

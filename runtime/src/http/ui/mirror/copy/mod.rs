@@ -45,7 +45,7 @@ impl Texts {
 /// The beginning of a name. Hostile ones may have megabytes, and appear in each row of a list.
 #[must_use]
 pub fn short(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+    tepui_page::query::start(name, NAME_BYTES_MAX)
 }
 
 /// A point in time.

@@ -4,12 +4,13 @@ use super::{Texts, amounts, moment, short};
 use std::sync::Arc;
 use tepui_core::master::leading::KnownTask;
 use tepui_core::model::{TaskInfo, TaskState, TaskStatus};
-use tepui_core::resources::{Resources, Role, Value};
+use tepui_core::resources::{Ranges, Resources, Role, Value};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::status::reason_to_v1;
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{json, v1};
 use tepui_page::model::{Describe, Port, Status, Task, TaskState as Shown};
+use tepui_page::query::start;
 
 /// The most ports of a task that are shown.
 const PORTS_MAX: usize = 100;
@@ -78,8 +79,7 @@ fn status(status: &TaskStatus, texts: &mut Texts) -> Status {
         state: state(status.state),
         at: moment(status.timestamp),
         reason: reason.map(|reason| texts.share(reason.name())),
-        message: texts
-            .share(&status.message[..status.message.floor_char_boundary(MESSAGE_BYTES_MAX)]),
+        message: texts.share(start(&status.message, MESSAGE_BYTES_MAX)),
     }
 }
 
@@ -94,7 +94,7 @@ fn ports(
         Value::Ranges(ranges) if item.name() == "ports" => Some(ranges),
         _ => None,
     });
-    let numbers = ranges.flat_map(|ranges| ranges.iter()).take(PORTS_MAX);
+    let numbers = ranges.flat_map(Ranges::iter).take(PORTS_MAX);
     let numbers = numbers.filter_map(|number| u16::try_from(number).ok());
     let ports = numbers.map(|number| {
         let known = named
