@@ -28,7 +28,7 @@ pub(crate) struct Cursor {
     pub(crate) index: u64,
     /// `None` if all due times are spent.
     pub(crate) next: Option<Wall>,
-    /// The zone's offset at `next` in milliseconds, by the rules that computed it.
+    /// The zone's offset at `next` in milliseconds, by the rules that computed it; else 0.
     pub(super) offset: i64,
     /// The version of these rules. Empty if the schedule has no named zone.
     pub(crate) zone_rules: String,
@@ -235,7 +235,7 @@ impl Calendar {
     fn move_to(&self, cursor: &mut Cursor, index: u64, next: Option<i64>) {
         cursor.index = index;
         cursor.next = next.map(Wall);
-        cursor.offset = next.map_or(cursor.offset, |next| self.zone.offset(next));
+        cursor.offset = next.map_or(0, |next| self.zone.offset(next));
         if self.has_named_zone && cursor.zone_rules != zone_rules_version() {
             cursor.zone_rules = zone_rules_version().to_string();
         }
