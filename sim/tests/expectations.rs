@@ -138,7 +138,8 @@ fn scenarios_in_the_guides_are_valid() {
         let blocks = text.split("```yaml\n").skip(1);
         for block in blocks.filter_map(|block| block.split("```").next()) {
             let scenario = parse(guide, block).unwrap_or_else(|error| panic!("{error}"));
-            let is_own = block.contains("scheduler:") && guide == "SCHEDULERS.md";
+            let names_logic = block.contains("scheduler:") || block.contains("replicated:");
+            let is_own = names_logic && guide == "SCHEDULERS.md";
             if !is_own {
                 Plan::new(guide, scenario, &Schedulers::new()).unwrap();
             }
