@@ -23,7 +23,7 @@ const PAGES: [(&str, &str); 6] = [
     ("tasks that run", "/ui/tasks?q=state:running"),
     ("tasks by a word", "/ui/tasks?q=task-0999"),
     ("search", "/ui/search?q=task-0999"),
-    ("agents of a rack", "/ui/agents?q=rack=r7"),
+    ("agents of a rack", "/ui/agents?q=r7"),
     ("tasks as JSON", "/tepui/v1/tasks?limit=100"),
 ];
 
