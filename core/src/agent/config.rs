@@ -19,7 +19,8 @@ pub struct Config {
     /// Upper bound of the first random wait between two attempts to register. This bound doubles
     /// with each round over all masters. Shorter than Mesos' 1 s, for a quick failover.
     pub registration_backoff: Duration,
-    /// Upper bound for that doubling.
+    /// Upper bound for the doubling of `answer_timeout`, and for that of `registration_backoff`,
+    /// which also ends at 3 s.
     pub registration_backoff_max: Duration,
     /// How long a connection may take to open.
     pub connect_timeout: Duration,
@@ -46,7 +47,8 @@ pub struct Config {
     /// Wait before an unacknowledged status update is sent to the master again. Doubles with each
     /// attempt.
     pub update_retry: Duration,
-    /// Upper bound for that doubling.
+    /// Upper bound for the doubling of `answer_timeout`, and for that of `registration_backoff`,
+    /// which also ends at 3 s.
     pub update_retry_max: Duration,
     /// Which changes of the agent's description are accepted while its tasks may still run.
     pub reconfiguration_policy: ReconfigurationPolicy,

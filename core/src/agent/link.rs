@@ -9,6 +9,10 @@ use crate::time::doubled;
 use alloc::string::String;
 use core::time::Duration;
 
+/// The longest wait between two attempts to find the leader. The agent gets no new task for this
+/// long after a partition has healed. Slow masters are protected by the answer's timeout instead.
+const SEARCH_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// The state of the connection to the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Link {
@@ -48,7 +52,9 @@ impl Registration {
     pub(super) fn new(config: &Config, rng: &Rng) -> Registration {
         let backoff = Backoff {
             first: config.registration_backoff,
-            most: config.registration_backoff_max,
+            most: config
+                .registration_backoff_max
+                .min(SEARCH_WAIT_MAX.max(config.registration_backoff)),
         };
         Registration {
             link: Link::Idle,

@@ -76,6 +76,7 @@ impl OperatorChecker {
             | Request::UpdateMaintenanceSchedule { .. }
             | Request::StartMaintenance { .. }
             | Request::Teardown { .. }
+            | Request::RemoveScheduler { .. }
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -155,6 +156,7 @@ impl OperatorChecker {
             | Request::UpdateMaintenanceSchedule { .. }
             | Request::StopMaintenance { .. }
             | Request::Teardown { .. }
+            | Request::RemoveScheduler { .. }
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -298,6 +300,7 @@ fn subjects(request: &Request) -> Vec<Subject> {
         }
         Request::UpdateMaintenanceSchedule { .. }
         | Request::Teardown { .. }
+        | Request::RemoveScheduler { .. }
         | Request::Operate { .. }
         | Request::KillTask { .. }
         | Request::RescindOffers { .. }

@@ -34,6 +34,11 @@ struct Task {
     /// Whether the task's scheduler has received an update and not acknowledged it yet. If the
     /// scheduler dies now, the state in this update may not be on its disk.
     unacknowledged: bool,
+    /// Whether the last state came from a master alone. Such a state is never acknowledged.
+    is_from_master: bool,
+    /// Whether the scheduler has restarted after such a state ended the task. If it had not stored
+    /// the end, it asks again, and a later master may have no record of the task.
+    may_ask_again: bool,
 }
 
 /// All tasks of a run.
@@ -102,6 +107,7 @@ impl TaskChecker {
     pub fn on_update(&mut self, framework: &FrameworkId, id: &TaskId, is_update: bool) {
         if let Some(task) = self.tasks.get_mut(&(framework.clone(), id.clone())) {
             task.unacknowledged |= is_update;
+            task.is_from_master = !is_update;
         }
     }
 
@@ -127,6 +133,7 @@ impl TaskChecker {
             .filter(|((owner, _), _)| owner == framework);
         for (_, task) in own {
             let is_over = task.told.is_some_and(TaskState::is_terminal);
+            task.may_ask_again |= is_over && task.is_from_master;
             let is_lost = if is_over {
                 task.unacknowledged
             } else {
@@ -306,6 +313,13 @@ impl TaskChecker {
             .tasks
             .entry((framework.clone(), id.clone()))
             .or_default();
+        let lacks_record = matches!(
+            state,
+            TaskState::Unknown | TaskState::Unreachable | TaskState::GoneByOperator
+        );
+        if lacks_record && task.may_ask_again && task.told.is_some_and(is_final) {
+            return Ok(());
+        }
         let before = task.told.replace(state);
         task.finished |= state == TaskState::Finished;
         self.changes += u64::from(before != Some(state));
@@ -381,6 +395,23 @@ mod tests {
         }
         tasks.on_restarted(&framework);
         tasks.on_told(&framework, &task_id, TaskState::GoneByOperator)
+    }
+
+    #[test]
+    fn a_task_that_a_master_has_ended_may_be_unknown_only_after_a_restart() {
+        let (framework, id) = (FrameworkId::new("etl").unwrap(), TaskId::new("1").unwrap());
+        let follows_gone = |restarts, state| {
+            let mut tasks = TaskChecker::default();
+            tasks.on_told(&framework, &id, TaskState::Gone).unwrap();
+            tasks.on_update(&framework, &id, false);
+            if restarts {
+                tasks.on_restarted(&framework);
+            }
+            tasks.on_told(&framework, &id, state).is_ok()
+        };
+        assert!(follows_gone(true, TaskState::Unknown));
+        assert!(!follows_gone(true, TaskState::Running));
+        assert!(!follows_gone(false, TaskState::Unknown));
     }
 
     #[test]

@@ -124,6 +124,33 @@ impl<'a, L: Replicated> Context<'a, L> {
         world.indices().filter_map(usable).collect()
     }
 
+    /// The host names of the agents that a scheduler without any delays could use now. One master
+    /// reaches them, a majority of the masters, and an instance. Unlike [`Self::usable_agents`],
+    /// this depends only on the faults, and not on elections or registrations.
+    #[must_use]
+    pub fn connected_agents(&self) -> Vec<&'a str> {
+        let world = self.world;
+        let are_linked = |one: NodeIndex, other: NodeIndex| {
+            let partitions = &world.net.partitions;
+            let is_cut = partitions.blocks(one, other) || partitions.blocks(other, one);
+            world.node(one).is_up() && world.node(other).is_up() && !is_cut
+        };
+        let can_lead = |master: &NodeIndex| {
+            let is_reached = |node: &NodeIndex| are_linked(*master, *node);
+            let masters = world.masters().iter().copied().filter(is_reached).count();
+            masters * 2 > world.masters().len() && self.group.nodes().iter().any(is_reached)
+        };
+        let leaders: Vec<NodeIndex> = world.masters().iter().copied().filter(can_lead).collect();
+        let is_connected = |index: &NodeIndex| {
+            matches!(world.node(*index).machine, Some(SimNode::Agent(_)))
+                && leaders.iter().any(|master| are_linked(*master, *index))
+        };
+        let agents = world.indices().filter(is_connected);
+        agents
+            .map(|index| world.node(index).name.as_str())
+            .collect()
+    }
+
     /// Whether all faults are healed, and no more will follow.
     #[must_use]
     pub fn is_healed(&self) -> bool {

@@ -35,6 +35,7 @@ pub(super) fn request(request: &Request) -> String {
         | Request::DrainAgent { agent_id, .. }
         | Request::DeactivateAgent { agent_id }
         | Request::ReactivateAgent { agent_id } => agent_id.to_string(),
+        Request::RemoveScheduler { name, .. } => name.clone(),
         Request::Teardown { framework_id }
         | Request::RescindOffers { framework_id, .. }
         | Request::ForgetFilters { framework_id, .. } => framework_id.to_string(),

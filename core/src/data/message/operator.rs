@@ -163,6 +163,14 @@ pub enum Request {
         /// The role. `None`: all roles of the framework.
         role: Option<Role>,
     },
+    /// Deletes the stored state of a replicated scheduler, and frees its name. Its instances must
+    /// be stopped, and its framework torn down.
+    RemoveScheduler {
+        /// The scheduler's name.
+        name: String,
+        /// Its latest term. The request fails if an instance was elected since.
+        term: u64,
+    },
 }
 
 /// A successful answer. Changes that must survive a failover are stored durably.

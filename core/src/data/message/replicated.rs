@@ -22,9 +22,21 @@ pub const KEY_BYTES_MAX: usize = 4 << 10;
 /// The largest value of an entry. All masters must use the same number.
 pub const VALUE_BYTES_MAX: usize = 32 << 20;
 
-/// The most bytes of keys and values that one scheduler may store, and the most bytes in one
-/// transaction. All masters must use the same number.
-pub const STATE_BYTES_MAX: u64 = 256 << 20;
+/// What an entry costs besides its key and its value: about its memory in a master.
+pub const ENTRY_BYTES: u64 = 128;
+
+/// The most that the entries of one scheduler may [cost]. All masters must use the same number.
+pub const STATE_BYTES_MAX: u64 = 512 << 20;
+
+/// The most that the entries and the incomplete transactions of all schedulers may [cost] together.
+/// A snapshot contains them all, and is limited to 4 GiB. All masters must use the same number.
+pub const TOTAL_BYTES_MAX: u64 = 768 << 20;
+
+/// The largest encoded [`Transaction`]. All masters must use the same number.
+pub const TRANSACTION_BYTES_MAX: u64 = 128 << 20;
+
+/// The most writes in one [`Transaction`]. All masters must use the same number.
+pub const WRITES_MAX: u64 = 1 << 20;
 
 /// The largest [`Part`]. It fits into the smallest batch that the registry allows.
 pub const PART_BYTES_MAX: usize = 256 << 10;
@@ -38,6 +50,12 @@ pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// After this many intervals without a message, the peer counts as silent.
 pub const SILENT_INTERVALS: u32 = 6;
+
+/// How many bytes an entry counts against the limits.
+#[must_use]
+pub const fn cost(key: &str, value: &[u8]) -> u64 {
+    ENTRY_BYTES + (key.len() + value.len()) as u64
+}
 
 /// The value of an entry. Only the scheduler's logic reads it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +136,8 @@ pub enum ToInstance {
     Pong {
         /// The ping's number.
         number: u64,
+        /// The [cost] of the entries of all other schedulers.
+        other_bytes: u64,
     },
     /// Stored entries, in ascending order of their keys.
     Entries {
@@ -130,7 +150,7 @@ pub enum ToInstance {
     Stored {
         /// The number of the last durable part.
         through: u64,
-        /// The size of all stored keys and values.
+        /// The [cost] of all entries of this scheduler.
         bytes: u64,
     },
     /// The instance's term or candidacy has ended, and the master closes the connection.

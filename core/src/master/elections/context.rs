@@ -5,6 +5,7 @@ use crate::log::Ballot;
 use crate::machine::Machine;
 use crate::master::leading::{Effect, Input, Leading, Notice};
 use crate::message::Reject;
+use crate::message::operator::{Refusal, RequestId};
 use crate::message::replicated::ToInstance;
 use crate::message::scheduler::{CallId, Event, ToScheduler};
 use crate::outbox::Outbox;
@@ -59,6 +60,11 @@ impl<'a> Context<'a> {
         let message = ToScheduler::Event(Event::Error { message });
         self.fx.push(Effect::ToScheduler { peer, message });
         self.close(peer);
+    }
+
+    pub(super) fn refuse(&mut self, id: RequestId, refusal: Refusal) {
+        let answer = Err(refusal);
+        self.fx.push(Effect::ToOperator { id, answer });
     }
 
     /// Closes a connection, and ends its subscription at once.

@@ -151,6 +151,19 @@ impl Election {
         }
     }
 
+    pub(super) fn on_ping(&self, peer: Peer, number: u64, cx: &mut Context<'_>) {
+        let records = cx.registry().schedulers().iter();
+        let others = records.filter(|(name, _)| **name != self.name);
+        let other_bytes = others.map(|(_, record)| record.bytes()).sum();
+        cx.send(
+            peer,
+            ToInstance::Pong {
+                number,
+                other_bytes,
+            },
+        );
+    }
+
     pub(super) fn on_fetch(&mut self, peer: Peer, after: Option<&str>, cx: &mut Context<'_>) {
         let record = self.record(cx.registry());
         if let (Seat::Taken { access, .. }, Some(record)) = (&mut self.seat, record) {
@@ -199,11 +212,27 @@ impl Election {
         };
         self.seat = Seat::Vacant;
         match result {
-            Ok(()) if self.members.contains(peer) => self.install(peer, "is elected for", cx),
+            // The same batch may have removed the record.
+            Ok(()) if self.members.contains(peer) && self.record(cx.registry()).is_some() => {
+                self.install(peer, "is elected for", cx)
+            }
             Ok(()) => self.review(cx),
             // The registry would reject another candidate too. The next tick tries again.
             Err(why) => self.dismiss(peer, &format!("its election failed: {why}"), cx),
         }
+    }
+
+    /// The record was removed. An instance may have joined since the operator's request.
+    pub(super) fn on_removed(&mut self, cx: &mut Context<'_>) {
+        cx.notice(&self.name, String::from("an operator has removed it"));
+        if let Some(peer) = self.leader() {
+            self.dismiss(peer, "an operator has removed the scheduler's state", cx);
+        }
+    }
+
+    /// Whether no instance is connected, and no election is being stored.
+    pub(super) fn is_unused(&self) -> bool {
+        self.members.len() == 0 && !matches!(self.seat, Seat::Electing { .. })
     }
 
     /// An interval has ended. Closes the connections of silent instances.

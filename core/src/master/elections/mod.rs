@@ -20,11 +20,10 @@ pub(super) use context::Context;
 use super::leading;
 use crate::ids::Peer;
 use crate::message::Reject;
-use crate::message::replicated::{
-    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, PING_INTERVAL, ToInstance, ToMaster,
-};
+use crate::message::operator::{Refusal, Request};
+use crate::message::replicated::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, PING_INTERVAL, ToMaster};
 use crate::message::scheduler::{self, Call};
-use crate::registry::{self, Operation, SCHEDULERS_MAX};
+use crate::registry::{self, Operation, SCHEDULERS_MAX, SchedulerChange};
 use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -45,18 +44,31 @@ impl Elections {
     /// leader's state machine.
     pub(super) fn handle(&mut self, input: leading::Input, cx: &mut Context<'_>) {
         match input {
+            leading::Input::Operator {
+                id,
+                request: Request::RemoveScheduler { ref name, .. },
+            } => match self.check_removal(name, cx) {
+                Ok(()) => cx.pass(input),
+                Err(refusal) => cx.refuse(id, refusal),
+            },
             leading::Input::FromScheduler { peer, message } => self.on_call(peer, message, cx),
             leading::Input::Stored {
                 operation: Operation::ChangeScheduler { name, change },
                 result,
             } => {
-                let result = result.map_err(|why| why.to_string());
-                self.on_stored(&name, &change, result, cx);
+                let outcome = result.clone().map_err(|why| why.to_string());
+                self.on_stored(&name, &change, outcome, cx);
+                if let SchedulerChange::Remove(_) = change {
+                    let operation = Operation::ChangeScheduler { name, change };
+                    cx.pass(leading::Input::Stored { operation, result });
+                }
             }
             leading::Input::StoreRefused {
                 operation: Operation::ChangeScheduler { name, change },
                 why,
-            } => self.on_stored(&name, &change, Err(why.to_string()), cx),
+            } if !matches!(change, SchedulerChange::Remove(_)) => {
+                self.on_stored(&name, &change, Err(why.to_string()), cx);
+            }
             leading::Input::Disconnected { peer } => {
                 cx.pass(input);
                 if let Some(election) = self.of(peer) {
@@ -80,6 +92,19 @@ impl Elections {
     pub(super) fn matches(&self, registry: &registry::Registry) -> Result<(), String> {
         let mut elections = self.by_name.values();
         elections.try_for_each(|election| election.matches(registry))
+    }
+
+    /// Rejects the removal of a scheduler that is in use.
+    fn check_removal(&self, name: &str, cx: &Context<'_>) -> Result<(), Refusal> {
+        let Some(record) = cx.registry().schedulers().get(name) else {
+            let why = format!("no replicated scheduler is named '{name}'");
+            return Err(Refusal::NotFound(why));
+        };
+        if self.by_name.get(name).is_some_and(|one| !one.is_unused()) {
+            let why = format!("'{name}' is running: stop all its instances first");
+            return Err(Refusal::Conflict(why));
+        }
+        cx.leading.refuse_in_use(&record.term().framework_id)
     }
 
     fn of(&mut self, peer: Peer) -> Option<&mut Election> {
@@ -146,7 +171,7 @@ impl Elections {
             (ToMaster::Join { .. }, Some(_)) => {
                 return Err(Reject::Invalid("this connection has joined already".into()));
             }
-            (ToMaster::Ping { number }, Some(_)) => cx.send(peer, ToInstance::Pong { number }),
+            (ToMaster::Ping { number }, Some(election)) => election.on_ping(peer, number, cx),
             (ToMaster::Fetch { after }, Some(election)) if election.leader() == Some(peer) => {
                 election.on_fetch(peer, after.as_deref(), cx);
             }
@@ -175,6 +200,9 @@ impl Elections {
             return Err(Reject::Invalid(why));
         }
         let records = cx.registry().schedulers();
+        // Names that were removed, or never stored, must not count against the limit.
+        self.by_name
+            .retain(|name, election| records.contains_key(name) || !election.is_unused());
         if !self.by_name.contains_key(name) && !records.contains_key(name) {
             let unstored = self.by_name.keys().filter(|n| !records.contains_key(*n));
             if records.len() + unstored.count() >= SCHEDULERS_MAX {
@@ -196,7 +224,7 @@ impl Elections {
     fn on_stored(
         &mut self,
         name: &str,
-        change: &registry::SchedulerChange,
+        change: &SchedulerChange,
         result: Result<(), String>,
         cx: &mut Context<'_>,
     ) {
@@ -204,8 +232,10 @@ impl Elections {
             return;
         };
         match change {
-            registry::SchedulerChange::Elect(_) => election.on_elected(result, cx),
-            registry::SchedulerChange::Write(part) => election.on_written(part, result, cx),
+            SchedulerChange::Elect(_) => election.on_elected(result, cx),
+            SchedulerChange::Write(part) => election.on_written(part, result, cx),
+            SchedulerChange::Remove(_) if result.is_ok() => election.on_removed(cx),
+            SchedulerChange::Remove(_) => {}
         }
     }
 

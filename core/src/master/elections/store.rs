@@ -1,6 +1,6 @@
 //! The access of a leading instance to its entries.
 
-use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, ToInstance};
+use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, ToInstance, cost};
 use crate::registry::SchedulerRecord;
 use alloc::format;
 use alloc::string::String;
@@ -8,10 +8,7 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 /// An answer to a fetch ends with the entry that brings it to this size.
-const CHUNK_BYTES: usize = 1 << 20;
-
-/// What an entry costs besides its bytes. This limits the number of small entries in an answer.
-const ENTRY_BYTES: usize = 64;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// A leader is silent while it restores its state. It gets one more interval for each such amount.
 const RESTORED_BYTES_PER_INTERVAL: u64 = 2 << 20;
@@ -56,7 +53,7 @@ impl Access {
         while bytes < CHUNK_BYTES
             && let Some((key, value)) = rest.next()
         {
-            bytes += ENTRY_BYTES + key.len() + value.0.len();
+            bytes += cost(key, &value.0);
             entries.push((key.clone(), value.clone()));
         }
         let is_last = rest.next().is_none();

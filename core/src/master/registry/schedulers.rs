@@ -3,11 +3,17 @@
 //!
 //! A transaction may be larger than a batch, so it arrives in parts. These are staged until the
 //! last one has arrived. An election discards the staged parts of the previous term.
+//!
+//! # Limits
+//! One budget, [`TOTAL_BYTES_MAX`], covers the entries and the staged parts of all records, except
+//! for the first 16 MiB that each has staged. A transaction of that size that does
+//! not add to the entries is therefore always accepted, so a full store can be emptied.
 
 use super::frameworks::FrameworkRecords;
 use crate::ids::FrameworkId;
 use crate::message::replicated::{
-    KEY_BYTES_MAX, Part, STATE_BYTES_MAX, Transaction, VALUE_BYTES_MAX, Value,
+    KEY_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, TRANSACTION_BYTES_MAX, Transaction,
+    VALUE_BYTES_MAX, Value, WRITES_MAX, cost,
 };
 use crate::wire;
 use alloc::collections::BTreeMap;
@@ -19,6 +25,12 @@ use thiserror::Error;
 
 /// How many replicated schedulers a cluster may have. All replicas must use the same number.
 pub const SCHEDULERS_MAX: usize = 16;
+
+/// How many staged bytes of each scheduler do not count against [`TOTAL_BYTES_MAX`].
+const STAGED_FREE_BYTES: u64 = 16 << 20;
+
+// The rest of a snapshot's 4 GiB is left to agents and frameworks.
+const _: () = assert!(TOTAL_BYTES_MAX + SCHEDULERS_MAX as u64 * STAGED_FREE_BYTES <= 1 << 30);
 
 /// The leadership of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +52,8 @@ pub enum SchedulerChange {
     Elect(Term),
     /// Stores a part of a transaction.
     Write(Part),
+    /// Deletes the record with all entries, if this is the number of its latest term.
+    Remove(u64),
 }
 
 /// Why a [`SchedulerChange`] was rejected.
@@ -61,14 +75,22 @@ pub enum SchedulerReject {
         /// The number of the last stored part.
         stored: u64,
     },
-    /// The state or the transaction would exceed [`STATE_BYTES_MAX`].
-    #[error("{0} bytes exceed the limit of {STATE_BYTES_MAX} for one scheduler: delete something")]
-    Full(u64),
+    /// The scheduler would exceed [`STATE_BYTES_MAX`], or all together [`TOTAL_BYTES_MAX`].
+    #[error("the scheduler needs {bytes} bytes, and has room for {room}: delete something")]
+    Full {
+        /// What the scheduler's record would cost.
+        bytes: u64,
+        /// The most that it may cost now.
+        room: u64,
+    },
     /// The transaction is invalid.
     #[error("the transaction is invalid: {0}")]
     Invalid(String),
     /// There are [`SCHEDULERS_MAX`] other schedulers.
-    #[error("the cluster has {SCHEDULERS_MAX} replicated schedulers: use one of their names")]
+    #[error(
+        "the cluster has {SCHEDULERS_MAX} replicated schedulers: use one of their names, or remove \
+         one with `tepui forget-scheduler`"
+    )]
     TooMany,
     /// The election would replace a framework that has not ended, and orphan its tasks.
     #[error("the scheduler still has framework {0}")]
@@ -84,12 +106,31 @@ pub struct SchedulerRecord {
     /// The parts of the transaction that is not complete yet.
     staged: Vec<Value>,
     entries: BTreeMap<String, Value>,
-    /// The size of the keys and values in `entries`.
+    /// The cost of `entries`.
     bytes: u64,
+    /// The size of `staged`.
+    staged_bytes: u64,
+}
+
+/// The beginning of an encoded [`Transaction`]: a list begins with its length.
+#[derive(Deserialize)]
+struct TransactionHead {
+    writes: u64,
+}
+
+fn decode(bytes: &[u8]) -> Result<Transaction, String> {
+    let head: TransactionHead = wire::decode(bytes).map_err(|why| why.to_string())?;
+    if head.writes > WRITES_MAX {
+        let writes = head.writes;
+        return Err(format!(
+            "it has {writes} writes, and the limit is {WRITES_MAX}"
+        ));
+    }
+    wire::decode_exact(bytes).map_err(|why| why.to_string())
 }
 
 fn size(key: &str, value: Option<&Value>) -> u64 {
-    value.map_or(0, |value| (key.len() + value.0.len()) as u64)
+    value.map_or(0, |value| cost(key, &value.0))
 }
 
 impl SchedulerRecord {
@@ -111,13 +152,24 @@ impl SchedulerRecord {
         &self.entries
     }
 
-    /// The size of all keys and values.
+    /// The [cost] of all entries.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    fn write(&mut self, part: &Part) -> Result<(), SchedulerReject> {
+    /// What the record counts against [`TOTAL_BYTES_MAX`].
+    const fn charged(&self) -> u64 {
+        self.bytes + self.staged_bytes.saturating_sub(STAGED_FREE_BYTES)
+    }
+
+    fn clear_staged(&mut self) {
+        self.staged.clear();
+        self.staged_bytes = 0;
+    }
+
+    /// `room` is what the other records leave of [`TOTAL_BYTES_MAX`].
+    fn write(&mut self, part: &Part, room: u64) -> Result<(), SchedulerReject> {
         let (number, stored) = (part.number, self.stored);
         if number <= stored {
             // A leader repeats its unconfirmed parts on each new connection.
@@ -126,24 +178,30 @@ impl SchedulerRecord {
         if number != stored + 1 {
             return Err(SchedulerReject::Gap { number, stored });
         }
-        let pieces = self.staged.iter().map(|staged| &*staged.0);
-        let pieces: Vec<&[u8]> = pieces.chain([&*part.bytes]).collect();
-        let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
-        if bytes > STATE_BYTES_MAX {
-            return Err(SchedulerReject::Full(bytes));
+        let staged_bytes = self.staged_bytes + part.bytes.len() as u64;
+        if staged_bytes > TRANSACTION_BYTES_MAX {
+            let why = format!("it has more than {TRANSACTION_BYTES_MAX} bytes");
+            return Err(SchedulerReject::Invalid(why));
         }
         if part.is_last {
-            let transaction = wire::decode(&pieces.concat());
-            self.commit(transaction.map_err(|why| SchedulerReject::Invalid(why.to_string()))?)?;
-            self.staged.clear();
+            let pieces = self.staged.iter().map(|staged| &*staged.0);
+            let pieces: Vec<&[u8]> = pieces.chain([&*part.bytes]).collect();
+            let transaction = decode(&pieces.concat()).map_err(SchedulerReject::Invalid)?;
+            self.commit(transaction, room.min(STATE_BYTES_MAX))?;
+            self.clear_staged();
         } else {
+            let bytes = self.bytes + staged_bytes.saturating_sub(STAGED_FREE_BYTES);
+            if bytes > room {
+                return Err(SchedulerReject::Full { bytes, room });
+            }
             self.staged.push(Value(part.bytes.clone()));
+            self.staged_bytes = staged_bytes;
         }
         self.stored = number;
         Ok(())
     }
 
-    fn commit(&mut self, transaction: Transaction) -> Result<(), SchedulerReject> {
+    fn commit(&mut self, transaction: Transaction, room: u64) -> Result<(), SchedulerReject> {
         let writes = transaction.writes;
         if !writes.is_sorted_by(|a, b| a.0 < b.0) {
             let why = String::from("its keys are not in ascending order");
@@ -161,8 +219,8 @@ impl SchedulerRecord {
             bytes = bytes.saturating_sub(size(key, self.entries.get(key)));
             bytes += size(key, value.as_ref());
         }
-        if bytes > STATE_BYTES_MAX {
-            return Err(SchedulerReject::Full(bytes));
+        if bytes > room {
+            return Err(SchedulerReject::Full { bytes, room });
         }
         self.bytes = bytes;
         for (key, value) in writes {
@@ -187,10 +245,19 @@ pub(super) fn apply(
 ) -> Result<(), SchedulerReject> {
     let current = records.get(name).map_or(0, |record| record.term.number);
     let is_full = records.len() >= SCHEDULERS_MAX;
+    let others = records.iter().filter(|(other, _)| *other != name);
+    let room = TOTAL_BYTES_MAX.saturating_sub(others.map(|(_, other)| other.charged()).sum());
     let stale = |term| Err(SchedulerReject::Term { term, current });
     match (change, records.get_mut(name)) {
-        (SchedulerChange::Write(part), Some(record)) if part.term == current => record.write(part),
+        (SchedulerChange::Write(part), Some(record)) if part.term == current => {
+            record.write(part, room)
+        }
         (SchedulerChange::Write(part), _) => stale(part.term),
+        (SchedulerChange::Remove(term), Some(_)) if *term == current => {
+            records.remove(name);
+            Ok(())
+        }
+        (SchedulerChange::Remove(term), _) => stale(*term),
         (SchedulerChange::Elect(term), _) if term.number != current + 1 => stale(term.number),
         (SchedulerChange::Elect(term), Some(record)) => {
             let before = &record.term.framework_id;
@@ -199,7 +266,7 @@ pub(super) fn apply(
             }
             record.term = term.clone();
             record.stored = 0;
-            record.staged.clear();
+            record.clear_staged();
             Ok(())
         }
         (SchedulerChange::Elect(_), None) if is_full => Err(SchedulerReject::TooMany),
@@ -210,6 +277,7 @@ pub(super) fn apply(
                 staged: Vec::new(),
                 entries: BTreeMap::new(),
                 bytes: 0,
+                staged_bytes: 0,
             };
             records.insert(String::from(name), record);
             Ok(())
@@ -229,6 +297,17 @@ pub(super) fn are_bounded(records: &SchedulerRecords) -> Result<(), String> {
             let counted = record.bytes;
             return Err(format!("{name} has {bytes} bytes, and counts {counted}"));
         }
+        let staged: u64 = record.staged.iter().map(|part| part.0.len() as u64).sum();
+        if staged != record.staged_bytes || staged > TRANSACTION_BYTES_MAX {
+            let counted = record.staged_bytes;
+            return Err(format!(
+                "{name} has staged {staged} bytes, and counts {counted}"
+            ));
+        }
+    }
+    let total: u64 = records.values().map(SchedulerRecord::charged).sum();
+    if total > TOTAL_BYTES_MAX {
+        return Err(format!("all replicated schedulers have {total} bytes"));
     }
     Ok(())
 }

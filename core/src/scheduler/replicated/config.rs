@@ -1,6 +1,8 @@
 //! The settings of one instance.
 
-use crate::message::replicated::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, STATE_BYTES_MAX};
+use crate::message::replicated::{
+    ADDRESS_BYTES_MAX, NAME_BYTES_MAX, STATE_BYTES_MAX, TOTAL_BYTES_MAX,
+};
 use crate::scheduler::{self, ConfigError};
 use alloc::format;
 use alloc::string::String;
@@ -23,6 +25,8 @@ pub struct Config {
     /// From this size of the stored state on, requests that add to it are rejected. It is below the
     /// masters' limit, so that there is room for the states of tasks and for deletions.
     pub state_bytes_max: u64,
+    /// The same for the stored states of all schedulers together.
+    pub total_bytes_max: u64,
 }
 
 impl Config {
@@ -42,7 +46,8 @@ impl Config {
             },
             waiting_max: 1 << 19,
             unconfirmed_bytes_max: 48 << 20,
-            state_bytes_max: STATE_BYTES_MAX / 4 * 3,
+            state_bytes_max: STATE_BYTES_MAX / 2,
+            total_bytes_max: TOTAL_BYTES_MAX / 3 * 2,
         }
     }
 

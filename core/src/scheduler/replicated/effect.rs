@@ -82,9 +82,10 @@ pub enum Failure {
     /// The request would add to a stored state that has reached its limit. Nothing was changed.
     #[error("the stored state has {bytes} bytes, and the limit is {limit}: delete something first")]
     Full {
-        /// The size of all keys and values.
+        /// What the entries count against the limit.
         bytes: u64,
-        /// From this size on, requests that add to the state are rejected.
+        /// From this size on, requests that add to the state are rejected. It is lower while other
+        /// schedulers use much of the masters' store.
         limit: u64,
     },
 }

@@ -25,6 +25,8 @@ pub(super) struct Leader<L: Replicated> {
     /// Answers without writes, which first wait for the answer to the ping with this number.
     after_ping: VecDeque<(u64, Reach, EffectOf<L>)>,
     stored_bytes: u64,
+    /// What the other schedulers have stored, as of the last answer to a ping.
+    other_bytes: u64,
 }
 
 impl<L: Replicated> Leader<L> {
@@ -35,6 +37,7 @@ impl<L: Replicated> Leader<L> {
             after_writes: Parked::default(),
             after_ping: VecDeque::new(),
             stored_bytes,
+            other_bytes: 0,
         }
     }
 
@@ -70,7 +73,8 @@ impl<L: Replicated> Leader<L> {
         if is_congested || self.waiting() >= config.waiting_max {
             return Err(Failure::Busy);
         }
-        let limit = config.state_bytes_max;
+        let left = config.total_bytes_max.saturating_sub(self.other_bytes);
+        let limit = config.state_bytes_max.min(left);
         let bytes = self.stored_bytes + unconfirmed as u64;
         if bytes >= limit && request.is_some_and(L::grows_state) {
             return Err(Failure::Full { bytes, limit });
@@ -118,7 +122,8 @@ impl<L: Replicated> Leader<L> {
         self.after_ping.push_back((number, reach, effect));
     }
 
-    pub(super) fn on_pong(&mut self, number: u64, cx: &mut Context<'_, L>) {
+    pub(super) fn on_pong(&mut self, number: u64, other_bytes: u64, cx: &mut Context<'_, L>) {
+        self.other_bytes = other_bytes;
         let answered = self
             .after_ping
             .partition_point(|(ping, ..)| *ping <= number);

@@ -19,7 +19,8 @@
 //!
 //! # Upgrades
 //! Masters with a [wire version](crate::wire::VERSION) below 5 cannot read these records of the
-//! registry. Upgrade all masters before the first replicated scheduler is started.
+//! registry. They do not skip them: they stop at the first such record or snapshot, and report that
+//! a newer release wrote it. Upgrade all masters before the first replicated scheduler is started.
 
 mod config;
 mod effect;

@@ -147,7 +147,7 @@ impl Session {
         {
             return None;
         }
-        if let Some(ToInstance::Pong { number }) = message {
+        if let Some(ToInstance::Pong { number, .. }) = message {
             self.pings.on_pong(number);
         }
         if is_current && !is_reply {

@@ -1,7 +1,9 @@
 //! Groups the writes of steps into transactions, and tracks their parts until they are stored.
 
 use crate::durable::WriteSequence;
-use crate::message::replicated::{PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, Transaction, Value};
+use crate::message::replicated::{
+    PART_BYTES_MAX, PARTS_IN_FLIGHT_MAX, Part, TRANSACTION_BYTES_MAX, Transaction, Value, cost,
+};
 use crate::wire;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -10,6 +12,19 @@ use alloc::sync::Arc;
 /// A transaction is sealed while fewer parts than this are unconfirmed. The masters store one batch
 /// at a time, so a second transaction keeps them busy, and more would only be smaller.
 const SEAL_BELOW_PARTS: usize = 2;
+
+/// No step joins a transaction of this cost, so only a very large step exceeds the masters' limits
+/// for one transaction.
+const SEAL_FROM_BYTES: usize = (TRANSACTION_BYTES_MAX / 8) as usize;
+
+/// What the last part of a transaction completes.
+#[derive(Clone, Copy, Debug)]
+struct Sealed {
+    /// The sequence number of the last step.
+    through: WriteSequence,
+    /// The cost of the writes.
+    bytes: usize,
+}
 
 /// The writes of one term that are not stored yet.
 #[derive(Clone, Debug)]
@@ -20,8 +35,8 @@ pub struct Writer {
     /// The sequence number of the last step in `open`.
     open_through: WriteSequence,
     open_bytes: usize,
-    /// Unconfirmed parts. The last part of a transaction has the number of its last step.
-    parts: VecDeque<(Part, Option<WriteSequence>)>,
+    /// Unconfirmed parts.
+    parts: VecDeque<(Part, Option<Sealed>)>,
     parts_bytes: usize,
     /// The number of the last stored part.
     stored: u64,
@@ -47,7 +62,7 @@ impl Writer {
         self.term
     }
 
-    /// The size of all writes that are not stored yet.
+    /// The cost of all writes that are not stored yet.
     pub(super) const fn bytes(&self) -> usize {
         self.open_bytes + self.parts_bytes
     }
@@ -71,12 +86,15 @@ impl Writer {
         sequence: WriteSequence,
         writes: BTreeMap<String, Option<Arc<[u8]>>>,
     ) {
-        let size = |value: &Option<Arc<[u8]>>| value.as_ref().map_or(0, |value| value.len());
+        if self.open_bytes >= SEAL_FROM_BYTES {
+            self.seal();
+        }
         for (key, value) in writes {
-            let key_bytes = key.len();
-            self.open_bytes += key_bytes + size(&value);
+            let size = |value: Option<&Arc<[u8]>>| value.map_or(0, |value| value.len());
+            let fixed = cost(&key, &[]) as usize;
+            self.open_bytes += fixed + size(value.as_ref());
             if let Some(replaced) = self.open.insert(key, value) {
-                self.open_bytes -= key_bytes + size(&replaced);
+                self.open_bytes -= fixed + size(replaced.as_ref());
             }
         }
         self.open_through = sequence;
@@ -99,8 +117,8 @@ impl Writer {
         let writes = core::mem::take(&mut self.open).into_iter();
         let writes = writes.map(|(key, value)| (key, value.map(Value))).collect();
         let encoded = wire::encode(&Transaction { writes });
-        self.open_bytes = 0;
-        self.parts_bytes += encoded.len();
+        let (through, bytes) = (self.open_through, core::mem::take(&mut self.open_bytes));
+        self.parts_bytes += bytes;
         let mut pieces = encoded.chunks(PART_BYTES_MAX).peekable();
         while let Some(piece) = pieces.next() {
             let is_last = pieces.peek().is_none();
@@ -110,7 +128,7 @@ impl Writer {
                 bytes: Arc::from(piece),
                 is_last,
             };
-            let completes = is_last.then_some(self.open_through);
+            let completes = is_last.then_some(Sealed { through, bytes });
             self.parts.push_back((part, completes));
         }
     }
@@ -122,9 +140,11 @@ impl Writer {
             && let Some((part, completes)) = self.parts.pop_front()
         {
             self.stored = part.number;
-            self.parts_bytes -= part.bytes.len();
             self.sent = self.sent.saturating_sub(1);
-            completed = completes.or(completed);
+            if let Some(sealed) = completes {
+                self.parts_bytes -= sealed.bytes;
+                completed = Some(sealed.through);
+            }
         }
         completed
     }

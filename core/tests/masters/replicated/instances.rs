@@ -141,7 +141,7 @@ fn at_the_limits_requests_are_rejected_and_deletions_still_work() {
     bench.request(0, 1, entries("a", 1, 2_000));
     assert_eq!(bench.ask(0, entries("b", 1, 1)), Err(Failure::Busy));
     bench.run_until(|bench| bench.instances[0].node.is_stored());
-    let (bytes, limit) = (2_003, 1_000);
+    let (bytes, limit) = (2_131, 1_000);
     assert_eq!(
         bench.ask(0, entries("b", 1, 1)),
         Err(Failure::Full { bytes, limit })

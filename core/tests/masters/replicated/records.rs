@@ -86,7 +86,7 @@ fn staged_parts_survive_a_snapshot_and_repeated_parts_do_nothing() {
         part.apply(&mut registry).unwrap();
     }
     assert_eq!(keys(&registry), ["a", "b"]);
-    assert_eq!(registry.schedulers()["table"].bytes(), 4);
+    assert_eq!(registry.schedulers()["table"].bytes(), 2 * (128 + 2));
 }
 
 #[test]

@@ -84,6 +84,7 @@ pub fn describe(request: &Request) -> String {
         Request::DeactivateAgent { agent_id } => format!("Deactivated agent {agent_id}."),
         Request::ReactivateAgent { agent_id } => format!("Reactivated agent {agent_id}."),
         Request::Teardown { framework_id } => format!("Ended framework {framework_id}."),
+        Request::RemoveScheduler { name, .. } => format!("Deleted the state of scheduler {name}."),
         Request::Operate {
             agent_id,
             operation,

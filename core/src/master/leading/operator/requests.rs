@@ -9,9 +9,10 @@ use super::super::frameworks::Asker;
 use super::super::operations::OperateError;
 use super::super::out::Out;
 use super::weights;
-use crate::ids::AgentId;
+use crate::ids::{AgentId, FrameworkId};
 use crate::message::operator::{Answer, Refusal, Request, RequestId};
-use crate::registry::{self, Operation, Refused};
+use crate::registry::{self, Operation, Refused, SchedulerChange};
+use alloc::format;
 use alloc::string::ToString;
 
 /// What happens to a request right away.
@@ -68,6 +69,10 @@ impl Leading {
             Request::UpdateMaintenanceSchedule { windows } => self.check_schedule(windows)?,
             Request::StartMaintenance { machines } => self.check_start(machines)?,
             Request::StopMaintenance { machines } => self.check_stop(machines)?,
+            Request::RemoveScheduler { name, term } => Operation::ChangeScheduler {
+                name: name.clone(),
+                change: SchedulerChange::Remove(*term),
+            },
             Request::Teardown { framework_id } => {
                 if self.frameworks.find(framework_id).is_none() {
                     let why = "No framework found with specified ID";
@@ -104,6 +109,19 @@ impl Leading {
         Ok(Course::Begun)
     }
 
+    /// Fails if the framework has not ended, or if an agent may still report tasks of it.
+    pub(in crate::master) fn refuse_in_use(&self, id: &FrameworkId) -> Result<(), Refusal> {
+        if self.frameworks.find(id).is_some() {
+            let why = format!("its framework has not ended: run `tepui teardown {id}` first");
+            return Err(Refusal::Conflict(why));
+        }
+        if self.agents.any_in_transition() {
+            let why = "the master waits for agents that may have tasks of it: try again later";
+            return Err(Refusal::Busy(why.into()));
+        }
+        Ok(())
+    }
+
     /// Handles an operation that concerns no agent and is durable now.
     pub(in super::super) fn on_operator_stored(
         &mut self,
@@ -117,6 +135,7 @@ impl Leading {
             Operation::UpdateSchedule { .. } => self.on_schedule_updated(out),
             Operation::StartMaintenance { .. } => self.on_machines_down(out),
             Operation::StopMaintenance { .. } => self.on_schedule_updated(out),
+            Operation::ChangeScheduler { .. } => {}
             other => unreachable!("{} is about an agent", other.name()),
         }
         self.finish(Ok(Answer::Done), out);

@@ -2,7 +2,7 @@
 
 use super::{ReplicatedNode, Role};
 use crate::ids::FrameworkId;
-use crate::message::replicated::{STATE_BYTES_MAX, ToInstance, Value};
+use crate::message::replicated::{STATE_BYTES_MAX, ToInstance, Value, cost};
 use crate::scheduler::replicated::leader::Leader;
 use crate::scheduler::replicated::{Context, Effect, Entries, Notice, Replicated};
 use alloc::boxed::Box;
@@ -33,9 +33,12 @@ impl<L: Replicated> ReplicatedNode<L> {
             } => self.on_lead(term, framework_id, stored, cx),
             ToInstance::Entries { entries, is_last } => self.on_entries(entries, is_last, cx),
             ToInstance::Stored { through, bytes } => self.on_stored(through, Some(bytes), cx),
-            ToInstance::Pong { number } => {
+            ToInstance::Pong {
+                number,
+                other_bytes,
+            } => {
                 if let (Role::Leading(leader), true) = (&mut self.role, self.session.holds_term()) {
-                    leader.on_pong(number, cx);
+                    leader.on_pong(number, other_bytes, cx);
                 }
             }
             ToInstance::Dismissed { why } => self.resign(&why, cx),
@@ -86,8 +89,8 @@ impl<L: Replicated> ReplicatedNode<L> {
                 return self.session.fail(message, cx.now);
             }
         };
-        let sizes = entries.iter().map(|(key, value)| key.len() + value.len());
-        let (bytes, entries) = (sizes.sum::<usize>() as u64, entries.len() as u64);
+        let sizes = entries.iter().map(|(key, value)| cost(key, value));
+        let (bytes, entries) = (sizes.sum(), entries.len() as u64);
         self.role = Role::Leading(Box::new(Leader::new(logic, term, bytes)));
         cx.push(Effect::Notice(Notice::Leading {
             term,
