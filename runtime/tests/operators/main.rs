@@ -67,7 +67,11 @@ fn any_master_shows_the_cluster_and_steers_it() {
         starts || why.contains("have not answered their offers"),
         "{why}"
     );
-    assert!(cluster.says(other, &["check"]).starts_with("TEPUI OK"));
+    // On a loaded host, a master can miss a heartbeat.
+    until("the check passes", || {
+        let check = cluster.run(other, &["check"]);
+        (check.status.success() && check.stdout.starts_with(b"TEPUI OK")).then_some(())
+    });
 
     // Without a terminal, nothing is changed unless `--yes` is given.
     assert_eq!(

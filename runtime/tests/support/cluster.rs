@@ -15,7 +15,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Waits until the agent is in use.
+    /// Waits until the agent is in use, and the leader shows that all masters answer.
     pub fn start() -> Cluster {
         let ports = free_ports(4);
         let addresses = ports[..3].iter().map(|port| format!("127.0.0.1:{port}"));
@@ -36,6 +36,10 @@ impl Cluster {
         until("the agent is in use", || {
             let agents = cluster.get(0, "/tepui/v1/agents")?;
             (agents["items"][0]["state"] == "in_use").then_some(())
+        });
+        // Two masters are enough to admit the agent. The third may not have started yet.
+        until("all masters answer", || {
+            (cluster.get(0, "/tepui/v1/masters")?["may_fail"] == 1).then_some(())
         });
         cluster
     }
