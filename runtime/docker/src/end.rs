@@ -1,7 +1,10 @@
 //! How a container ended.
 
 use crate::engine::Engine;
+use crate::error::Error;
+use crate::output::parse_time;
 use crate::running::{State, is_running};
+use crate::witness::{SUBSTITUTES, has_event, is_timely};
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -13,8 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How a container ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The exit code, or 128 + signal. `None` if the engine did not report it: the task has then
-    /// failed.
+    /// The exit code, or 128 + signal. `None` if it is not certain: the task has then failed.
     pub status: Option<i32>,
     /// Whether the container failed because it reached its memory limit. Mesos' reason for the
     /// task's status is then `REASON_CONTAINER_LIMITATION_MEMORY`.
@@ -25,14 +27,18 @@ pub struct End {
 
 impl End {
     /// Requests the exit status of a container whose process is gone. The engine may report it
-    /// later than the kernel, and sometimes never does.
-    pub(crate) async fn of(engine: &Engine, state: &State) -> End {
+    /// later than the kernel, and sometimes never does. `seen` is the result of
+    /// [`last_seen`](crate::witness::last_seen).
+    pub(crate) async fn of(engine: &Engine, state: &State, seen: Option<i64>) -> End {
         let deadline = Instant::now() + engine.timeouts().end;
         let mut pause = PAUSE_MIN;
         loop {
             let reason = match engine.inspect(&state.name).await {
                 Ok(inspected) if !is_running(&inspected) => {
-                    return End::new(&inspected, state.memory_max_bytes);
+                    match End::confirmed(engine, state, &inspected, seen).await {
+                        Ok(end) => return end,
+                        Err(error) => error.to_string(),
+                    }
                 }
                 Ok(_) => String::from("Docker Engine still reports it as running"),
                 Err(error) if error.is_missing() => return End::unknown("it was removed"),
@@ -44,6 +50,27 @@ impl End {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    /// The end that the engine reports, unless the engine may have made up the status.
+    async fn confirmed(
+        engine: &Engine,
+        state: &State,
+        inspected: &ContainerInspectResponse,
+        seen: Option<i64>,
+    ) -> Result<End, Error> {
+        let end = End::new(inspected, state.memory_max_bytes);
+        let Some(status) = end.status.filter(|status| SUBSTITUTES.contains(status)) else {
+            return Ok(end);
+        };
+        let finished = inspected.state.as_ref();
+        let finished = finished.and_then(|state| parse_time(state.finished_at.as_deref()?));
+        let is_real = finished.is_some_and(|finished| is_timely(engine, finished, seen))
+            || has_event(engine, &state.id, status).await?;
+        Ok(match is_real {
+            true => end,
+            false => End::unknown("Docker Engine may have lost it in a restart"),
+        })
     }
 
     /// The end of a container whose exit status is not known, for this reason.

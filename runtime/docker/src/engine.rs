@@ -3,6 +3,7 @@
 
 use crate::error::Error;
 use crate::health::{self, Health};
+use crate::witness::{Lines, keep_line};
 use bollard::errors::Error as ClientError;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::RemoveContainerOptions;
@@ -67,9 +68,10 @@ struct Shared {
     requests: Semaphore,
     pulls: Semaphore,
     health: watch::Receiver<Health>,
+    lines: Lines,
     /// Requests a health check before it is due.
     doubt: Arc<Notify>,
-    /// Checks the engine's health.
+    /// Checks the engine's health, and keeps the line to it.
     watcher: OnceLock<AbortHandle>,
 }
 
@@ -101,6 +103,8 @@ impl Engine {
     pub fn connect_with(socket: &Path, owner: &str, timeouts: Timeouts) -> Engine {
         let (report, health) = watch::channel(Err(String::from("Docker Engine was not asked yet")));
         let doubt = Arc::new(Notify::new());
+        let (report_line, lines) = watch::channel(None);
+        let keeping = keep_line(socket.to_owned(), health.clone(), report_line);
         let shared = Arc::new(Shared {
             socket: socket.to_owned(),
             owner: owner.to_owned(),
@@ -109,12 +113,15 @@ impl Engine {
             requests: Semaphore::new(REQUESTS_MAX),
             pulls: Semaphore::new(PULLS_MAX),
             health,
+            lines,
             doubt: Arc::clone(&doubt),
             watcher: OnceLock::new(),
         });
         let weak = Arc::downgrade(&shared);
         let upgrade = move || weak.upgrade().map(|shared| Engine { shared });
-        let watching = tokio::spawn(health::watch(upgrade, report, doubt));
+        let watching = tokio::spawn(async move {
+            tokio::join!(health::watch(upgrade, report, doubt), keeping);
+        });
         let _ = shared.watcher.set(watching.abort_handle());
         Engine { shared }
     }
@@ -129,6 +136,10 @@ impl Engine {
     #[must_use]
     pub fn health(&self) -> watch::Receiver<Health> {
         self.shared.health.clone()
+    }
+
+    pub(crate) fn lines(&self) -> Lines {
+        self.shared.lines.clone()
     }
 
     pub(crate) fn socket(&self) -> &Path {

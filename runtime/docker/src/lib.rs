@@ -54,6 +54,7 @@ mod start;
 mod statistics;
 mod upgrade;
 mod visit;
+mod witness;
 mod written;
 
 pub use container::{Container, Resources, Rules, SANDBOX, Task};

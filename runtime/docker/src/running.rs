@@ -5,7 +5,7 @@ use crate::engine::Engine;
 use crate::error::Error;
 use crate::output::{Output, Pieces};
 use crate::process::Process;
-use crate::written;
+use crate::{witness, written};
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::KillContainerOptions;
 use rustix::process::Signal;
@@ -100,8 +100,12 @@ impl Running {
                 }
             };
             let ending = async {
+                let seen = match &state.process {
+                    Some(process) => witness::last_seen(process, engine.lines()).await,
+                    None => None,
+                };
                 state.ended(&engine).await;
-                End::of(&engine, &state).await
+                End::of(&engine, &state, seen).await
             };
             let (end, ()) = tokio::join!(ending, writing);
             // All receivers may be gone.

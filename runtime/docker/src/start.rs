@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::output::{Output, Pieces, Sandbox, attach};
 use crate::pins::Pins;
 use crate::running::Running;
-use bollard::models::ContainerCreateBody;
+use bollard::models::{ContainerCreateBody, ContainerStateStatusEnum};
 use bollard::query_parameters::CreateContainerOptions;
 use std::fs;
 use tokio::net::UnixStream;
@@ -20,6 +20,8 @@ const INSPECTIONS_MAX: usize = 3;
 impl Engine {
     /// Starts a container, whose image must be on this host. Its output is written to the sandbox
     /// from the first byte on.
+    ///
+    /// If a former agent has started this container, it is taken over as by [`Engine::resume`].
     ///
     /// If the caller stops waiting, or if the start fails, the container is removed.
     ///
@@ -92,6 +94,12 @@ impl Engine {
         let created = match self.create(&name, body.clone()).await {
             // An agent that died while it started this container has left it.
             Err(error) if error.is_conflict() && self.is_own(&name).await => {
+                let state = self.inspect(&name).await?.state.unwrap_or_default();
+                // Its program has begun, and must not run twice.
+                if state.status != Some(ContainerStateStatusEnum::CREATED) {
+                    let output = Output::open(sandbox, true).await?;
+                    return self.observe(&name, output, None).await;
+                }
                 self.remove_named(&name).await?;
                 self.create(&name, body).await
             }

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The folders of the host with the changes to a container's image, and with the unnamed volumes
-/// that the image declares. `pid` is the container's first process, if this agent can see it.
+/// that the image declares. The files that the engine mounts in `/etc` are among them. `pid` is the
+/// container's first process, if this agent can see it.
 pub(crate) fn folders(inspected: &ContainerInspectResponse, pid: Option<i64>) -> Vec<PathBuf> {
     let host = inspected.host_config.iter();
     let requested = host.flat_map(|host| host.mounts.iter().flatten());
@@ -23,7 +24,14 @@ pub(crate) fn folders(inspected: &ContainerInspectResponse, pid: Option<i64>) ->
         let driver = serde_json::to_value(&inspected.graph_driver).ok()?;
         driver["Data"]["UpperDir"].as_str().map(PathBuf::from)
     };
-    unnamed.chain(reported().or(changes)).collect()
+    let etc = [
+        &inspected.hosts_path,
+        &inspected.hostname_path,
+        &inspected.resolv_conf_path,
+    ];
+    let etc = etc.into_iter().flatten().filter(|path| !path.is_empty());
+    let folders = unnamed.chain(reported().or(changes));
+    folders.chain(etc.map(PathBuf::from)).collect()
 }
 
 /// The writable layer of the root file system in a table of mounts.
@@ -41,11 +49,12 @@ mod tests {
     #[test]
     fn changes_and_unnamed_volumes_count() {
         let text = r#"{"GraphDriver": {"Name": "overlay2", "Data": {"UpperDir": "/diff"}},
+            "HostsPath": "/hosts", "HostnamePath": "",
             "HostConfig": {"Mounts": [{"Source": "db"}, {"Source": "/sandbox"}]},
             "Mounts": [{"Name": "db", "Source": "/v/db"}, {"Name": "0f", "Source": "/v/0f"},
                 {"Source": "/sandbox"}]}"#;
         let found = folders(&serde_json::from_str(text).unwrap(), None);
-        assert_eq!(found, ["/v/0f", "/diff"].map(PathBuf::from));
+        assert_eq!(found, ["/v/0f", "/diff", "/hosts"].map(PathBuf::from));
         let table = "9 8 0:5 / / rw - overlay overlay rw,lowerdir=/l,upperdir=/u,workdir=/w\n";
         assert_eq!(changes(table), Some(PathBuf::from("/u")));
     }

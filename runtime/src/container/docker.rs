@@ -3,6 +3,7 @@
 //! The engine's containers survive the agent's restarts. As far as the rest of the agent is
 //! concerned, such a container is the tree of its first process, which another process has started.
 
+mod removal;
 mod substitute;
 mod visit;
 
@@ -19,7 +20,7 @@ use super::share::Share;
 use super::stop::Stop;
 use super::volumes;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,14 +31,11 @@ use tepui_docker::{
     Container, End, Engine, Error, Logins, Rules, Running, Sandbox, Task, remove_pins,
 };
 use tepui_mesos::v1::{self, container_info, volume};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// How often and how long a restarted agent tries to reach the engine for each container.
 const RESUME_TRIES: usize = 60;
 const RESUME_PAUSE: Duration = Duration::from_secs(1);
-
-/// How often containers are removed that the agent does not know.
-const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How long the end of a task is held back for its exit status and its last output, if it was
 /// stopped while the engine did not answer.
@@ -55,6 +53,11 @@ pub struct Docker {
     records: PathBuf,
     /// The containers that are still in the engine.
     running: Mutex<BTreeMap<String, Running>>,
+    /// The containers that this agent has requested from the engine. After a request has failed,
+    /// the engine may have the container nevertheless.
+    requested: Mutex<BTreeSet<String>>,
+    /// Requests a search for containers that the agent does not know.
+    search: Notify,
 }
 
 /// Whether a description is for Docker Engine.
@@ -81,6 +84,8 @@ impl Docker {
             volumes,
             records,
             running: Mutex::default(),
+            requested: Mutex::default(),
+            search: Notify::new(),
         }
     }
 
@@ -94,6 +99,11 @@ impl Docker {
         connected
             .map(drop)
             .map_err(|error| format!("{socket}: {error}"))
+    }
+
+    /// Whether an agent came so far with this container that it may have been started.
+    fn may_have_started(&self, id: &str) -> bool {
+        self.records.join(id).exists()
     }
 
     fn sandbox(&self, id: &str, folder: &Path) -> Sandbox {
@@ -111,8 +121,12 @@ impl Containers {
     ///
     /// # Errors
     /// When the description asks for something that only the engine can do.
-    pub(super) fn without_engine(&self, kind: &Kind) -> Result<Option<Kind>, String> {
+    pub(super) fn without_engine(&self, id: &str, kind: &Kind) -> Result<Option<Kind>, String> {
         let docker = self.settings().docker.as_ref();
+        // The engine's container goes on while the engine is away. The task must not run twice.
+        if docker.is_some_and(|docker| docker.may_have_started(id)) {
+            return Ok(None);
+        }
         let unused = || Err(String::from("--containerizers does not name it"));
         let Err(why) = docker.map_or_else(unused, |docker| docker.reach()) else {
             return Ok(None);
@@ -129,16 +143,21 @@ impl Containers {
         &self,
         launch: &Arc<ContainerLaunch>,
         task: &Arc<TaskInfo>,
-        kind: Kind,
+        mut kind: Kind,
         stop: &Stop,
     ) -> Result<TaskContainer, String> {
         let docker = self.settings().docker.clone();
         let docker = docker.ok_or("this agent does not use Docker Engine")?;
+        let id = launch.container_id.as_str();
+        if docker.may_have_started(id) {
+            // A former agent has fetched the files, and the program may be using them.
+            kind.uris.clear();
+        }
         let (containers, own, own_task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
         let starting = stop.clone();
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
         let (container, folder) = self.in_turn(true, stop, describe).await?;
-        let id = launch.container_id.as_str();
+        docker.requested.lock().insert(id.to_owned());
         let start = async {
             let pull = docker.engine.pull(&container, &docker.logins);
             let progress = pull.progress();
@@ -174,11 +193,11 @@ impl Containers {
     ) -> Result<(Container, PathBuf), String> {
         let settings = self.settings();
         let mut info = kind.container.clone().unwrap_or_default();
-        check(&info, &settings.host_paths)?;
+        check(&info)?;
+        let mut host_paths = allowed_folders(&info, &settings.host_paths)?;
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
-        let mut host_paths: Vec<PathBuf> = settings.host_paths.iter().map(HostPath::path).collect();
         let work_dir = settings.work_dir.root();
         for found in volumes::find(work_dir, &task.resources, &prepared.user)? {
             info.volumes.push(v1::Volume {
@@ -303,52 +322,10 @@ impl Containers {
         docker.running.lock().insert(id.to_owned(), running.clone());
         Ok(follow(id, file, running))
     }
-
-    /// Removes a task's container from the engine, in the background. It ends if it still runs.
-    pub(super) fn remove_docker(&self, id: &str) {
-        let docker = self.settings().docker.as_ref();
-        let running = docker.and_then(|docker| docker.running.lock().remove(id));
-        let Some(running) = running else {
-            return;
-        };
-        tokio::spawn(async move {
-            if let Err(error) = running.remove().await {
-                tracing::warn!("a container of Docker Engine is left for later: {error}");
-            }
-        });
-    }
-
-    /// Removes containers from the engine that the agent does not know: those of former agents, and
-    /// those that could not be removed before. Never returns.
-    pub async fn remove_docker_orphans(self) {
-        let Some(docker) = self.settings().docker.clone() else {
-            return;
-        };
-        let known = || {
-            let ids = self.table().ids();
-            ids.iter().map(ToString::to_string).collect()
-        };
-        loop {
-            // The engine may start later than the agent.
-            if !docker.engine.is_healthy() {
-                tokio::time::sleep(RESUME_PAUSE).await;
-                continue;
-            }
-            match docker.engine.remove_orphans(known).await {
-                Ok(removed) if removed.is_empty() => {}
-                Ok(removed) => tracing::info!(?removed, "removed old containers"),
-                Err(error) => tracing::warn!("{error}"),
-            }
-            // Containers that end while the engine is away are removed as soon as it is back.
-            let mut health = docker.engine.health();
-            let is_away = async { health.wait_for(Result::is_err).await.is_ok() };
-            let _ = tokio::time::timeout(ORPHANS_INTERVAL, is_away).await;
-        }
-    }
 }
 
 /// What Docker Engine cannot do, although the description asks for it. Mesos ignores these fields.
-fn check(info: &v1::ContainerInfo, host_paths: &[HostPath]) -> Result<(), String> {
+fn check(info: &v1::ContainerInfo) -> Result<(), String> {
     let unsupported = [
         ("linux_info", info.linux_info.is_some()),
         ("rlimit_info", info.rlimit_info.is_some()),
@@ -359,21 +336,20 @@ fn check(info: &v1::ContainerInfo, host_paths: &[HostPath]) -> Result<(), String
             "container.{field}: Docker Engine does not know it, use the parameters of 'docker'"
         ));
     }
-    let writes = |volume: &&v1::Volume| volume.mode != Some(volume::Mode::Ro);
-    for volume in info.volumes.iter().filter(writes) {
+    Ok(())
+}
+
+/// The allowed folders around the host paths of a container's volumes.
+fn allowed_folders(info: &v1::ContainerInfo, rules: &[HostPath]) -> Result<Vec<PathBuf>, String> {
+    let folders = info.volumes.iter().filter_map(|volume| {
         let source = volume.source.as_ref();
         let of_source = source.and_then(|source| source.host_path.as_ref()?.path.as_deref());
         let path = volume.host_path.as_deref().or(of_source);
-        let path = path.filter(|path| path.starts_with('/'));
-        if let Some(path) = path
-            && allow(host_paths, path)?.read_only
-        {
-            return Err(format!(
-                "tasks may only read the host path '{path}': use the mode RO"
-            ));
-        }
-    }
-    Ok(())
+        let path = path.filter(|path| path.starts_with('/'))?;
+        let allowed = allow(rules, path, volume.mode != Some(volume::Mode::Ro));
+        Some(allowed.map(|allowed| allowed.within))
+    });
+    folders.collect()
 }
 
 fn resources(containers: &Containers, share: &Share) -> tepui_docker::Resources {
@@ -409,6 +385,7 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
         docker: Some(running.clone()),
         ended,
     };
+    let id = id.to_owned();
     tokio::spawn(async move {
         let unreported = async {
             running.stopped_without_engine().await;
@@ -418,6 +395,9 @@ fn follow(id: &str, file: &PidFile, running: Running) -> TaskContainer {
             over = running.wait() => over,
             () = unreported => End::unknown("Docker Engine does not answer"),
         };
+        if over.status.is_none() {
+            tracing::warn!(container_id = id, "{}", over.message);
+        }
         let limit = over
             .out_of_memory
             .then(|| Termination::new(Reason::ContainerLimitationMemory, over.message));

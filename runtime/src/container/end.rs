@@ -18,6 +18,10 @@ use tokio::sync::oneshot;
 const KILL_LOOKS: usize = 50;
 const KILL_PAUSE: Duration = Duration::from_millis(2);
 
+/// How long a container runs before its memory is watched. The kernel's watches cost more than many
+/// short programs do. The limit holds from the start, and an earlier kill is still found.
+const WATCH_DELAY: Duration = Duration::from_millis(100);
+
 /// What is known about a container's first process.
 #[derive(Debug)]
 pub(super) enum Watched {
@@ -53,11 +57,16 @@ impl Containers {
     ) -> Ended {
         let is_child = matches!(watched, Watched::Child(_));
         let groups: Vec<&Group> = tree.group.iter().chain(outer).collect();
-        self.pressures().watch(id, tree.group.as_ref());
+        self.pressures().add(id, tree.group.as_ref());
+        let runs_out = async {
+            tokio::time::sleep(WATCH_DELAY).await;
+            self.pressures().watch(id);
+            out_of_memory(&groups).await;
+        };
         let mut exit = std::pin::pin!(exit(watched));
         let status = tokio::select! {
             status = &mut exit => status,
-            () = out_of_memory(&groups) => {
+            () = runs_out => {
                 // The kernel may have ended only one process. The others must not go on without it.
                 // As in Mesos, this includes the containers that share the limit.
                 if let Some(outer) = outer.filter(|outer| outer.limitation().is_some()) {

@@ -1,4 +1,8 @@
-//! Which folders of the host tasks may mount.
+//! Which folders of the host tasks may mount, in the agent's own containers and in Docker Engine.
+//!
+//! Rules are compared with the text of a path. That is only safe if the path has no link that a
+//! task could have made. So a path is split where the operator's part ends, and both launchers
+//! refuse links in the rest.
 
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
@@ -8,14 +12,6 @@ use std::str::FromStr;
 pub struct HostPath {
     path: PathBuf,
     read_only: bool,
-}
-
-impl HostPath {
-    /// The path.
-    #[must_use]
-    pub fn path(&self) -> PathBuf {
-        self.path.clone()
-    }
 }
 
 impl FromStr for HostPath {
@@ -41,37 +37,46 @@ impl FromStr for HostPath {
 /// A path that a task may mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
-    /// The allowed folder around it, which links cannot leave.
+    /// An allowed folder around it that no task can replace. Links in its own path are followed.
     pub(super) within: PathBuf,
-    /// The rest of the path.
+    /// The rest of the path, in which links must be refused.
     pub(super) path: PathBuf,
-    pub(super) read_only: bool,
 }
 
 /// Finds the rule that allows `path`: the one for the innermost folder.
 ///
 /// # Errors
-/// When there is none.
-pub(super) fn allow(rules: &[HostPath], path: &str) -> Result<Allowed, String> {
+/// When there is none, or when the volume `is_written` and tasks may only read there.
+pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<Allowed, String> {
     let wanted = Path::new(path);
     if !is_plain(wanted) {
         return Err(format!("host path '{path}' must be absolute, without '..'"));
     }
     let around = rules.iter().filter(|rule| wanted.starts_with(&rule.path));
-    let rule = around.max_by_key(|rule| rule.path.components().count());
+    let depth = |rule: &&HostPath| rule.path.components().count();
+    // Tasks can replace all folders within a writable one, also those that other rules name.
+    let writable = around
+        .clone()
+        .filter(|rule| !rule.read_only)
+        .min_by_key(depth);
+    let rule = around.max_by_key(depth);
     let rule = rule.ok_or_else(|| {
         format!(
             "tasks may not mount the host path '{path}': allow it with --host_path_volumes={path}"
         )
     })?;
-    let rest = wanted.strip_prefix(&rule.path).unwrap_or(wanted);
+    let start = writable.unwrap_or(rule);
+    let rest = wanted.strip_prefix(&start.path).unwrap_or(wanted);
     // The folder may contain one that tasks may only read.
     let mut within = rules.iter().filter(|rule| rule.path.starts_with(wanted));
-    let read_only = rule.read_only || within.any(|rule| rule.read_only);
+    if is_written && (rule.read_only || within.any(|rule| rule.read_only)) {
+        return Err(format!(
+            "tasks may only read the host path '{path}': use the mode RO"
+        ));
+    }
     Ok(Allowed {
-        within: rule.path.clone(),
+        within: start.path.clone(),
         path: Path::new("/").join(rest),
-        read_only,
     })
 }
 
@@ -86,12 +91,19 @@ mod tests {
 
     #[test]
     fn the_innermost_rule_counts() {
-        let rules = ["/data", "/data/old:ro", "/etc/hosts:ro"];
+        let rules = [
+            "/data",
+            "/data/old:ro",
+            "/etc/hosts:ro",
+            "/usr:ro",
+            "/usr/tmp",
+        ];
         let rules = rules.map(|rule| rule.parse().unwrap());
         let found = |path: &str| {
-            let found = allow(&rules, path).ok()?;
+            let found = allow(&rules, path, false).ok()?;
+            let read_only = allow(&rules, path, true).is_err();
             let text = |path: PathBuf| path.display().to_string();
-            Some((text(found.within), text(found.path), found.read_only))
+            Some((text(found.within), text(found.path), read_only))
         };
         let allowed = |within: &str, path: &str, read_only| {
             Some((within.to_owned(), path.to_owned(), read_only))
@@ -99,8 +111,9 @@ mod tests {
         assert_eq!(found("/data"), allowed("/data", "/", true));
         assert_eq!(found("/data/a"), allowed("/data", "/a", false));
         assert_eq!(found("/data/a/b"), allowed("/data", "/a/b", false));
-        assert_eq!(found("/data/old/a"), allowed("/data/old", "/a", true));
+        assert_eq!(found("/data/old/a"), allowed("/data", "/old/a", true));
         assert_eq!(found("/etc/hosts"), allowed("/etc/hosts", "/", true));
+        assert_eq!(found("/usr/tmp/a"), allowed("/usr/tmp", "/a", false));
         for path in ["/", "/database", "/data/../etc", "data", "/etc"] {
             assert_eq!(found(path), None, "{path}");
         }

@@ -112,7 +112,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
 /// Returns how many are left.
 fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> io::Result<usize> {
     let adopters = adopters(std::process::id());
-    let mut left = 0;
+    let (mut left, mut was_nested) = (0, false);
     for (id, file) in run_dir.all()? {
         let tree = file.tree(&id);
         let is_kept = file.fields.outlives_agent && !all && file.is_of_this_boot();
@@ -128,8 +128,8 @@ fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> i
             left += 1;
             continue;
         }
-        for group in tree.group.iter().chain(&file.fields.outer) {
-            // The outer group may still have other containers.
+        if let Some(group) = &tree.group {
+            // An empty group that is left is removed by a later agent.
             let _ = group.remove();
         }
         let detached = networks.map_or(Ok(()), |networks| networks.detach(&id));
@@ -138,6 +138,11 @@ fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> i
         }
         touch(&file.fields.sandbox);
         run_dir.forget(&id);
+        was_nested |= file.fields.outer.is_some();
+    }
+    if was_nested {
+        // This removes the control groups of executors that have no containers any more.
+        run_dir.all()?;
     }
     Ok(left)
 }

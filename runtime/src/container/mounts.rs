@@ -98,21 +98,16 @@ impl Place<'_> {
     }
 
     fn of_host(&self, from: &str, (path, volume): (&str, &v1::Volume)) -> Result<Mount, String> {
-        let allowed = allow(self.host_paths, from)?;
-        if allowed.read_only && volume.mode != Some(VolumeMode::Ro) {
-            return Err(format!(
-                "tasks may only read the host path '{from}': use the mode RO"
-            ));
-        }
+        let allowed = allow(self.host_paths, from, volume.mode != Some(VolumeMode::Ro))?;
         let found = std::fs::metadata(from)
             .map_err(|_| format!("Path '{from}' in HOST_PATH volume does not exist"))?;
         Ok(Mount::Bind(Bind {
             source: allowed.path,
             within: Some(allowed.within),
             target: self.target(path, found.is_dir())?,
-            read_only: allowed.read_only,
             recursive: true,
-            owned: false,
+            refuses_links: true,
+            ..Bind::default()
         }))
     }
 

@@ -163,8 +163,8 @@ impl Containers {
         }
         if docker::is_asked(kind.container.as_ref()) {
             let containers = self.clone();
-            let of_docker = kind.clone();
-            let other = move || containers.without_engine(&of_docker);
+            let (id, of_docker) = (launch.container_id.clone(), kind.clone());
+            let other = move || containers.without_engine(id.as_str(), &of_docker);
             match self.in_turn(false, stop, other).await? {
                 None => return self.start_docker(launch, task, kind, stop).await,
                 Some(other) => kind = other,
@@ -257,6 +257,14 @@ impl Containers {
             })
     }
 
+    /// Takes over the control group around a task of a former agent. Call this before any other
+    /// task of the executor is started, or that task would replace the group.
+    pub fn resume_surroundings(&self, launch: &ContainerLaunch, former: &FormerContainer) {
+        if let Some(outer) = &former.file.fields.outer {
+            self.table().set_group(&launch.container_id, outer.clone());
+        }
+    }
+
     /// Continues with the container of a task that a former agent has started.
     ///
     /// # Errors
@@ -287,9 +295,6 @@ impl Containers {
                 true => Ok(self.follow(&outermost, &tree, sandbox, watched)),
                 false => Err(String::from("its executor has ended")),
             };
-        }
-        if let Some(outer) = &fields.outer {
-            self.table().set_group(&outermost, outer.clone());
         }
         self.restore_limits(&outermost);
         let started = Started {
@@ -357,6 +362,8 @@ impl Containers {
                 let share = self.needed(&launch.executor);
                 let share = share.unwrap_or_else(|| launch.resources.clone().into());
                 self.reclaim_gpus(&share);
+                let cgroups_root = settings.isolation.cgroups_root();
+                settings.run_dir.announce(id.as_str(), cgroups_root)?;
                 let created = settings.isolation.group(id.as_str(), None, Some(&share))?;
                 self.table().grant(id, share);
                 created.map(|group| self.table().set_group(id, group))
@@ -405,10 +412,11 @@ impl Containers {
     /// Ends what is left of an executor that was part of this process, and reports its end.
     /// `status` is `None` if it was stopped.
     pub async fn close_own(&self, id: &ContainerId, status: Option<i32>) {
-        if let Some(tree) = self.tree(id) {
+        // Usually its task has ended, and the control group is empty.
+        let is_left = |tree: &Tree| tree.is_populated() != Some(false);
+        if let Some(tree) = self.tree(id).filter(is_left) {
             kill(tree).await;
         }
-        self.remove_docker(id.as_str());
         let message = match status {
             Some(status) => format!("exited with status {status}"),
             None => String::from("the agent has stopped it"),
@@ -418,6 +426,7 @@ impl Containers {
             limit: None,
         };
         self.over(id, Some(ended), &message).await;
+        self.remove_docker(id.as_str());
     }
 
     /// The files for the output of a container that has no client.

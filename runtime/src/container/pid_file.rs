@@ -1,7 +1,8 @@
 //! The file by which a restarted agent finds a container that still runs.
 //!
-//! The container's supervisor writes it, before it does anything else. If the agent dies earlier,
-//! the supervisor ends too, so a running container always has its file.
+//! The container's supervisor writes it before it starts any other process, so a running container
+//! always has its file. [`tepui_isolation::spec::PidFile`] tells what happens if the agent dies
+//! meanwhile.
 
 use super::common::Common;
 use super::environment::mark;

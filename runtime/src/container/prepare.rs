@@ -44,12 +44,16 @@ impl Containers {
         let user = match kind.program {
             Program::Groups => User::default(),
             // Docker Engine confines the users of its containers.
-            _ if is_docker => match User::named(Some(&launch.user))? {
+            _ if is_docker => match User::named(Some(&launch.user)) {
                 // Files are fetched with the rights of this user.
-                user if user.is_root() && !settings.isolation.trusts_tasks() => {
+                Ok(user) if user.is_root() && !settings.isolation.trusts_tasks() => {
                     User::numbered(IDS.first)
                 }
-                user => user,
+                // The command's user need only exist in the image.
+                Err(_) if kind.command.as_ref().is_some_and(|own| own.user.is_some()) => {
+                    User::numbered(IDS.first)
+                }
+                user => user?,
             },
             _ => self.owner(has_image, Some(&launch.user))?,
         };

@@ -7,16 +7,34 @@ use tepui_isolation::cgroup::{Group, MemoryPressure};
 
 /// The counters of all running containers, by the names of their files.
 #[derive(Debug, Default)]
-pub(super) struct Pressures(Mutex<BTreeMap<String, MemoryPressure>>);
+pub(super) struct Pressures(Mutex<BTreeMap<String, Counters>>);
+
+#[derive(Debug)]
+enum Counters {
+    /// They were not requested from the kernel yet.
+    Unwatched(Group),
+    /// `None` if the host does not report the events.
+    Watched(Option<MemoryPressure>),
+}
 
 impl Pressures {
+    /// Adds a container. Its events are counted after [`Pressures::watch`] or
+    /// [`Pressures::counts`].
+    pub(super) fn add(&self, id: &str, group: Option<&Group>) {
+        if let Some(group) = group {
+            let counters = Counters::Unwatched(group.clone());
+            self.0.lock().insert(id.to_owned(), counters);
+        }
+    }
+
     /// Counts the events of a container from now on, if the host reports them.
-    pub(super) fn watch(&self, id: &str, group: Option<&Group>) {
-        let pressure = group.map(Group::memory_pressure);
-        // These counters are of use to operators only, so a container runs without them if the
-        // kernel refuses.
-        if let Some(Ok(Some(pressure))) = pressure {
-            self.0.lock().insert(id.to_owned(), pressure);
+    pub(super) fn watch(&self, id: &str) {
+        if let Some(counters) = self.0.lock().get_mut(id)
+            && let Counters::Unwatched(group) = counters
+        {
+            // These counters are of use to operators only, so a container runs without them if the
+            // kernel refuses.
+            *counters = Counters::Watched(group.memory_pressure().ok().flatten());
         }
     }
 
@@ -27,6 +45,10 @@ impl Pressures {
 
     /// How many events of low, medium and critical pressure a container had.
     pub(super) fn counts(&self, id: &str) -> Option<[u64; 3]> {
-        self.0.lock().get_mut(id).map(MemoryPressure::counts)
+        self.watch(id);
+        match self.0.lock().get_mut(id)? {
+            Counters::Watched(pressure) => pressure.as_mut().map(MemoryPressure::counts),
+            Counters::Unwatched(_) => None,
+        }
     }
 }

@@ -3,6 +3,8 @@
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::fs;
 use std::io;
+use std::time::Duration;
+use tepui_isolation::launch::stat_line;
 use tokio::io::unix::AsyncFd;
 
 /// The environment variables of a process.
@@ -49,8 +51,7 @@ impl Process {
     /// Reads `/proc/<pid>/stat`; `None` when there is no such process.
     #[must_use]
     pub fn read(pid: u32) -> Option<Process> {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        Process::parse(pid, &text)
+        Process::parse(pid, &stat_line(pid)?)
     }
 
     /// The command's name may contain spaces and parentheses, so the fields are counted from the
@@ -89,6 +90,16 @@ impl Process {
     #[must_use]
     pub fn environment(&self) -> Environment {
         Environment(fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default())
+    }
+
+    /// How long ago the process started.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        /// Linux reports times of processes in hundredths of a second.
+        const TICK_MILLIS: u64 = 10;
+        let text = fs::read_to_string("/proc/uptime").ok()?;
+        let uptime = Duration::try_from_secs_f64(text.split(' ').next()?.parse().ok()?).ok()?;
+        uptime.checked_sub(Duration::from_millis(self.start_ticks * TICK_MILLIS))
     }
 
     /// Signals exactly this process, never a later one with its pid. False if it is gone.

@@ -98,6 +98,10 @@ impl Containers {
             });
             adopted.push(id);
         }
+        // This removes the control groups of executors that have no containers any more.
+        if let Err(error) = self.settings().run_dir.all() {
+            tracing::warn!("control groups of former executors may be left: {error}");
+        }
         // The tasks of an executor that was over have used its network until now.
         self.detach_later(|id| over.contains(id) && !self.is_in_use(id));
         adopted
@@ -113,10 +117,6 @@ impl Containers {
                 tracing::warn!(%id, "a container of a former run does not end");
             }
             file.fields.group.iter().for_each(remove);
-            if let Some(outer) = &file.fields.outer {
-                // It may still have other containers.
-                let _ = outer.remove();
-            }
         }
         let settings = self.settings();
         settings.isolation.gpus().release(|other| other != id);

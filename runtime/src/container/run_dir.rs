@@ -4,13 +4,14 @@
 
 use super::pid_file::PidFile;
 use rustix::process::geteuid;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tepui_isolation::cgroup::Groups;
 
 /// The default folder for the files of all agents, if they run as root.
@@ -40,8 +41,16 @@ const ANNOUNCED: &str = "starting in ";
 /// The ending of files with exit statuses. The ids of containers have no dots.
 const STATUS: &str = "status";
 
-/// The ending of such a file while it is written.
-const NEW_STATUS: &str = "status.new";
+/// The ending of files that mark containers as being killed.
+const KILLED: &str = "killed";
+
+/// The endings of a container's files while they are written.
+const UNFINISHED: [&str; 2] = ["new", "status.new"];
+
+/// How long a supervisor may take to replace the announcement of its container, and how often to
+/// check whether it has.
+const CLAIM_PATIENCE: Duration = Duration::from_secs(60);
+const CLAIM_POLL: Duration = Duration::from_millis(2);
 
 /// How long the processes of a container may take to end that was being started.
 const UNDO_PATIENCE: Duration = Duration::from_secs(5);
@@ -183,8 +192,23 @@ impl RunDir {
         text.trim().parse().ok()
     }
 
+    /// Stores that the agent has asked a container to end. Its exit status is then no proof that it
+    /// has completed its work.
+    pub fn mark_killed(&self, id: &str) {
+        if let Err(error) = fs::write(self.pid_file(id).with_extension(KILLED), "") {
+            tracing::warn!(%id, "a restarted agent will not know that it was killed: {error}");
+        }
+    }
+
+    /// Whether [`RunDir::mark_killed`] was called for a container.
+    #[must_use]
+    pub fn is_killed(&self, id: &str) -> bool {
+        self.pid_file(id).with_extension(KILLED).exists()
+    }
+
     /// Stores that a container is being started, before its control group is created in the folder
-    /// `cgroups_root`. The container's supervisor replaces this file by its own.
+    /// `cgroups_root`. The container's supervisor replaces this file by its own. The file of an
+    /// executor for groups, which has no supervisor, stays as it is.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -194,7 +218,26 @@ impl RunDir {
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
-    /// Removes what is left of a container that was being started when its agent ended.
+    /// Locks the announcement of a container. If its supervisor has claimed it, waits until the
+    /// supervisor has replaced it or has ended.
+    fn lock_announcement(&self, id: &str) -> io::Result<File> {
+        let path = self.pid_file(id);
+        let (file, began) = (File::open(&path)?, Instant::now());
+        loop {
+            match file.try_lock() {
+                Ok(()) => return Ok(file),
+                Err(TryLockError::Error(error)) => return Err(error),
+                Err(TryLockError::WouldBlock) if began.elapsed() > CLAIM_PATIENCE => {
+                    let why = "is locked by a container that does not start: end its process";
+                    return Err(io::Error::other(format!("{} {why}", path.display())));
+                }
+                Err(TryLockError::WouldBlock) => std::thread::sleep(CLAIM_POLL),
+            }
+        }
+    }
+
+    /// Removes what is left of a container that was being started when its agent ended. The caller
+    /// has locked its announcement.
     ///
     /// # Errors
     /// When the file says something else: the container may run.
@@ -218,12 +261,12 @@ impl RunDir {
     }
 
     /// The files of all containers of a former agent, by the containers' ids. Removes what is left
-    /// of those that were being started.
+    /// of those that were being started, and of executors for groups that have no containers.
     ///
     /// # Errors
     /// When the folder cannot be listed.
     pub fn all(&self) -> io::Result<Vec<(String, PidFile)>> {
-        let mut found = Vec::new();
+        let (mut found, mut announced) = (Vec::new(), BTreeSet::new());
         let entries = match fs::read_dir(self.root.join(CONTAINERS)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
             entries => entries?,
@@ -241,8 +284,31 @@ impl RunDir {
                 }
                 (Some(_), _) => {}
                 (None, Some(file)) => found.push((name.to_owned(), file)),
-                (None, None) => self.undo_start(name)?,
+                (None, None) => announced.extend([name.to_owned()]),
             }
+        }
+        let mut unstarted = Vec::new();
+        for id in announced {
+            let lock = match self.lock_announcement(&id) {
+                // The container has ended since the folder was listed.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                lock => lock?,
+            };
+            match PidFile::read(&self.pid_file(&id)) {
+                Some(file) => found.push((id, file)),
+                None => unstarted.push((id, lock)),
+            }
+        }
+        // A file that was replaced while the folder was listed may have been listed twice.
+        found.sort_by(|(one, _), (other, _)| one.cmp(other));
+        found.dedup_by(|(one, _), (other, _)| one == other);
+        let around = found.iter().filter_map(|(_, file)| {
+            let (outermost, nested) = file.fields.name.split_first()?;
+            (!nested.is_empty()).then_some(outermost)
+        });
+        let around: BTreeSet<&String> = around.collect();
+        for (id, _lock) in unstarted.iter().filter(|(id, _)| !around.contains(id)) {
+            self.undo_start(id)?;
         }
         Ok(found)
     }
@@ -250,10 +316,13 @@ impl RunDir {
     /// Deletes the files of a container.
     pub fn forget(&self, id: &str) {
         // The status file is missing if the container never started, or was killed. If
-        // it was killed while it wrote the file, another one is there.
+        // it was killed while it wrote a file, another one is there.
         if fs::remove_file(self.status_file(id)).is_err() {
-            let _ = fs::remove_file(self.pid_file(id).with_extension(NEW_STATUS));
+            for ending in UNFINISHED {
+                let _ = fs::remove_file(self.pid_file(id).with_extension(ending));
+            }
         }
+        let _ = fs::remove_file(self.pid_file(id).with_extension(KILLED));
         // Delete this file last: without it, no agent looks for the container.
         let _ = fs::remove_file(self.pid_file(id));
     }
@@ -315,8 +384,48 @@ fn create(folder: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::pid_file::Fields;
     use super::*;
     use tepui_isolation::cgroup::Limits;
+
+    #[test]
+    fn a_start_is_only_undone_if_no_supervisor_goes_on_with_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let run_dir = RunDir::at(folder.path().to_owned());
+        create(&folder.path().join(CONTAINERS)).unwrap();
+        for id in ["executor", "claimed", "unclaimed"] {
+            // No control group is created in a folder with an invalid name.
+            run_dir.announce(id, "").unwrap();
+        }
+        let claim = run_dir.lock_announcement("claimed").unwrap();
+        let recovering = run_dir.clone();
+        let recovery = std::thread::spawn(move || recovering.all().unwrap());
+        let opened = || {
+            let files = fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let paths = files.filter_map(|file| fs::read_link(file.path()).ok());
+            paths.filter(|path| path.ends_with("claimed")).count()
+        };
+        while opened() < 2 && !recovery.is_finished() {
+            std::thread::sleep(CLAIM_POLL);
+        }
+        let file = PidFile {
+            pid: 0,
+            start_ticks: 0,
+            boot_id: String::new(),
+            fields: Fields {
+                name: ["executor", "claimed"].map(String::from).into(),
+                ..Fields::default()
+            },
+        };
+        file.write(&run_dir.pid_file("claimed")).unwrap();
+        drop(claim);
+        assert_eq!(recovery.join().unwrap(), [(String::from("claimed"), file)]);
+        assert!(!run_dir.pid_file("unclaimed").exists());
+        assert!(run_dir.pid_file("executor").exists());
+        run_dir.forget("claimed");
+        assert_eq!(run_dir.all().unwrap(), []);
+        assert!(!run_dir.pid_file("executor").exists());
+    }
 
     #[test]
     fn the_files_outlive_the_work_directory() {

@@ -187,7 +187,11 @@ impl WorkDir {
         reopen(&runs)?;
         create_private(&sandbox)?;
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
-        symlink(launch.container_id.as_str(), &fresh)?;
+        match symlink(launch.container_id.as_str(), &fresh) {
+            // An agent that ended before the next step has made the link.
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
         fs::rename(&fresh, runs.join("latest"))?;
         Ok(sandbox)
     }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use tepui_core::model::CommandInfo;
 use tepui_core::resources::Resources;
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::launch::{Report, Started as Launched};
+use tepui_isolation::launch::{Report, Started as Launched, Waiting};
 use tepui_isolation::network::Attached;
 use tepui_mesos::v1;
 
@@ -114,6 +114,15 @@ pub(super) struct Begun {
     pub(super) terminal: Option<OwnedFd>,
 }
 
+/// A supervisor that waits for the record of its container.
+struct Supervisor {
+    child: Child,
+    waiting: Waiting,
+    /// As in [`Streams`].
+    stdin: Option<OwnedFd>,
+    for_client: bool,
+}
+
 impl Streams {
     /// Without input, with the output in these files.
     pub(super) fn to_files(stdout: File, stderr: File) -> Streams {
@@ -147,6 +156,7 @@ impl Containers {
             .announce(id, settings.isolation.cgroups_root())?;
         let mut parts = Parts::default();
         let started = (|| {
+            let supervisor = self.spawn_supervisor(order, streams)?;
             let isolation = &settings.isolation;
             if let (Some(share), None) = (order.share, order.outer.group) {
                 self.reclaim_gpus(share);
@@ -159,7 +169,7 @@ impl Containers {
             if !joins.is_empty() {
                 parts.network = Some(settings.networks.attach(id, &joins)?);
             }
-            self.launch_now(order, &parts, streams)
+            self.launch_now(order, &parts, supervisor)
         })();
         started.inspect_err(|_| {
             parts.group.iter().for_each(remove);
@@ -168,26 +178,34 @@ impl Containers {
         })
     }
 
-    fn launch_now(
-        &self,
-        order: &Order<'_>,
-        parts: &Parts,
-        streams: Streams,
-    ) -> Result<Begun, String> {
-        let spec = self.describe(order, parts)?;
-        let helper = self.settings().isolation.helper();
-        let mut launch = helper.launch(&spec, streams.stdin)?;
-        launch
-            .command
+    /// Starts the supervisor of a container. It is loaded while the other parts are made, and ends
+    /// by itself if that fails.
+    fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
+        let (mut command, waiting) = self.settings().isolation.helper().ahead()?;
+        command
             // Operators see in the environment of a supervisor which container it has.
             .env("MESOS_SANDBOX", order.sandbox)
             .current_dir(order.inside)
             .stdout(streams.stdout)
             .stderr(streams.stderr);
-        let child = self.reaper().spawn(&mut launch.command);
-        let child = child.map_err(|error| format!("cannot start a process for it: {error}"))?;
-        // Close this process' copies of the files, so that readers see the end of the output.
-        drop(launch.command);
+        let child = self.reaper().spawn(&mut command);
+        Ok(Supervisor {
+            child: child.map_err(|error| format!("cannot start a process for it: {error}"))?,
+            waiting,
+            stdin: streams.stdin,
+            for_client: streams.for_client,
+        })
+    }
+
+    fn launch_now(
+        &self,
+        order: &Order<'_>,
+        parts: &Parts,
+        supervisor: Supervisor,
+    ) -> Result<Begun, String> {
+        let spec = self.describe(order, parts)?;
+        let report = supervisor.waiting.send(&spec, supervisor.stdin)?;
+        let child = supervisor.child;
         let tree = Tree {
             root: child.pid,
             // If the child has ended already, its start time cannot be read. It is not needed then:
@@ -196,9 +214,9 @@ impl Containers {
             marker: mark(order.id),
             group: parts.group.clone(),
         };
-        let started = wait(launch.report, order.stop);
+        let started = wait(report, order.stop);
         let connected = started.and_then(|started| match started.terminal {
-            Some(terminal) if !streams.for_client => {
+            Some(terminal) if !supervisor.for_client => {
                 let log = open_output(&order.inside.join("stdout"), order.user)?;
                 self.follow_terminal(order.id, terminal, log).map(|()| None)
             }

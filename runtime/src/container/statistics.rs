@@ -34,7 +34,7 @@ struct Subject {
     /// What it may use, if it has limits of its own.
     share: Option<Share>,
     group: Option<Group>,
-    /// The first processes of its trees. Only used without a control group.
+    /// The first processes of its trees.
     roots: Vec<u32>,
     /// Its network namespace, if it has its own.
     network: Option<PathBuf>,

@@ -198,7 +198,13 @@ pub fn add(
                 same_path && folder_of(root, other).is_some_and(|folder| folder == target)
             })
         };
+        // As in Mesos, the folder passes to its next user, unless others may be using it.
+        let hand_over = || match item.kind.shared || volume.read_only || user.is_root() {
+            true => Ok(()),
+            false => user.give(&folder),
+        };
         make(&folder, user)
+            .and_then(|()| hand_over())
             .and_then(|()| link_at(sandbox, path, &folder, is_needed, user))
             .map_err(|error| format!("volume '{}': {error}", volume.id))?;
     }
@@ -257,7 +263,7 @@ fn link_at(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
     use std::time::Duration;
     use tepui_core::resources::{Reservation, Role, Volume};
 
@@ -275,6 +281,16 @@ mod tests {
             item
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn a_volume_passes_to_its_next_user() {
+        let root = tempfile::tempdir().unwrap();
+        for user in [7, 8].map(User::numbered) {
+            link(root.path(), root.path(), &volume("v", "data"), &user).unwrap();
+            let found = fs::metadata(root.path().join("data")).unwrap();
+            assert_eq!(found.uid(), user.id());
+        }
     }
 
     #[test]

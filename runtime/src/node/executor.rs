@@ -19,14 +19,20 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use tepui_core::agent::{AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput};
+use std::time::Duration;
+use tepui_core::agent::{
+    AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput, KillRecord,
+};
 use tepui_core::executor::{CommandExecutor, Config, Effect, Identity, Input, Mode, ResumedTask};
 use tepui_core::ids::{Peer, TaskId};
 use tepui_core::model::{TaskInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio::task::JoinHandle;
+
+/// The exit status of a process that SIGKILL has ended.
+const KILLED: i32 = 128 + 9;
 
 /// Launches an executor: the agent's own one, or that of a framework, which has a container of its
 /// own.
@@ -39,11 +45,7 @@ pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: Execu
     containers.open_own(&launch, node.clone(), in_groups);
     let own = OwnExecutor::new(launch, in_groups, containers, agent, node);
     tokio::spawn(async move {
-        let prepared = match in_groups {
-            true => own.containers.prepare_own(&own.launch).await,
-            false => Ok(()),
-        };
-        match prepared {
+        match own.prepare().await {
             Ok(()) => own.run(inputs, Vec::new()).await,
             Err(message) => {
                 let id = &own.launch.container_id;
@@ -78,23 +80,34 @@ impl Resumed {
                 continue;
             };
             let launch = Arc::new(launch);
-            let with_containers = tasks.into_iter().map(|task| {
-                let name = name_of(&launch, &task.info.task_id, in_groups);
-                (task, found.remove(&name))
+            let with_containers = tasks.into_iter().map(|mut task| {
+                let former = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
+                // The journal lacks the kills that the executor decided on, for example after
+                // failed health checks.
+                let run_dir = &containers.settings().run_dir;
+                if former
+                    .as_ref()
+                    .is_some_and(|own| run_dir.is_killed(&own.id))
+                {
+                    task.kill.get_or_insert(KillRecord { grace: None });
+                }
+                (task, former)
             });
             // The agent launches tasks again that it has not heard of.
             let known = with_containers
                 .filter(|(task, found)| found.is_some() || task.reported != TaskState::Staging);
-            let tasks = known.collect();
+            let tasks: Vec<_> = known.collect();
             machine.add_live_container(launch.container_id.clone());
             let (node, inputs) = Handle::queue();
             containers.open_own(&launch, node.clone(), in_groups);
-            let (containers, agent) = (containers.clone(), agent.clone());
-            resumed.push(Resumed {
-                own: OwnExecutor::new(launch, in_groups, containers, agent, node),
-                inputs,
-                tasks,
-            });
+            let own = OwnExecutor::new(launch, in_groups, containers.clone(), agent.clone(), node);
+            for former in tasks.iter().filter_map(|(_, former)| former.as_ref()) {
+                containers.resume_surroundings(&own.launch, former);
+                // Only a container proves that the former agent has completed the executor's
+                // sandbox. An error means that another task has proved it.
+                let _ = own.prepared.set(Ok(()));
+            }
+            resumed.push(Resumed { own, inputs, tasks });
         }
         resumed
     }
@@ -112,6 +125,8 @@ struct TaskEntry {
     stop: Stop,
     /// Its container, once it was started.
     container: Option<TaskContainer>,
+    /// Whether its container was sent SIGKILL.
+    is_forced: bool,
 }
 
 /// An executor in the agent's process. A queue replaces its connection to the agent.
@@ -124,6 +139,8 @@ struct OwnExecutor {
     node: Handle<CommandExecutor>,
     checks: Checks,
     tasks: Arc<Mutex<BTreeMap<TaskId, TaskEntry>>>,
+    /// The result of [`OwnExecutor::prepare`].
+    prepared: Arc<OnceCell<Result<(), String>>>,
 }
 
 impl OwnExecutor {
@@ -142,7 +159,17 @@ impl OwnExecutor {
             agent,
             node,
             tasks: Arc::default(),
+            prepared: Arc::default(),
         }
+    }
+
+    /// Creates the sandbox of an executor for groups, unless that was done.
+    async fn prepare(&self) -> Result<(), String> {
+        if !self.in_groups {
+            return Ok(());
+        }
+        let prepare = || self.containers.prepare_own(&self.launch);
+        self.prepared.get_or_init(prepare).await.clone()
     }
 
     /// Runs the executor until all its tasks have ended and their updates were acknowledged, or
@@ -213,6 +240,7 @@ impl OwnExecutor {
         let entry = TaskEntry {
             stop: stop.clone(),
             container: None,
+            is_forced: false,
         };
         self.tasks.lock().insert(task_id.clone(), entry);
         stop
@@ -222,11 +250,15 @@ impl OwnExecutor {
     fn start(&self, task: Arc<TaskInfo>) {
         let (own, stop) = (self.clone(), self.insert(&task.task_id));
         tokio::spawn(async move {
-            let starting = own
-                .containers
-                .start_task(&own.launch, &task, &stop, own.in_groups);
+            let starting = async {
+                own.prepare().await?;
+                let (containers, launch) = (&own.containers, &own.launch);
+                containers
+                    .start_task(launch, &task, &stop, own.in_groups)
+                    .await
+            };
             let started = starting.await;
-            own.follow(&task, started).await;
+            own.follow(&task, started, Duration::ZERO).await;
         });
     }
 
@@ -239,7 +271,7 @@ impl OwnExecutor {
             } else {
                 let own = self.clone();
                 let gone = Err(String::from("its container is gone"));
-                tokio::spawn(async move { own.follow(&task.info, gone).await });
+                tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
             }
             return;
         };
@@ -248,17 +280,20 @@ impl OwnExecutor {
         tokio::spawn(async move {
             let resuming = own.containers.resume_task(&own.launch, &task.info, &former);
             let container = resuming.await;
-            own.follow(&task.info, container).await;
+            // A task that has ended meanwhile is judged by its exit status.
+            let age = former.file.process().and_then(|process| process.age());
+            own.follow(&task.info, container, age.unwrap_or_default())
+                .await;
         });
     }
 
-    /// Reports the start and the end of a task's container.
-    async fn follow(&self, task: &TaskInfo, started: Result<TaskContainer, String>) {
+    /// Reports the start and the end of a task's container, which has run for `age` already.
+    async fn follow(&self, task: &TaskInfo, started: Result<TaskContainer, String>, age: Duration) {
         let task_id = task.task_id.clone();
         let (status, message) = match started {
             Err(message) => (None, message),
             Ok(container) => {
-                let ended = self.until_end(task, container).await;
+                let ended = self.until_end(task, container, age).await;
                 if let Some(termination) = ended.limit {
                     let task_id = task_id.clone();
                     let limited = Input::Limited {
@@ -267,7 +302,14 @@ impl OwnExecutor {
                     };
                     self.node.input(limited).await;
                 }
-                (ended.status, describe(ended.status))
+                // A supervisor that is killed stores no status, and only its parent receives one.
+                let is_forced = self
+                    .tasks
+                    .lock()
+                    .get(&task_id)
+                    .is_some_and(|own| own.is_forced);
+                let status = ended.status.or(is_forced.then_some(KILLED));
+                (status, describe(status))
             }
         };
         self.tasks.lock().remove(&task_id);
@@ -279,9 +321,15 @@ impl OwnExecutor {
         self.node.input(exited).await;
     }
 
-    async fn until_end(&self, task: &TaskInfo, mut container: TaskContainer) -> ContainerEnd {
+    async fn until_end(
+        &self,
+        task: &TaskInfo,
+        mut container: TaskContainer,
+        age: Duration,
+    ) -> ContainerEnd {
         let task_id = task.task_id.clone();
-        if let Some(watch) = self.checks.enter(task, &container) {
+        if let Some(mut watch) = self.checks.enter(task, &container) {
+            watch.completion = watch.completion.map(|most| most.saturating_sub(age));
             let task_id = task_id.clone();
             self.node.input(Input::Watch { task_id, watch }).await;
         }
@@ -305,10 +353,19 @@ impl OwnExecutor {
     }
 
     fn signal(&self, task_id: &TaskId, force: bool) {
-        let entry = self.tasks.lock().get(task_id).cloned();
-        let Some(container) = entry.and_then(|entry| entry.container) else {
+        let container = self.tasks.lock().get_mut(task_id).and_then(|entry| {
+            entry.is_forced |= force;
+            entry.container.clone()
+        });
+        let Some(container) = container else {
             return;
         };
+        if self.launch.checkpoint {
+            self.containers
+                .settings()
+                .run_dir
+                .mark_killed(&container.id);
+        }
         match force {
             true => container.kill(),
             false => container.terminate(),

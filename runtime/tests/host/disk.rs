@@ -75,6 +75,20 @@ fn a_task_that_writes_more_than_it_requested_is_ended() {
 }
 
 #[test]
+fn files_that_are_deleted_but_open_count() {
+    let host = Host::start(&["--container_disk_watch_interval=100ms"]);
+    let mut framework = host.framework(false);
+    let mut small = little();
+    small.push(amount("disk", 1.0));
+    for (id, open) in [("own", "exec >file; rm file"), ("output", "rm stdout")] {
+        let line = format!("{open}; head -c 3000000 /dev/zero; sleep 1000");
+        framework.launch(&[task(id, &line, &small)]);
+        let failed = framework.until(id, "TASK_FAILED");
+        assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK", "{id}");
+    }
+}
+
+#[test]
 fn the_quota_of_an_executor_grows_with_its_tasks() {
     let host = Host::start(&["--container_disk_watch_interval=100ms"]);
     let mut framework = host.framework(false);

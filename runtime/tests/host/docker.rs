@@ -130,6 +130,8 @@ fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
                 grep -q 'password tmpfs ro' /proc/mounts";
     let mut user = task("user", line, &with_disk());
     user["container"] = docker(image);
+    // The host has no such user.
+    user["command"]["user"] = "7:7".into();
     let secret = json!({ "type": "VALUE", "value": { "data": "cHc=" } });
     user["container"]["volumes"] = json!([
         { "mode": "RW", "container_path": "/own", "host_path": "own" },

@@ -128,3 +128,16 @@ fn the_libraries_of_a_task_are_not_loaded_by_the_agents_launcher() {
         framework.until("t", "TASK_FINISHED");
     }
 }
+
+#[test]
+fn a_task_does_not_inherit_the_signals_that_its_agent_ignores() {
+    let folder = tempfile::tempdir().unwrap();
+    let nohup = |agent| super::through(&["env", "--ignore-signal=HUP"], &agent);
+    let resources = ["--resources=cpus:8;mem:4096;disk:4096"];
+    let pair = Pair::start_with(nohup, folder.path(), &[], &resources);
+    let host = Host { pair, folder };
+    let mut framework = host.framework(false);
+    let line = "trap 'exit 0' HUP; kill -HUP $$; exit 1";
+    framework.launch(&[task("t", line, &little())]);
+    framework.until("t", "TASK_FINISHED");
+}

@@ -5,7 +5,7 @@ use super::images::image;
 use super::installed::{Registry, available};
 use super::support::framework::{Framework, task};
 use super::support::{processes_with, tepui, until};
-use super::{Host, is_root, little};
+use super::{Host, is_root, little, through};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustix::fs::{Mode, OFlags, open};
@@ -169,7 +169,9 @@ fn a_program_ends_with_its_client() {
             "{line}; touch {}; while true; do sleep 0.01; done",
             mark.display()
         );
-        let child = exec(&host, &["t", "--", "sh", "-c", &line])
+        // This test may have inherited that SIGINT is ignored, and the client would keep that.
+        let client = exec(&host, &["t", "--", "sh", "-c", &line]);
+        let child = through(&["env", "--default-signal=INT"], &client)
             .spawn()
             .unwrap();
         until("the program runs", || mark.exists().then_some(()));
@@ -356,9 +358,13 @@ fn programs_run_in_tasks_of_docker_engine() {
     assert_eq!(running.0.wait().unwrap().code(), Some(5));
 
     // A program does not outlive its client.
-    let mut client = exec(&host, &["t", "--", "sleep", "999"]).spawn().unwrap();
+    // No other process of the host sleeps for this long.
+    let seconds = format!("99{}", std::process::id());
+    let mut client = exec(&host, &["t", "--", "sleep", &seconds])
+        .spawn()
+        .unwrap();
     let runs = || {
-        let found = processes_with("sleep\u{0}999");
+        let found = processes_with(&format!("sleep\0{seconds}\0"));
         found.iter().any(|(_, line)| line.starts_with("sleep"))
     };
     until("it runs", || runs().then_some(()));

@@ -82,23 +82,24 @@ fn ids_never_become_paths_elsewhere() {
     goes_on(&mut framework);
 }
 
-/// The second member of this archive is behind a link, which is the first one.
-fn archive(folder: &Path, outside: &Path) -> String {
-    let archive = folder.join("links.tar").display().to_string();
+/// The second member of `links.tar` is behind a link, which is the first one. `link.tar` and
+/// `file.tar` each have one of them.
+fn make_archives(folder: &Path, outside: &Path) {
     let within = folder.join("within");
     fs::create_dir(&within).unwrap();
-    let tar = |mode: &str, member: &str| {
-        let mut tar = Command::new("tar");
-        let tar = tar.args([mode, &archive, "-C", within.to_str().unwrap(), member]);
-        assert!(tar.status().unwrap().success());
+    let tar = |own: &str, member: &str| {
+        for archive in [own, "links.tar"] {
+            let mut tar = Command::new("tar");
+            let tar = tar.args(["-rf", archive, "-C", "within", member]);
+            assert!(tar.current_dir(folder).status().unwrap().success());
+        }
     };
     symlink(outside, within.join("link")).unwrap();
-    tar("-cf", "link");
+    tar("link.tar", "link");
     fs::remove_file(within.join("link")).unwrap();
     fs::create_dir(within.join("link")).unwrap();
     fs::write(within.join("link/file"), "from the archive").unwrap();
-    tar("-rf", "link/file");
-    archive
+    tar("file.tar", "link/file");
 }
 
 #[test]
@@ -108,19 +109,19 @@ fn an_archive_writes_nothing_behind_its_links() {
     let outside = folder.path().join("outside");
     fs::create_dir(&outside).unwrap();
     let mut framework = host.framework(false);
-    let mut hostile = task("t", "true", &little());
-    hostile["command"]["uris"] = json!([{ "value": archive(folder.path(), &outside) }]);
-    framework.launch(&[hostile]);
-    let ended = loop {
-        let status = framework.until_any("t");
-        let over = ["TASK_FINISHED", "TASK_FAILED"]
-            .iter()
-            .any(|end| status["state"] == *end);
-        if over {
-            break status;
-        }
+    make_archives(folder.path(), &outside);
+    let mut is_contained = |id: &str, archives: &[&str]| {
+        let uri = |name: &&str| json!({ "value": folder.path().join(name) });
+        let mut hostile = task(id, "true", &little());
+        hostile["command"]["uris"] = archives.iter().map(uri).collect();
+        framework.launch(&[hostile]);
+        has_finished(&mut framework, id);
+        fs::read_dir(&outside).unwrap().count() == 0
     };
-    assert_eq!(fs::read_dir(&outside).unwrap().count(), 0, "{ended}");
+    assert!(is_contained("one", &["links.tar"]));
+    if is_root() {
+        assert!(is_contained("two", &["link.tar", "file.tar"]));
+    }
 }
 
 /// The volume's folder is replaced by a link to another one, and back, while containers start.
@@ -158,6 +159,31 @@ fn a_volume_is_never_one_that_the_operator_does_not_allow() {
         ended.store(true, Ordering::Relaxed);
         println!("{mounted} of 40 tasks had the volume");
     });
+}
+
+#[test]
+fn a_link_in_a_writable_folder_leads_around_no_rule() {
+    if !is_root() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    for name in ["shared", "shared/read", "shared/plain", "secret"] {
+        fs::create_dir(path(name)).unwrap();
+    }
+    symlink(path("secret"), path("shared/allowed")).unwrap();
+    symlink("read", path("shared/write")).unwrap();
+    let rules = ["shared", "shared/allowed", "shared/read:ro"].map(path);
+    let host = Host::start(&[&format!("--host_path_volumes={}", rules.join(","))]);
+    let mut framework = host.framework(false);
+    for (name, is_mounted) in [("allowed", false), ("write", false), ("plain", true)] {
+        let mut mounts = task(name, "true", &little());
+        mounts["container"] = json!({ "type": "MESOS", "volumes": [{
+            "mode": "RW", "container_path": "data", "host_path": path(&format!("shared/{name}")),
+        }] });
+        framework.launch(&[mounts]);
+        assert_eq!(has_finished(&mut framework, name), is_mounted, "{name}");
+    }
 }
 
 fn exchange(one: &Path, other: &Path) {

@@ -33,7 +33,7 @@ mod volumes;
 
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use support::client::{Answer, Request, ask};
 use support::framework::{Framework, amount};
 use support::pair::Pair;
@@ -136,10 +136,15 @@ fn without_groups(agent: Command) -> Command {
     }
     let hide = "grep -F ' - cgroup2 ' /proc/self/mountinfo | cut -d ' ' -f 5 | \
          xargs -r -n 1 umount -l && exec \"$@\"";
-    let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", hide, "sh"]);
-    command.arg(agent.get_program()).args(agent.get_args());
-    for (name, value) in agent.get_envs() {
+    through(&["unshare", "--mount", "sh", "-c", hide, "sh"], &agent)
+}
+
+/// Runs `inner` through a program that takes a command as its last arguments.
+fn through(outer: &[&str], inner: &Command) -> Command {
+    let mut command = Command::new(outer[0]);
+    command.args(&outer[1..]).stdin(Stdio::null());
+    command.arg(inner.get_program()).args(inner.get_args());
+    for (name, value) in inner.get_envs() {
         match value {
             Some(value) => command.env(name, value),
             None => command.env_remove(name),

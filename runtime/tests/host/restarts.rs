@@ -68,6 +68,70 @@ fn a_task_whose_files_are_being_fetched_is_started_by_the_next_agent() {
 }
 
 #[test]
+fn the_next_agent_completes_the_sandbox_of_a_group() {
+    let mut host = Host::start(&[]);
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = server.local_addr().unwrap();
+    let mut framework = host.framework(true);
+    let executor = json!({
+        "type": "DEFAULT",
+        "executor_id": { "value": "group" },
+        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
+    });
+    let mut slow = task("t", "test -e file", &little());
+    slow["command"]["uris"] = json!([{ "value": format!("http://{address}/file") }]);
+    framework.launch_group(&executor, &[slow]);
+    framework.until("t", "TASK_STARTING");
+    let _first = server.accept().unwrap();
+    host.pair.agent_runs.kill();
+    // Leave what an agent leaves that ends earlier: no sandbox, or half of its link.
+    let sandbox = super::sandboxes(&host.path("agent")).remove(0);
+    let id = sandbox.file_name().unwrap().to_str().unwrap();
+    let [latest, fresh] =
+        ["latest", &format!(".latest-{id}")].map(|name| sandbox.with_file_name(name));
+    fs::rename(latest, fresh).unwrap();
+    fs::remove_dir_all(&sandbox).unwrap();
+    restart(&mut host, "--gc_delay=1weeks");
+    std::thread::spawn(move || {
+        let (mut second, _) = server.accept().unwrap();
+        assert!(second.read(&mut [0; 4096]).unwrap() > 0);
+        second.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1")
+    });
+    framework.until("t", "TASK_FINISHED");
+}
+
+#[test]
+fn the_next_agent_completes_what_an_executor_has_decided() {
+    let mut host = Host::start(&[]);
+    let mut framework = host.framework(true);
+    let [ready, told, go] = ["ready", "told", "go"].map(|name| host.path(name));
+    let (ready_path, told_path, go_path) = (ready.display(), told.display(), go.display());
+    let line = format!(
+        "trap 'touch {told_path}' TERM; touch {ready_path}; \
+         until [ -e {go_path} ]; do sleep 0.01; done; exit 0"
+    );
+    let mut sick = task("sick", &line, &little());
+    sick["kill_policy"] = json!({ "grace_period": { "nanoseconds": 1_000_000_000_000_u64 } });
+    sick["health_check"] = json!({
+        "type": "COMMAND", "command": { "value": format!("test ! -e {ready_path}") },
+        "delay_seconds": 0.0, "interval_seconds": 0.05, "grace_period_seconds": 0.0,
+        "consecutive_failures": 1,
+    });
+    framework.launch(&[sick]);
+    until("it is asked to end", || told.exists().then_some(()));
+    let mut slow = task("slow", "sleep 1000", &little());
+    slow["max_completion_time"] = json!({ "nanoseconds": 5_000_000_000_u64 });
+    framework.launch(&[slow]);
+    framework.until("slow", "TASK_RUNNING");
+    host.pair.agent_runs.kill();
+    fs::write(&go, "").unwrap();
+    restart(&mut host, "--gc_delay=1weeks");
+    framework.until("sick", "TASK_KILLED");
+    let failed = framework.until("slow", "TASK_FAILED");
+    assert_eq!(failed["reason"], "REASON_MAX_COMPLETION_TIME_REACHED");
+}
+
+#[test]
 fn tasks_end_when_their_agent_and_its_work_directory_are_gone() {
     let mut host = Host::start(&[]);
     let mut framework = host.framework(true);

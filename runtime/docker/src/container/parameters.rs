@@ -193,6 +193,13 @@ fn log_option(draft: &mut Draft, value: &str) -> Result<(), String> {
     if !LOG_OPTIONS.contains(&key) {
         return Err(format!("the options are {}", LOG_OPTIONS.join(", ")));
     }
+    // The log does not count for the task's `disk`.
+    if key == "max-size" && !(1..=100 << 20).contains(&bytes(value)?) {
+        return Err(String::from("max-size may be at most 100m"));
+    }
+    if key == "max-file" && !matches!(value.parse(), Ok(1..=10_u8)) {
+        return Err(String::from("max-file must be 1 to 10"));
+    }
     let config = draft.host.log_config.get_or_insert_default();
     let options = config.config.get_or_insert_default();
     options.insert(key.to_owned(), value.to_owned());

@@ -67,7 +67,7 @@ fn refused(of_docker: Value, of_container: Value) -> String {
 fn rules() -> Rules {
     Rules {
         privileged: false,
-        host_paths: vec!["/data/x".into(), "/data".into()],
+        host_paths: vec!["/data".into(), "/data/x".into()],
         volumes: vec!["v".into(), "web-*".into()],
     }
 }
@@ -262,7 +262,7 @@ fn named(name: &str) -> Value {
 }
 
 #[test]
-fn paths_begin_at_the_outermost_allowed_folder() {
+fn paths_begin_at_the_innermost_folder_that_the_agent_names() {
     let volumes = json!({"volumes": [
         {"mode": "RW", "container_path": "/a", "source": named("web-1")},
         {"mode": "RO", "container_path": "/b", "host_path": "/data/x/y"}]});
@@ -272,8 +272,8 @@ fn paths_begin_at_the_outermost_allowed_folder() {
         &rules(),
     );
     let folder = Folder {
-        root: "/data".into(),
-        below: "x/y".into(),
+        root: "/data/x".into(),
+        below: "y".into(),
         is_created: false,
     };
     assert!(container.unwrap().sources == BTreeMap::from([(2, Source::Folder(folder))]));
@@ -287,7 +287,8 @@ fn volumes_are_mounted_or_refused() {
     };
     assert_eq!(
         mount(json!({"mode": "RO", "container_path": "/c", "host_path": "/data/x"})),
-        json!({"Type": "bind", "Target": "/c", "ReadOnly": true})
+        json!({"Type": "bind", "Target": "/c", "ReadOnly": true,
+               "BindOptions": {"NonRecursive": true}})
     );
     assert_eq!(
         mount(json!({"mode": "RW", "container_path": "/c", "host_path": "x:y"})),
@@ -413,6 +414,9 @@ fn unsafe_parameters_are_refused_by_name() {
         ("net", "container:x", "Unsupported Network mode"),
         ("label", "tepui.agent=other", "agent's"),
         ("log-driver", "syslog", "json-file"),
+        ("log-opt", "max-size=100g", "100m"),
+        ("log-opt", "max-size=-1", "size"),
+        ("log-opt", "max-file=11", "1 to 10"),
         ("ulimit", "rtprio=99", "delay"),
         ("ulimit", "RTPRIO=99:99", "delay"),
         ("shm-size", "many", "size"),

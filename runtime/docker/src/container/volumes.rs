@@ -2,7 +2,8 @@
 
 use super::{Rules, SANDBOX, Task};
 use bollard::models::{
-    HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+    HostConfig, Mount, MountBindOptions, MountType, MountVolumeOptions,
+    MountVolumeOptionsDriverConfig,
 };
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
@@ -71,6 +72,11 @@ pub(super) fn apply(
         match mounted(volume, task, docker, rules)? {
             Mounted::Folder(folder) => {
                 sources.insert(mounts.len(), Source::Folder(folder));
+                // Engines before version 25 leave the disks writable that are mounted within it.
+                mount.bind_options = read_only.then(|| MountBindOptions {
+                    non_recursive: Some(true),
+                    ..MountBindOptions::default()
+                });
             }
             Mounted::Secret(value) => {
                 sources.insert(mounts.len(), Source::Secret(value));
@@ -193,9 +199,8 @@ fn allowed(path: &str, is_written: bool, rules: &Rules) -> Result<Folder, String
             is_created: is_written,
         })
     };
-    // Begin at the outermost one: tasks may be able to replace the others.
     let folders = rules.host_paths.iter().filter_map(below);
-    let folder = folders.min_by_key(|folder| folder.root.components().count());
+    let folder = folders.max_by_key(|folder| folder.root.components().count());
     folder.filter(|_| is_plain).ok_or_else(|| {
         format!("this agent does not allow the volume '{path}': its operator must allow host paths")
     })

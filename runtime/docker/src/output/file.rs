@@ -17,7 +17,7 @@ const LOG_DELAY_MS: i64 = 100;
 #[derive(Debug)]
 pub(super) struct OutputFile {
     name: &'static str,
-    /// `None` if the task put something else in its place, or the disk failed. The output is then
+    /// `None` if the task deleted or replaced it, or the disk failed. The output is then
     /// lost, but the container goes on.
     file: Option<File>,
     pub(super) position: Position,
@@ -52,6 +52,9 @@ impl OutputFile {
         if new.is_empty() {
             return;
         }
+        // A file that the task has deleted would fill the disk, unseen by the task's quota.
+        self.file
+            .take_if(|file| fstat(&*file).is_ok_and(|state| state.st_nlink == 0));
         let written = self
             .file
             .as_mut()
@@ -138,4 +141,22 @@ fn open(folder: &OwnedFd, name: &str) -> Result<File, Errno> {
         Some(Gid::from_raw(around.st_gid)),
     );
     Ok(File::from(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deleted_file_does_not_grow() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("stdout");
+        let opened = File::open(folder.path()).unwrap().into();
+        let mut output = OutputFile::open(&opened, "stdout", None, None);
+        output.write(b"kept\n", None);
+        let reader = File::open(&path).unwrap();
+        std::fs::remove_file(path).unwrap();
+        output.write(b"lost\n", None);
+        assert_eq!(io::read_to_string(reader).unwrap(), "kept\n");
+    }
 }

@@ -4,6 +4,9 @@ mod file;
 mod files;
 mod position;
 
+pub(crate) use files::millis;
+pub(crate) use position::parse_time;
+
 use crate::engine::Engine;
 use crate::error::Error;
 use bollard::container::LogOutput;

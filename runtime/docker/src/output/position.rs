@@ -107,7 +107,8 @@ pub(super) fn split_entry(entry: &[u8]) -> (Option<i64>, &[u8]) {
     }
 }
 
-fn parse_time(text: &str) -> Option<i64> {
+/// A time of the engine in milliseconds since 1970.
+pub(crate) fn parse_time(text: &str) -> Option<i64> {
     let number = |from, to| text.get(from..to)?.parse::<i64>().ok();
     let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
     let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);

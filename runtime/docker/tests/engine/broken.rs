@@ -175,3 +175,34 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
             .contains("/images/create")
     );
 }
+
+#[tokio::test]
+async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
+    macro_rules! ok {
+        ($body:literal) => {
+            concat!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n", $body)
+        };
+    }
+    let exited = ok!(
+        r#"{"Id": "1", "State": {"Status": "exited", "Running": false,
+        "ExitCode": 0, "FinishedAt": "2020-01-01T00:00:00.123456789Z"}}"#
+    );
+    let died = ok!("{\"Actor\": {\"Attributes\": {\"exitCode\": \"0\"}}}\n");
+    for (events, status) in [(ok!(""), None), (died, Some(0))] {
+        let fake = Fake::start(move |line| match line {
+            line if line.contains("/version") => Answer::Bytes(ok!(r#"{"ApiVersion": "1.41"}"#)),
+            line if line.contains("/mesos-a/json") => Answer::Bytes(exited),
+            line if line.contains("/events") => Answer::Bytes(events),
+            _ => Answer::Bytes(ok!("")),
+        });
+        let folder = tempfile::tempdir().unwrap();
+        let sandbox = Sandbox {
+            folder: folder.path().to_owned(),
+            record: folder.path().join("record"),
+            bytes_max: None,
+        };
+        let engine = Engine::connect(&fake.socket(), "me");
+        let end = engine.resume("a", sandbox).await.unwrap().wait().await;
+        assert_eq!(end.status, status, "{end:?}");
+    }
+}

@@ -165,3 +165,16 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     running.remove().await.unwrap();
     case.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_a_former_agent_has_started_does_not_run_again() {
+    let Some(mut case) = Case::alone("again").await else {
+        return;
+    };
+    let script = "echo once >>$MESOS_SANDBOX/runs";
+    assert_eq!(case.start("a", script).await.wait().await.status, Some(0));
+    case.engine = connect(case.host, case.name);
+    assert_eq!(case.run("a", script).await.status, Some(0));
+    assert_eq!(case.read("a", "runs"), "once\n");
+    case.finish().await;
+}

@@ -10,8 +10,7 @@ use std::path::Path;
 /// # Errors
 /// When the kernel refuses the value.
 pub fn write(path: &Path, value: &str) -> Result<(), String> {
-    try_write(path, value)
-        .map_err(|error| format!("cannot write '{value}' to {}: {error}", path.display()))
+    try_write(path, value).map_err(|error| refused(path, value, &error))
 }
 
 /// Like [`write`], but does nothing if the file does not exist: older kernels lack some files.
@@ -19,11 +18,28 @@ pub fn write(path: &Path, value: &str) -> Result<(), String> {
 /// # Errors
 /// When the kernel refuses the value.
 pub fn write_if_exists(path: &Path, value: &str) -> Result<(), String> {
-    if path.exists() {
-        write(path, value)
-    } else {
-        Ok(())
+    match try_write(path, value) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        written => written.map_err(|error| refused(path, value, &error)),
     }
+}
+
+/// Like [`write`], for several values. Opens the file only once.
+///
+/// # Errors
+/// When the kernel refuses a value.
+pub fn write_each(path: &Path, values: impl Iterator<Item = String>) -> Result<(), String> {
+    let file = OpenOptions::new().write(true).open(path);
+    let mut file = file.map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+    for value in values {
+        let written = file.write_all(value.as_bytes());
+        written.map_err(|error| refused(path, &value, &error))?;
+    }
+    Ok(())
+}
+
+fn refused(path: &Path, value: &str, error: &io::Error) -> String {
+    format!("cannot write '{value}' to {}: {error}", path.display())
 }
 
 /// Like [`write`], for callers that handle some errors.

@@ -66,13 +66,14 @@ impl Folder {
     /// When the kernel refuses, or when a group with processes has the same path.
     pub fn create(&self) -> Result<(), String> {
         let failed = |error| format!("cannot create {}: {error}", self.path.display());
-        if let Some(parent) = self.path.parent().filter(|parent| parent.ends_with(NESTED)) {
-            make(parent).map_err(failed)?;
+        if let Err(error) = fs::create_dir(&self.path) {
+            match self.path.parent().filter(|parent| parent.ends_with(NESTED)) {
+                _ if error.kind() == io::ErrorKind::AlreadyExists => self.remove()?,
+                Some(parent) => make(parent).map_err(failed)?,
+                None => return Err(failed(error)),
+            }
+            fs::create_dir(&self.path).map_err(failed)?;
         }
-        if self.path.exists() {
-            self.remove()?;
-        }
-        fs::create_dir(&self.path).map_err(failed)?;
         match self.version {
             Version::One => Ok(()),
             Version::Two => fs::create_dir(self.path.join(LEAF)).map_err(failed),
@@ -107,6 +108,10 @@ impl Folder {
     /// # Errors
     /// When a process is still in it.
     pub fn remove(&self) -> Result<(), String> {
+        if self.version == Version::Two {
+            // Most groups have no other folder, and need not be listed. Errors recur below.
+            let _ = fs::remove_dir(self.path.join(LEAF));
+        }
         match fs::remove_dir(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {}
             _ => return Ok(()),

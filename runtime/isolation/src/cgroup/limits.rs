@@ -1,11 +1,12 @@
 //! What a container may use at most, and how these limits are set.
 
 use super::device::Device;
-use super::files::{write, write_if_exists};
+use super::files::{write, write_each, write_if_exists};
 use super::folder::Folder;
 use super::hierarchy::{Controller, Version};
 use super::memory;
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 
 /// The default for the number of processes and threads.
 const PROCESSES_MAX: u64 = 4_096;
@@ -84,7 +85,7 @@ impl Limits {
             write(&folder.path.join("pids.max"), &most)?;
         }
         if folder.has(Controller::Cpu) {
-            self.apply_cpus(folder)?;
+            self.apply_cpus(folder, is_new)?;
         }
         if folder.has(Controller::Devices) && folder.version == Version::One && is_new {
             self.apply_devices(folder)?;
@@ -92,7 +93,7 @@ impl Limits {
         Ok(())
     }
 
-    fn apply_cpus(&self, folder: &Folder) -> Result<(), String> {
+    fn apply_cpus(&self, folder: &Folder, is_new: bool) -> Result<(), String> {
         let (weight_1, weight_2) = if self.revocable {
             REVOCABLE_WEIGHT
         } else {
@@ -102,9 +103,11 @@ impl Limits {
             .cpus_max
             .map(|cpus| (cpus * PERIOD_MICROS).max(QUOTA_MICROS_MIN) as u64);
         let path = |name| folder.path.join(name);
-        // A kernel without quotas lacks the files for them.
-        let write_quota = match quota {
+        let write_quota: fn(&Path, &str) -> Result<(), String> = match quota {
             Some(_) => write,
+            // A new group has no quota. For each write, the kernel would check all other groups.
+            None if is_new => |_, _| Ok(()),
+            // A kernel without quotas lacks the files for them.
             None => write_if_exists,
         };
         match folder.version {
@@ -129,10 +132,9 @@ impl Limits {
             return Ok(());
         };
         write(&folder.path.join("devices.deny"), "a")?;
-        for device in Device::with_usual(devices) {
-            write(&folder.path.join("devices.allow"), &device.to_string())?;
-        }
-        Ok(())
+        let allowed = Device::with_usual(devices);
+        let allowed = allowed.iter().map(ToString::to_string);
+        write_each(&folder.path.join("devices.allow"), allowed)
     }
 }
 

@@ -3,7 +3,9 @@
 use super::{Explain, NOT_STARTED};
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
+use std::time::Duration;
+use std::{fs, thread};
 
 /// The signals that this process receives. They are blocked, so that none has its usual effect: a
 /// signal that arrives early waits here until the program can receive it.
@@ -40,6 +42,30 @@ impl Signals {
                 .into_iter()
                 .for_each(&pass_on);
         }
+    }
+}
+
+/// Kills the orphans that this process has adopted, and their descendants. Without a pid namespace
+/// or a control group, nothing else shows that they belong to the container.
+pub(super) fn end_orphans() {
+    /// A fork bomb may outrun the kills. The agent goes on with what is left.
+    const ROUNDS_MAX: usize = 400;
+    for _ in 0..ROUNDS_MAX {
+        let mut reaped = wait(WaitOptions::NOHANG);
+        while matches!(reaped, Ok(Some(_))) {
+            reaped = wait(WaitOptions::NOHANG);
+        }
+        // There is no child left.
+        if reaped.is_err() {
+            return;
+        }
+        let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+        let pids = children.split_ascii_whitespace();
+        for pid in pids.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+            // The pid of a child is not reused before the child is reaped. It may have ended.
+            let _ = kill_process(pid, Signal::KILL);
+        }
+        thread::sleep(Duration::from_millis(1));
     }
 }
 

@@ -39,6 +39,10 @@ pub struct Launch {
     pub report: Report,
 }
 
+/// A supervisor that has no record yet. It ends if this value is dropped.
+#[derive(Debug)]
+pub struct Waiting(UnixStream);
+
 impl Helper {
     /// This program itself. Its `main` must serve [`HELPER`].
     #[must_use]
@@ -73,6 +77,31 @@ impl Helper {
     /// # Errors
     /// When the record contradicts itself, or when the host has no more files.
     pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, String> {
+        let (command, waiting) = self.ahead()?;
+        let report = waiting.send(spec, stdin)?;
+        Ok(Launch { command, report })
+    }
+
+    /// The [command](Launch::command) of a supervisor whose record follows later. Loading the
+    /// helper takes about as long as creating control groups, so both can be done at the same time.
+    ///
+    /// # Errors
+    /// When the host has no more files.
+    pub fn ahead(&self) -> Result<(Command, Waiting), String> {
+        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
+        let mut command = Command::new(&self.path);
+        command.arg0("tepui").arg(HELPER);
+        command.env_clear().stdin(OwnedFd::from(theirs));
+        Ok((command, Waiting(ours)))
+    }
+}
+
+impl Waiting {
+    /// Sends the record and the program's input, as [`Helper::launch`] does.
+    ///
+    /// # Errors
+    /// As for [`Helper::launch`], and when the supervisor has ended.
+    pub fn send(self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Report, String> {
         spec.check()?;
         let record = postcard::to_allocvec(spec).cannot("encode the container's record")?;
         let file =
@@ -85,17 +114,10 @@ impl Helper {
             None => File::open("/dev/null").cannot("open /dev/null")?.into(),
         };
         let (report, reporting) = UnixStream::pair().cannot("make a socket")?;
-        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
         let files = [file.as_fd(), stdin.as_fd(), reporting.as_fd()];
         let agent = std::process::id().to_le_bytes();
-        send(&ours, &agent, &files).cannot("pass on the container's record")?;
-        let mut command = Command::new(&self.path);
-        command.arg0("tepui").arg(HELPER);
-        command.env_clear().stdin(OwnedFd::from(theirs));
-        Ok(Launch {
-            command,
-            report: Report::new(report),
-        })
+        send(&self.0, &agent, &files).cannot("pass on the container's record")?;
+        Ok(Report::new(report))
     }
 }
 

@@ -3,7 +3,7 @@
 //! The agent has threads, and a process with threads cannot prepare a container safely. So the
 //! agent starts its own binary again, which becomes up to three processes with a single thread:
 //!
-//! 1. The **supervisor** is the agent's child. It writes the pid file, enters the control groups,
+//! 1. The **supervisor** is the agent's child. It enters the control groups, writes the pid file,
 //!    and later stores the exit status. It stays on the host's side.
 //! 2. The **init** makes the namespaces and mounts. It is process 1 of the container, stays as long
 //!    as the program runs, passes signals on to it, and reaps orphans. A container without
@@ -32,8 +32,9 @@ mod support;
 mod terminal;
 mod user;
 
-pub use builder::{Helper, Launch};
+pub use builder::{Helper, Launch, Waiting};
 pub use join::first_process;
+pub use record::stat_line;
 pub use report::{Report, Started};
 pub use support::{Part, Support, host_support};
 pub use terminal::{resize, terminal_of};
@@ -51,8 +52,12 @@ const NOT_STARTED: u8 = 125;
 /// Serves [`HELPER`]. Call it before anything else: the process must have a single thread.
 pub fn helper() -> ExitCode {
     stage::close_others();
+    // Leave the agent's terminal before the wait for the record. This fails only for the leader of
+    // a process group, and no agent starts one.
+    let _ = rustix::process::setsid();
     match Stage::receive() {
-        Ok(mut stage) => ExitCode::from(stage.play(&supervisor::ROLE)),
+        Ok(Some(mut stage)) => ExitCode::from(stage.play(&supervisor::ROLE)),
+        Ok(None) => ExitCode::from(NOT_STARTED),
         Err(error) => {
             eprintln!("this command is started by an agent, not by hand: {error}");
             ExitCode::from(NOT_STARTED)

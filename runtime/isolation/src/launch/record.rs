@@ -2,16 +2,18 @@
 
 use super::Explain;
 use crate::spec::{PidFile, Process};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::ffi::OsString;
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 impl Process {
     /// The process with this pid; `None` if there is none.
     #[must_use]
     pub fn read(pid: u32) -> Option<Process> {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let text = stat_line(pid)?;
         // The command's name may contain blanks and parentheses, so count the fields from the last
         // parenthesis. Field 22 of proc(5) is the 20th after the name.
         let (_, after_name) = text.rsplit_once(')')?;
@@ -26,9 +28,46 @@ impl Process {
     }
 }
 
+/// The line in `/proc/<pid>/stat`; `None` if there is no such process.
+#[must_use]
+pub fn stat_line(pid: u32) -> Option<String> {
+    // The line has 52 numbers. One large read replaces the seven calls of `read_to_string`.
+    let mut bytes = [0; 2_048];
+    let mut file = File::open(format!("/proc/{pid}/stat")).ok()?;
+    let count = file.read(&mut bytes).ok()?;
+    // A process can give itself a name that is not UTF-8.
+    Some(String::from_utf8_lossy(&bytes[..count]).into_owned())
+}
+
+/// The right to replace the announcement of a container by its pid file. See [`PidFile`].
+pub(super) struct Claim<'a> {
+    file: &'a PidFile,
+    /// Locked.
+    _announcement: File,
+}
+
 impl PidFile {
-    /// Writes the file for this process.
-    pub(super) fn write(&self) -> Result<(), String> {
+    /// Locks the announcement. Fails if it was withdrawn.
+    pub(super) fn claim(&self) -> Result<Claim<'_>, String> {
+        let lock = || {
+            let file = File::open(&self.path)?;
+            file.lock()?;
+            match file.metadata()?.nlink() {
+                0 => Err(io::Error::from(io::ErrorKind::NotFound)),
+                _ => Ok(file),
+            }
+        };
+        Ok(Claim {
+            file: self,
+            _announcement: lock().cannot(format_args!("lock {}", self.path.display()))?,
+        })
+    }
+}
+
+impl Claim<'_> {
+    /// Writes the file for this process, and releases the lock.
+    pub(super) fn write(self) -> Result<(), String> {
+        let PidFile { path, fields } = self.file;
         let Process { pid, start_ticks } =
             Process::read(std::process::id()).ok_or("/proc does not show this process")?;
         let boot =
@@ -36,26 +75,33 @@ impl PidFile {
         let boot = boot.trim();
         let own = format!(r#"{{"pid":{pid},"start_ticks":{start_ticks},"boot_id":"{boot}""#);
         // The fields are an object: continue it.
-        let others = self.fields.trim_start_matches('{');
+        let others = fields.trim_start_matches('{');
         let comma = if others == "}" { "" } else { "," };
         let text = format!("{own}{comma}{others}");
-        replace(&self.path, text.as_bytes()).cannot(format_args!("write {}", self.path.display()))
+        let written = beside(path, text.as_bytes()).and_then(|fresh| {
+            // Ext4 writes a file to the disk at once if a plain rename replaces another one.
+            match renameat_with(CWD, &fresh, CWD, path, RenameFlags::EXCHANGE) {
+                Ok(()) => fs::remove_file(fresh),
+                Err(_) => fs::rename(fresh, path),
+            }
+        });
+        written.cannot(format_args!("write {}", path.display()))
     }
 }
 
 /// Stores the exit status. It is of use only to an agent that was restarted meanwhile.
 pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
-    replace(path, format!("{status}\n").as_bytes())
+    fs::rename(beside(path, format!("{status}\n").as_bytes())?, path)
 }
 
-/// Writes a file so that it is never seen half written. It needs no fsync: after a power cut there
-/// is no container left to find.
-fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+/// Writes a file under another name, so that it is never seen half written. It needs no fsync:
+/// after a power cut there is no container left to find.
+fn beside(path: &Path, contents: &[u8]) -> io::Result<PathBuf> {
     let mut fresh = OsString::from(path);
     fresh.push(".new");
     let fresh = PathBuf::from(fresh);
     fs::write(&fresh, contents)?;
-    fs::rename(&fresh, path)
+    Ok(fresh)
 }
 
 #[cfg(test)]
@@ -68,10 +114,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("c.1");
         for fields in [json!({}), json!({"sandbox": "/s", "outlives": true})] {
-            PidFile::new(path.clone(), &fields)
-                .unwrap()
-                .write()
-                .unwrap();
+            let file = PidFile::new(path.clone(), &fields).unwrap();
+            let _ = fs::remove_file(&path);
+            assert!(file.claim().is_err(), "it is not announced");
+            fs::write(&path, "").unwrap();
+            file.claim().unwrap().write().unwrap();
             let read: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
             let me = Process::read(std::process::id()).unwrap();
             assert!(me.exists());

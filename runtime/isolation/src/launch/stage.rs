@@ -59,10 +59,14 @@ struct Files {
 }
 
 impl Stage {
-    /// Receives what the agent has sent to this process' standard input.
-    pub(super) fn receive() -> Result<Stage, String> {
+    /// Receives what the agent has sent to this process' standard input. `None` if the agent has
+    /// given up the launch, or has ended.
+    pub(super) fn receive() -> Result<Option<Stage>, String> {
         let mut pid = [0; 4];
-        let (_, files) = receive(stdin(), &mut pid).cannot("receive the container's record")?;
+        let (count, files) = receive(stdin(), &mut pid).cannot("receive the container's record")?;
+        if count == 0 {
+            return Ok(None);
+        }
         let mut files = files.into_iter();
         let (Some(record), Some(input), Some(report)) = (files.next(), files.next(), files.next())
         else {
@@ -71,7 +75,7 @@ impl Stage {
         let line = stdin().try_clone_to_owned().cannot("keep the line")?;
         let nothing = open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
         dup2_stdin(nothing.cannot("open /dev/null")?).cannot("replace the input")?;
-        Ok(Stage {
+        Ok(Some(Stage {
             line: line.into(),
             agent_pid: u32::from_le_bytes(pid),
             supervisor_pid: std::process::id(),
@@ -81,7 +85,7 @@ impl Stage {
                 stdin: input,
                 report,
             }),
-        })
+        }))
     }
 
     /// Reads the record.

@@ -6,7 +6,7 @@ use super::stage::{Role, Stage, receive};
 use super::{Explain, join, privileges, report};
 use crate::spec::{ContainerSpec, Namespace};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::signal::SigSet;
+use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{
     DumpableBehavior, fchdir, ioctl_tiocsctty, set_dumpable_behavior, setpgid, setsid, umask,
@@ -28,6 +28,7 @@ pub(super) const ROLE: Role = Role {
 /// Becomes the container's program. Returns only if that fails.
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let spec = stage.spec()?;
+    reset_signals()?;
     if let Some(score) = spec.oom_score_adj {
         let written = fs::write("/proc/self/oom_score_adj", score.to_string());
         written.cannot(format_args!("set oom_score_adj to {score}"))?;
@@ -73,6 +74,19 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         .thread_set_mask()
         .cannot("receive signals")?;
     Err(describe(&command.exec(), &spec))
+}
+
+/// Gives all signals their usual effect. The program would inherit those that the agent ignores,
+/// for example after `nohup`, and a shell could not even trap them.
+fn reset_signals() -> Result<(), String> {
+    let fixed = [Signal::SIGKILL, Signal::SIGSTOP];
+    for one in Signal::iterator().filter(|one| !fixed.contains(one)) {
+        // SAFETY: no handler is installed, and the former one is not used.
+        #[allow(unsafe_code)]
+        let reset = unsafe { signal(one, SigHandler::SigDfl) };
+        reset.cannot(format_args!("reset {one}"))?;
+    }
+    Ok(())
 }
 
 /// Enters the program's working directory.

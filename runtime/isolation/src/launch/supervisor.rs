@@ -1,16 +1,14 @@
 //! The first stage: the container's process on the host's side.
 
-use super::attend::Signals;
+use super::attend::{Signals, end_orphans};
 use super::mounts::Tree;
 use super::program::{Program, Running};
+use super::record::Claim;
 use super::stage::{Role, Stage};
 use super::{Explain, init, join, namespaces, record};
-use crate::spec::{ContainerSpec, Namespaces};
+use crate::spec::{ContainerSpec, Namespaces, PidFile};
 use rustix::fs::Mode;
-use rustix::process::{
-    Pid, Signal, getppid, kill_process, set_child_subreaper, set_parent_process_death_signal,
-    setsid, umask,
-};
+use rustix::process::{Pid, getppid, kill_process, set_child_subreaper, umask};
 use std::fs;
 use std::os::unix::net::UnixStream;
 
@@ -28,6 +26,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     stage.release_files()?;
     // Do not keep the rest of the record in memory for as long as the container runs.
     let status_file = spec.status_file.clone();
+    let is_container = spec.pid_file.is_some() && spec.join.is_none();
     drop(spec);
     let status = match &child {
         Child::Init(pid, _line) => signals.attend(*pid, |signal| {
@@ -36,6 +35,9 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         }),
         Child::Program(running) => signals.attend(running.pid, |signal| running.signal(signal)),
     };
+    if is_container && matches!(child, Child::Program(_)) {
+        end_orphans();
+    }
     if let Some(path) = status_file {
         // If the file cannot be written, a restarted agent treats the container as killed.
         let _ = record::write_status(&path, status);
@@ -46,26 +48,23 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
 /// Makes this process the first one of a container. After this call it does not depend on the
 /// agent.
 fn enter(spec: &ContainerSpec, agent_pid: u32) -> Result<(), String> {
-    // If the agent died before the pid file is written, nothing else would end this process.
-    set_parent_process_death_signal(Some(Signal::KILL)).cannot("watch the agent")?;
+    let claim = spec.pid_file.as_ref().map(PidFile::claim).transpose()?;
+    // Check this after the claim: the file that was claimed is then this agent's, and not that of
+    // a later agent that starts the same container again.
     let parent = getppid().map_or(0, |pid| pid.as_raw_nonzero().get().unsigned_abs());
     if parent != agent_pid {
         return Err(String::from(
             "the agent that started this container is gone",
         ));
     }
-    setsid().cannot("start a session")?;
     // The agent's own files are private. The container's are readable.
     umask(Mode::from_raw_mode(0o022));
-    if let Some(file) = &spec.pid_file {
-        file.write()?;
-    }
     for group in &spec.cgroups {
         fs::write(group, "0").cannot(format_args!("enter the group of {}", group.display()))?;
     }
     // Without a pid namespace, the program's orphans must not become the agent's children.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
-    set_parent_process_death_signal(None).cannot("leave the agent")
+    claim.map_or(Ok(()), Claim::write)
 }
 
 /// What this process attends.

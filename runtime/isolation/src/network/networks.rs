@@ -25,6 +25,9 @@ const RECORD: &str = "record.json";
 /// The file that is in a container's folder while plug-ins attach it.
 const ATTACHING: &str = "attaching";
 
+/// The file that is in a container's folder while plug-ins detach it.
+const DETACHING: &str = "detaching";
+
 /// Where the parts of networks are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
@@ -240,9 +243,11 @@ impl Networks {
         if !folder.exists() {
             return Ok(());
         }
-        if folder.join(ATTACHING).exists() {
+        if folder.join(ATTACHING).exists() || folder.join(DETACHING).exists() {
             orphans::wait(container, self.settings.plugin_timeout);
         }
+        // A full disk must not keep a container attached.
+        let _ = fs::write(folder.join(DETACHING), "");
         let namespace = folder.join(NAMESPACE);
         let is_there = namespace::exists(&namespace);
         let record = Record::read(&folder.join(RECORD));

@@ -1,6 +1,7 @@
 //! Plug-ins that go on after the agent that started them has died. What they add after the next
 //! agent has detached their container would stay forever.
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,17 +9,47 @@ use std::time::{Duration, Instant};
 /// The pause between two searches.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits until no plug-in works for a container any more, but no longer than `patience`.
+/// Waits until no plug-in works for a container any more. Kills those that do after `patience`.
 pub fn wait(container: &str, patience: Duration) {
     let deadline = Instant::now() + patience;
     let variable = format!("CNI_CONTAINERID={container}");
-    while any_process_has(variable.as_bytes()) && Instant::now() < deadline {
+    while processes_with(&variable).next().is_some() && Instant::now() < deadline {
         thread::sleep(PAUSE);
+    }
+    for pid in processes_with(&variable) {
+        // It may have ended meanwhile.
+        let _ = kill_process(pid, Signal::KILL);
     }
 }
 
-fn any_process_has(variable: &[u8]) -> bool {
+fn processes_with(variable: &str) -> impl Iterator<Item = Pid> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut environments = processes.flat_map(|entry| fs::read(entry.path().join("environ")));
-    environments.any(|all| all.split(|byte| *byte == 0).any(|one| one == variable))
+    processes.filter_map(move |entry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        let all = fs::read(entry.path().join("environ")).ok()?;
+        let mut variables = all.split(|byte| *byte == 0);
+        variables
+            .any(|one| one == variable.as_bytes())
+            .then_some(pid)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    #[test]
+    fn a_plugin_that_hangs_is_killed() {
+        let container = format!("hangs-{}", std::process::id());
+        let mut command = Command::new("sleep");
+        let plugin = command.arg("60").env("CNI_CONTAINERID", &container).spawn();
+        let mut plugin = plugin.unwrap();
+        let variable = format!("CNI_CONTAINERID={container}");
+        while processes_with(&variable).next().is_none() {
+            thread::sleep(PAUSE);
+        }
+        wait(&container, Duration::ZERO);
+        assert!(!plugin.wait().unwrap().success());
+    }
 }

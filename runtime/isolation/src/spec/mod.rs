@@ -27,8 +27,8 @@ use std::path::PathBuf;
 pub struct ContainerSpec {
     /// The program that the container runs. The container ends with it.
     pub program: Program,
-    /// The file by which a restarted agent finds the container. It exists before anything else of
-    /// the container does.
+    /// The file by which a restarted agent finds the container. It exists before the supervisor
+    /// starts any other process.
     pub pid_file: Option<PidFile>,
     /// The file that receives the program's exit status when the container has ended: a decimal
     /// number, the exit code or 128 + signal. It is missing if the supervisor was killed.
@@ -113,6 +113,13 @@ pub enum Namespace {
 }
 
 /// The file that describes a running container.
+///
+/// The agent announces the container by creating this file, with any contents. The supervisor locks
+/// the announcement until it has replaced it. If the agent dies, the next one takes the same lock,
+/// and then finds one of two things:
+///
+/// - The supervisor's file: the container goes on, and must not be started again.
+/// - The announcement: the program has not begun, and never will once the file is deleted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PidFile {
     pub(crate) path: PathBuf,

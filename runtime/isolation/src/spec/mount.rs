@@ -56,8 +56,13 @@ pub struct Bind {
     /// A folder of the host that `source` is relative to, and that links in `source` cannot leave.
     /// Needed if other users can change the folders on the way to the source.
     pub within: Option<PathBuf>,
+    /// Whether links in `source` are refused, also those that stay `within` the folder.
+    pub refuses_links: bool,
     /// The absolute path in the container.
     pub target: PathBuf,
+    /// Whether the container cannot follow links in it. Kernels before 5.10 ignore this, and so
+    /// does a mount that is `read_only`.
+    pub disables_links: bool,
     /// Whether the container can only read it.
     pub read_only: bool,
     /// Whether it includes what is mounted below it on the host.

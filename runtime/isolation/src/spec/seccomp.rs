@@ -193,14 +193,15 @@ fn tree(ranges: &[(u32, Vec<Rule>)], default: &SeccompAction) -> BpfProgram {
         return leaf(rules, default);
     }
     let lower = tree(lower, default);
-    // The jump to the upper half may be too long for a conditional one.
-    let mut program = vec![
-        sock_filter {
-            jf: 1,
-            ..instruction(JUMP_IF_AT_LEAST, *border)
-        },
-        instruction(JUMP, u32::try_from(lower.len()).unwrap_or(u32::MAX)),
-    ];
+    let split = instruction(JUMP_IF_AT_LEAST, *border);
+    let mut program = match u8::try_from(lower.len()) {
+        Ok(jt) => vec![sock_filter { jt, ..split }],
+        // The jump to the upper half is too long for a conditional one.
+        Err(_) => vec![
+            sock_filter { jf: 1, ..split },
+            instruction(JUMP, u32::try_from(lower.len()).unwrap_or(u32::MAX)),
+        ],
+    };
     program.extend(lower);
     program.extend(tree(upper, default));
     program

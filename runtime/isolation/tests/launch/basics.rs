@@ -64,6 +64,7 @@ fn the_program_ends_by_signals_and_its_status_is_stored() {
         let folder = tempfile::tempdir().unwrap();
         let (pid_file, status_file) = (folder.path().join("pid"), folder.path().join("status"));
         let fields = serde_json::json!({"sandbox": "/somewhere"});
+        fs::write(&pid_file, "").unwrap();
         spec.pid_file = Some(PidFile::new(pid_file.clone(), &fields).unwrap());
         spec.status_file = Some(status_file.clone());
         let mut running = start(&spec, None);
@@ -79,6 +80,42 @@ fn the_program_ends_by_signals_and_its_status_is_stored() {
         assert_eq!((outcome.code, outcome.stdout.as_str()), (3, "bye\n"));
         assert_eq!(fs::read_to_string(&status_file).unwrap(), "3\n");
     }
+}
+
+#[test]
+fn a_supervisor_that_has_claimed_its_container_outlives_the_agent() {
+    let folder = tempfile::tempdir().unwrap();
+    let [pid_file, first, second] = ["pid", "1", "2"].map(|name| folder.path().join(name));
+    // The supervisor waits at each of these pipes as if it were a slow control group.
+    for pipe in [&first, &second] {
+        nix::unistd::mkfifo(pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    }
+    fs::write(&pid_file, "announced").unwrap();
+    let mut spec = shell("exit 7");
+    spec.cgroups = vec![first.clone(), second.clone()];
+    spec.pid_file = Some(PidFile::new(pid_file.clone(), &serde_json::json!({})).unwrap());
+    // For the kernel, the parent of a process is the thread that started it.
+    let agent = std::thread::spawn(move || {
+        let supervisor = helper().launch(&spec, None).unwrap().command.spawn();
+        fs::read(first).unwrap();
+        supervisor
+    });
+    let mut supervisor = agent.join().unwrap().unwrap();
+    assert_eq!(fs::read_to_string(&pid_file).unwrap(), "announced");
+    assert!(fs::File::open(&pid_file).unwrap().try_lock().is_err());
+    fs::read(second).unwrap();
+    assert_eq!(supervisor.wait().unwrap().code(), Some(7));
+    assert!(fs::read_to_string(&pid_file).unwrap().contains("boot_id"));
+}
+
+#[test]
+fn no_process_outlives_a_container_without_namespaces() {
+    let folder = tempfile::tempdir().unwrap();
+    let pid_file = folder.path().join("pid");
+    fs::write(&pid_file, "").unwrap();
+    let mut spec = shell("env -i setsid sleep 1000 >/dev/null 2>&1 & echo $!");
+    spec.pid_file = Some(PidFile::new(pid_file, &serde_json::json!({})).unwrap());
+    assert_eq!(Process::read(output(&spec).trim().parse().unwrap()), None);
 }
 
 #[test]

@@ -95,6 +95,7 @@ fn a_terminal_can_be_fetched_again_after_the_agents_restart() {
     let folder = tempfile::tempdir().unwrap();
     let image = Image::new();
     let fields = serde_json::json!({});
+    std::fs::write(folder.path().join("pid"), "").unwrap();
     let spec = ContainerSpec {
         terminal: Some(SIZE),
         pid_file: Some(PidFile::new(folder.path().join("pid"), &fields).unwrap()),

@@ -278,6 +278,39 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
     bed.assert_clean();
 }
 
+#[test]
+#[ignore = "all_cases_hold_in_namespaces_of_their_own runs it"]
+fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
+    let bed = Bed::new();
+    let at = |name: &str| bed.folder.path().join(name);
+    // The first call to detach hangs, and keeps a pipe open.
+    let script = format!(
+        "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && exec sleep 1000 >pipe\n\
+         exec /usr/lib/cni/firewall",
+        bed.folder.path().display()
+    );
+    output("mkfifo", &[at("pipe").to_str().unwrap()]);
+    bed.install("stuck", &script);
+    bed.configure("10-front.conflist", &FRONT.replace("portmap", "stuck"));
+    let name = format!("stuck-{}", std::process::id());
+    bed.join(&name, &["front"]);
+    let settings = bed.networks.settings().clone();
+    let first = Networks::new(settings, Arc::new(Dying(at("plugins/stuck"))));
+    let own = name.clone();
+    assert!(thread::spawn(move || first.detach(&own)).join().is_err());
+    let pipe = fs::File::open(at("pipe")).unwrap();
+    let reading = thread::spawn(move || std::io::read_to_string(pipe));
+    // On a busy host this is also too short for the next call, which is repeated below.
+    let _ = networks(bed.folder.path(), Duration::from_millis(500)).detach(&name);
+    let began = Instant::now();
+    while !reading.is_finished() {
+        assert!(began.elapsed() < PATIENCE, "the plug-in still runs");
+        thread::sleep(Duration::from_millis(5));
+    }
+    bed.networks.detach(&name).unwrap();
+    bed.assert_clean();
+}
+
 /// Ends its thread as soon as it has started this program.
 #[derive(Debug)]
 struct Dying(PathBuf);

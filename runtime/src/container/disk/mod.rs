@@ -6,6 +6,7 @@
 //! One thread does all this. It saves no state: the modification time of a sandbox is the time at
 //! which its container ended.
 
+pub(super) mod deleted;
 mod images;
 mod policy;
 mod queue;

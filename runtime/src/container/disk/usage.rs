@@ -3,9 +3,11 @@
 //! To measure a folder takes as long as it takes to list all files in it. So a thread does it in
 //! the background, and only while the results are requested.
 
+use super::deleted::{self, Holders};
 use crate::container::folder::open_folder;
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Stat, fstat, statat};
+use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 use std::io;
@@ -51,6 +53,7 @@ struct Measured {
 #[derive(Debug)]
 struct Folder {
     requested: Instant,
+    holders: Holders,
     last: Option<Size>,
 }
 
@@ -79,17 +82,22 @@ impl DiskUsage {
 
     /// The last known sizes of these folders, in bytes. Measures them anew in the background if
     /// they are old. A folder that was not measured yet is missing.
-    pub(in crate::container) fn of(&self, folders: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
+    pub(in crate::container) fn of(
+        &self,
+        folders: &[(PathBuf, Holders)],
+    ) -> BTreeMap<PathBuf, u64> {
         let now = Instant::now();
         let mut measured = self.measured.lock();
         let mut found = BTreeMap::new();
-        for path in folders {
+        for (path, holders) in folders {
             let folder = measured.folders.entry(path.clone());
             let folder = folder.or_insert(Folder {
                 requested: now,
+                holders: Holders::default(),
                 last: None,
             });
             folder.requested = now;
+            folder.holders.clone_from(holders);
             if let Some(size) = folder.last {
                 found.insert(path.clone(), size.bytes);
             }
@@ -120,15 +128,18 @@ impl DiskUsage {
                 measured.is_running = next.is_some();
                 next
             };
-            let Some(path) = next else {
+            let Some((path, holders)) = next else {
                 return;
             };
             let began = Instant::now();
+            // Look for deleted files first, so that one that is deleted meanwhile does not count
+            // twice.
+            let deleted = deleted::blocks_in(&path, &holders).saturating_mul(BLOCK_BYTES);
             // A container may have ended meanwhile.
-            let bytes = size_of(&path).unwrap_or(0);
+            let listed = size_of(&path).unwrap_or(0);
             if let Some(folder) = self.measured.lock().folders.get_mut(&path) {
                 folder.last = Some(Size {
-                    bytes,
+                    bytes: listed.saturating_add(deleted),
                     at: Instant::now(),
                     took: began.elapsed(),
                 });
@@ -139,18 +150,22 @@ impl DiskUsage {
 
 impl Measured {
     /// The folder that waits for longest to be measured; `None` if no result is old.
-    fn next(&self, now: Instant, age_max: Duration) -> Option<PathBuf> {
+    fn next(&self, now: Instant, age_max: Duration) -> Option<(PathBuf, Holders)> {
         let is_old = |folder: &Folder| folder.last.is_none_or(|size| size.is_old(now, age_max));
         let old = self.folders.iter().filter(|(_, folder)| is_old(folder));
         let next = old.min_by_key(|(_, folder)| folder.last.map(|size| size.at));
-        next.map(|(path, _)| path.clone())
+        next.map(|(path, folder)| (path.clone(), folder.holders.clone()))
     }
 }
 
 /// The space that a folder needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
 /// mounted within it do not count.
 fn size_of(path: &Path) -> io::Result<u64> {
-    let top = open_folder(CWD, path)?;
+    let top = match open_folder(CWD, path) {
+        // Containers of Docker Engine can also write to single files of the host.
+        Err(Errno::NOTDIR) => return Ok(blocks(&statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?)),
+        top => top?,
+    };
     let device = fstat(&top)?.st_dev;
     let mut open = vec![(Dir::read_from(&top)?, top)];
     let (mut files, mut bytes) = (0, 0);
@@ -216,6 +231,7 @@ mod tests {
         symlink("/usr", folder.path().join("link")).unwrap();
         let grown = size_of(folder.path()).unwrap() - before;
         assert!((1 << 20..1 << 21).contains(&grown), "{grown}");
+        assert!(size_of(&inner.join("file")).unwrap() >= 1 << 20);
     }
 
     #[test]
@@ -234,9 +250,10 @@ mod tests {
         fs::write(folder.path().join("file"), vec![1; 1 << 20]).unwrap();
         let usage = DiskUsage::new(Duration::from_secs(15));
         let folders = [folder.path().to_owned(), PathBuf::from("/no/such/folder")];
+        let requests = folders.clone().map(|path| (path, Holders::default()));
         let started = Instant::now();
         let found = loop {
-            let found = usage.of(&folders);
+            let found = usage.of(&requests);
             if found.len() == 2 {
                 break found;
             }
@@ -246,6 +263,6 @@ mod tests {
         assert!(found[&folders[0]] >= 1 << 20);
         assert_eq!(found[&folders[1]], 0);
         usage.forget(&folders[0]);
-        assert!(!usage.of(&folders).contains_key(&folders[0]));
+        assert!(!usage.of(&requests).contains_key(&folders[0]));
     }
 }

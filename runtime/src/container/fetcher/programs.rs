@@ -160,6 +160,8 @@ impl Fetch {
                 spec.mounts.push(Mount::Bind(Bind {
                     source: PathBuf::from(OWN_SANDBOX),
                     target: target.clone(),
+                    // One archive may have a link to the host, and the next one a file behind it.
+                    disables_links: true,
                     ..Bind::default()
                 }));
             }

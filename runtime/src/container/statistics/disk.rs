@@ -1,6 +1,7 @@
 //! The disk space of containers: what their sandboxes and volumes need, and how much was requested.
 
 use super::Subject;
+use crate::container::disk::deleted::Holders;
 use crate::container::disk::usage::UNCOUNTED;
 use crate::container::launch::Containers;
 use crate::container::share::Share;
@@ -88,7 +89,7 @@ impl Containers {
     }
 
     /// The folders whose sizes a container's statistics need.
-    pub(super) fn folders_of(&self, subject: &Subject) -> Vec<PathBuf> {
+    pub(super) fn folders_of(&self, subject: &Subject) -> Vec<(PathBuf, Holders)> {
         let Some(sandbox) = &subject.sandbox else {
             return Vec::new();
         };
@@ -97,9 +98,22 @@ impl Containers {
             .share
             .iter()
             .flat_map(|share| share.requested.iter());
-        let volumes = requested.filter_map(|item| folder_of(root, item));
-        let written = subject.written.iter().cloned();
-        volumes.chain([sandbox.clone()]).chain(written).collect()
+        // The search for deleted files costs time, so it is only made for quotas.
+        let has_quota = requested.clone().any(|item| item.name() == "disk");
+        let holders = |with_images| Holders {
+            roots: subject
+                .roots
+                .iter()
+                .copied()
+                .filter(|_| has_quota)
+                .collect(),
+            with_images,
+        };
+        let volumes = requested.filter_map(|item| Some((folder_of(root, item)?, holders(false))));
+        let written = subject.written.iter();
+        let written = written.map(|folder| (folder.clone(), Holders::default()));
+        let sandbox = (sandbox.clone(), holders(true));
+        volumes.chain([sandbox]).chain(written).collect()
     }
 }
 

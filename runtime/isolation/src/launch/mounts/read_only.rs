@@ -1,4 +1,4 @@
-//! Makes mounts read-only.
+//! Restricts mounts: makes them read-only, or disables the links in them.
 
 use super::super::Explain;
 use rustix::fs::{
@@ -15,10 +15,15 @@ use std::path::PathBuf;
 
 /// Makes one attached mount read-only. `mount` is its root.
 pub(super) fn protect(mount: &OwnedFd) -> Result<(), String> {
-    remount(mount).cannot("make a mount read-only")
+    remount(mount, MountFlags::RDONLY).cannot("make a mount read-only")
 }
 
-fn remount(mount: &OwnedFd) -> Result<(), Errno> {
+/// Keeps programs from following the links in one attached mount. `mount` is its root.
+pub(super) fn disable_links(mount: &OwnedFd) -> Result<(), String> {
+    remount(mount, MountFlags::NOSYMFOLLOW).cannot("disable the links in a mount")
+}
+
+fn remount(mount: &OwnedFd, added: MountFlags) -> Result<(), Errno> {
     // All other settings must be repeated, or the kernel drops them.
     let settings = fstatvfs(mount)?.f_flag;
     let kept = [
@@ -29,9 +34,7 @@ fn remount(mount: &OwnedFd) -> Result<(), Errno> {
     let kept = kept
         .iter()
         .filter(|(setting, _)| settings.contains(*setting));
-    let flags = kept.fold(MountFlags::BIND | MountFlags::RDONLY, |flags, (_, flag)| {
-        flags | *flag
-    });
+    let flags = kept.fold(MountFlags::BIND | added, |flags, (_, flag)| flags | *flag);
     // This name always means the open mount, whatever is at its path.
     mount_remount(format!("/proc/self/fd/{}", mount.as_raw_fd()), flags, "")
 }
@@ -64,7 +67,7 @@ pub(super) fn protect_all(mount: &OwnedFd) -> Result<(), String> {
         let found = openat2(mount, path, flags, Mode::empty(), resolve).cannot(what)?;
         // A mount that is hidden by another one cannot be reached from the container either.
         if id(&found).cannot(what)? == entry.id {
-            remount(&found).cannot(what)?;
+            remount(&found, MountFlags::RDONLY).cannot(what)?;
         }
     }
     Ok(())

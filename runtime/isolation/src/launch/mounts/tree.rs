@@ -85,7 +85,7 @@ impl Tree {
         self.open_with(path.as_ref(), flags, ResolveFlags::empty())
     }
 
-    fn open_with(
+    pub(super) fn open_with(
         &self,
         path: &Path,
         flags: OFlags,

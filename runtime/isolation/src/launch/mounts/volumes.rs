@@ -4,7 +4,7 @@ use super::super::Explain;
 use super::tree::Tree;
 use super::{filesystem, read_only, root};
 use crate::spec::{Bind, Mount, Secret, Tmpfs};
-use rustix::fs::{Mode, OFlags, open, openat};
+use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 use std::fs::File;
@@ -29,6 +29,8 @@ pub(super) struct Volume<'a> {
 /// Whether the container can write to a volume.
 enum Access {
     Write,
+    /// Write, but not follow links.
+    WriteWithoutLinks,
     Read,
     /// Read only, and the same for all mounts below it.
     ReadAll,
@@ -53,6 +55,7 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
         tree.attach(&volume.mount, volume.target)?;
         match volume.access {
             Access::Write => {}
+            Access::WriteWithoutLinks => read_only::disable_links(&volume.mount)?,
             Access::Read => read_only::protect(&volume.mount)?,
             Access::ReadAll => read_only::protect_all(&volume.mount)?,
         }
@@ -65,11 +68,24 @@ pub(super) fn attach(volumes: Vec<Volume<'_>>, tree: &mut Tree) -> Result<Vec<Ow
 }
 
 fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
-    let what = format_args!("open {}", bind.source.display()).to_string();
+    let around = bind.within.as_ref().filter(|_| bind.refuses_links);
+    let around = around.map(|folder| format!(" in {}", folder.display()));
+    let what = format!(
+        "open {}{}",
+        bind.source.display(),
+        around.unwrap_or_default()
+    );
     let source = match &bind.within {
         None => open(&bind.source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()),
-        Some(folder) => Tree::at(folder)?.open(&bind.source, OFlags::PATH),
+        Some(folder) => {
+            let mut resolve = ResolveFlags::empty();
+            resolve.set(ResolveFlags::NO_SYMLINKS, bind.refuses_links);
+            Tree::at(folder)?.open_with(&bind.source, OFlags::PATH, resolve)
+        }
     };
+    if bind.refuses_links && matches!(source, Err(Errno::LOOP)) {
+        return Err(format!("cannot {what}: links are not allowed in its path"));
+    }
     let source = source.cannot(&what)?;
     let mut flags = COPY | OpenTreeFlags::AT_EMPTY_PATH;
     flags.set(OpenTreeFlags::AT_RECURSIVE, bind.recursive);
@@ -86,6 +102,7 @@ fn bind(bind: &Bind) -> Result<Volume<'_>, String> {
         access: match (bind.read_only, bind.recursive) {
             (true, true) => Access::ReadAll,
             (true, false) => Access::Read,
+            (false, _) if bind.disables_links => Access::WriteWithoutLinks,
             (false, _) => Access::Write,
         },
         owned: owned.map(OwnedFd::from),

@@ -1,0 +1,159 @@
+//! Files that are deleted but still open. They need space, although no folder lists them.
+
+use rustix::fs::{AtFlags, CWD, FileType, Statx, StatxFlags, statx};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The most open files of one container that are looked at.
+const FILES_MAX: usize = 1_000_000;
+
+/// The processes whose deleted files count for a folder.
+#[derive(Clone, Debug, Default)]
+pub(in crate::container) struct Holders {
+    /// These processes and all their descendants.
+    pub(in crate::container) roots: Vec<u32>,
+    /// Whether those in the root file systems of their images count too.
+    pub(in crate::container) with_images: bool,
+}
+
+/// How many blocks the deleted files of a folder have that the processes keep open.
+pub(super) fn blocks_in(folder: &Path, holders: &Holders) -> u64 {
+    let pids = with_descendants(&holders.roots);
+    let open = pids.iter().flat_map(|pid| {
+        let entries = entries_of(format!("/proc/{pid}/fd"));
+        entries.map(move |entry| (*pid, entry))
+    });
+    let open = open.take(FILES_MAX);
+    let mut deleted = open
+        .filter_map(|(pid, entry)| Some((pid, deleted(&entry)?)))
+        .peekable();
+    // Most containers have none, and the tables of mounts are long.
+    if deleted.peek().is_none() {
+        return 0;
+    }
+    let own = Mounts::of("self");
+    let place = |path: &Path| own.place(stat(path)?.stx_mnt_id, &path.canonicalize().ok()?);
+    let (Some(folder), Some(host)) = (place(folder), place(Path::new("/"))) else {
+        return 0;
+    };
+    let (mut tables, mut counted) = (BTreeMap::new(), BTreeSet::new());
+    let blocks = deleted.filter_map(|(pid, (path, file))| {
+        let theirs = tables.entry(pid).or_insert_with(|| Mounts::of(pid));
+        // The agent has opened the files for the output, in its own mounts.
+        let found = theirs.place(file.stx_mnt_id, &path);
+        let found = found.or_else(|| own.place(file.stx_mnt_id, &path))?;
+        let is_inside = found.device == folder.device && found.path.starts_with(&folder.path);
+        let is_in_image = found.is_on_root && found.device != host.device;
+        let counts = is_inside || holders.with_images && is_in_image;
+        (counts && counted.insert((found.device, file.stx_ino))).then_some(file.stx_blocks)
+    });
+    blocks.sum()
+}
+
+fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
+    let (mut reached, mut found) = (roots.to_vec(), BTreeSet::new());
+    while let Some(pid) = reached.pop() {
+        if !found.insert(pid) {
+            continue;
+        }
+        for thread in entries_of(format!("/proc/{pid}/task")) {
+            let children = fs::read_to_string(thread.join("children")).unwrap_or_default();
+            reached.extend(children.split_whitespace().flat_map(str::parse::<u32>));
+        }
+    }
+    found
+}
+
+/// The entries of a folder in `/proc`. There are none if its process has ended.
+fn entries_of(folder: String) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
+}
+
+/// The former path and the state of an open file, if it is deleted.
+fn deleted(entry: &Path) -> Option<(PathBuf, Statx)> {
+    // Look at the name first: that never waits for the file's server.
+    let name = fs::read_link(entry).ok()?;
+    let path = PathBuf::from(name.to_string_lossy().strip_suffix(" (deleted)")?);
+    let file = stat(entry)?;
+    let is_plain = FileType::from_raw_mode(file.stx_mode.into()) == FileType::RegularFile;
+    // A file that has another name is counted there.
+    (is_plain && file.stx_nlink == 0).then_some((path, file))
+}
+
+fn stat(path: &Path) -> Option<Statx> {
+    let wanted = StatxFlags::BASIC_STATS | StatxFlags::MNT_ID;
+    statx(CWD, path, AtFlags::STATX_DONT_SYNC, wanted).ok()
+}
+
+/// Where a file is, independent of where its file system is mounted.
+#[derive(Debug, PartialEq, Eq)]
+struct Place {
+    device: String,
+    /// The path from the top of the file system, escaped as in a table of mounts.
+    path: PathBuf,
+    /// Whether the file was reached through the mount at `/`.
+    is_on_root: bool,
+}
+
+/// The table of mounts of a process: the device, the mounted folder and the mount point, by id.
+struct Mounts(BTreeMap<u64, [String; 3]>);
+
+impl Mounts {
+    fn of(process: impl std::fmt::Display) -> Mounts {
+        let table = fs::read(format!("/proc/{process}/mountinfo")).unwrap_or_default();
+        Mounts::parse(&String::from_utf8_lossy(&table))
+    }
+
+    fn parse(table: &str) -> Mounts {
+        let mounts = table.lines().filter_map(|line| {
+            let mut fields = line.split(' ').map(str::to_owned);
+            let id = fields.next()?.parse().ok()?;
+            Some((id, [fields.nth(1)?, fields.next()?, fields.next()?]))
+        });
+        Mounts(mounts.collect())
+    }
+
+    fn place(&self, mount: u64, path: &Path) -> Option<Place> {
+        let [device, mounted, point] = self.0.get(&mount)?;
+        let escape = |text: String, c: char| text.replace(c, &format!("\\{:03o}", u32::from(c)));
+        let path = "\\ \t\n".chars().fold(path.display().to_string(), escape);
+        Some(Place {
+            device: device.clone(),
+            path: Path::new(mounted).join(Path::new(&path).strip_prefix(point).ok()?),
+            is_on_root: point == "/",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    #[test]
+    fn a_deleted_file_counts_once_and_only_for_its_folder() {
+        let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let holders = Holders {
+            roots: vec![std::process::id()],
+            with_images: false,
+        };
+        let path = folder.path().join("file");
+        let mut file = fs::File::create(&path).unwrap();
+        file.write_all(&vec![1; 1 << 20]).unwrap();
+        let _again = file.try_clone().unwrap();
+        assert_eq!(blocks_in(folder.path(), &holders), 0);
+        fs::remove_file(path).unwrap();
+        assert!((2048..4096).contains(&blocks_in(folder.path(), &holders)));
+        assert_eq!(blocks_in(other.path(), &holders), 0);
+    }
+
+    #[test]
+    fn a_file_has_the_same_place_in_all_mounts() {
+        let mounts = Mounts::parse("1 0 8:1 / /disk rw\n2 0 8:1 /a\\040b /sandbox rw\n");
+        let on_host = mounts.place(1, Path::new("/disk/a b/file"));
+        assert!(on_host.is_some());
+        assert_eq!(on_host, mounts.place(2, Path::new("/sandbox/file")));
+    }
+}

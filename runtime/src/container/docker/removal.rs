@@ -1,0 +1,85 @@
+//! Removes containers from Docker Engine, also those that a killed agent or engine has left.
+
+use super::{Docker, RESUME_PAUSE};
+use crate::container::launch::Containers;
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+/// How often containers are removed that the agent does not know.
+const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
+
+impl Containers {
+    /// Removes a task's container from the engine, in the background. It ends if it still runs.
+    pub(in crate::container) fn remove_docker(&self, id: &str) {
+        let Some(docker) = self.settings().docker.clone() else {
+            return;
+        };
+        let was_requested = docker.requested.lock().remove(id);
+        let running = docker.running.lock().remove(id);
+        let Some(running) = running else {
+            if was_requested || docker.may_have_started(id) {
+                docker.search.notify_one();
+            }
+            return;
+        };
+        tokio::spawn(async move {
+            if let Err(error) = running.remove().await {
+                tracing::warn!("a container of Docker Engine is left for later: {error}");
+                docker.search.notify_one();
+            }
+        });
+    }
+
+    /// Removes containers from the engine that the agent does not know: those of former agents, and
+    /// those that could not be removed before. Never returns.
+    pub async fn remove_docker_orphans(self) {
+        let Some(docker) = self.settings().docker.clone() else {
+            return;
+        };
+        let known = || {
+            let ids = self.table().ids();
+            ids.iter().map(ToString::to_string).collect()
+        };
+        loop {
+            let mut health = docker.engine.health();
+            // The engine may start later than the agent.
+            if health.wait_for(Result::is_ok).await.is_err() {
+                return;
+            }
+            match docker.engine.remove_orphans(known).await {
+                Ok(removed) if removed.is_empty() => {}
+                Ok(removed) => tracing::info!(?removed, "removed old containers"),
+                Err(error) => {
+                    tracing::warn!("{error}");
+                    docker.search.notify_one();
+                }
+            }
+            docker.remove_records(known);
+            // Containers that end while the engine is away are removed as soon as it is back.
+            let is_away = async { health.wait_for(Result::is_err).await.is_ok() };
+            tokio::select! {
+                _ = tokio::time::timeout(ORPHANS_INTERVAL, is_away) => {}
+                // One search serves all requests that arrive during the pause.
+                () = docker.search.notified() => tokio::time::sleep(RESUME_PAUSE).await,
+            }
+        }
+    }
+}
+
+impl Docker {
+    /// Deletes the records of containers that are not `known`.
+    fn remove_records(&self, known: impl FnOnce() -> BTreeSet<String>) {
+        let entries = fs::read_dir(&self.records).into_iter().flatten().flatten();
+        // List them first: a container is known before it has a record.
+        let paths: Vec<_> = entries.map(|entry| entry.path()).collect();
+        let known = known();
+        for path in paths {
+            let id = path.file_stem().and_then(|id| id.to_str());
+            if id.is_some_and(|id| !known.contains(id)) {
+                // Folders with mounts stay. Their owner removes them.
+                let _ = fs::remove_file(path);
+            }
+        }
+    }
+}
