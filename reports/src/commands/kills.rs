@@ -61,18 +61,16 @@ pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
         report(options, seed, &outcome, out)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let logs = folder.keep();
-    let shown: Vec<&str> = outcome
-        .failures
-        .iter()
-        .take(20)
-        .map(String::as_str)
-        .collect();
+    let path = folder.keep().join("findings.txt");
+    let findings = outcome.failures.join("\n") + "\n";
+    at(path.display(), std::fs::write(&path, findings))?;
+    let kinds = outcome.failure_kinds.iter();
+    let kinds = kinds.map(|(kind, count)| format!("{count:6} {kind}"));
     Err(Error(format!(
-        "{} findings, in {}:\n{}",
+        "{} findings, all in {}:\n{}",
         outcome.failures.len(),
-        logs.display(),
-        shown.join("\n")
+        path.display(),
+        kinds.collect::<Vec<_>>().join("\n")
     )))
 }
 
@@ -94,6 +92,9 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result
     }));
     report.table(table("killed", &outcome.kills, String::clone));
     report.table(table("ends of tasks", &outcome.ends, String::clone));
+    if options.binary.is_some() {
+        report.text("The binary was given with `--binary`, and need not be an optimised one.");
+    }
     for why in &outcome.left_out {
         report.text(format!("Left out: {why}."));
     }

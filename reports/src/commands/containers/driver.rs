@@ -2,7 +2,7 @@
 
 use crate::commands::Error;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -22,6 +22,8 @@ pub(super) struct Driver {
     offers: Vec<Value>,
     /// When each state of each task was received.
     states: BTreeMap<(String, String), Instant>,
+    /// The tasks that have ended.
+    ended: BTreeSet<String>,
     launched: usize,
 }
 
@@ -81,6 +83,7 @@ impl Driver {
             events,
             offers: Vec::new(),
             states: BTreeMap::new(),
+            ended: BTreeSet::new(),
             launched: 0,
         })
     }
@@ -159,9 +162,7 @@ impl Driver {
 
     /// Whether a task has ended, as far as the master has reported it.
     pub(super) fn has_ended(&self, id: &str) -> bool {
-        let ends = ["TASK_FINISHED", "TASK_FAILED", "TASK_KILLED"];
-        let mut ends = ends.iter().map(|end| (id.to_owned(), String::from(*end)));
-        ends.any(|key| self.states.contains_key(&key))
+        self.ended.contains(id)
     }
 
     /// Handles all events that have arrived.
@@ -196,6 +197,9 @@ impl Driver {
                 let key = (text(&status["task_id"]["value"]), text(&status["state"]));
                 if ["TASK_LOST", "TASK_DROPPED", "TASK_ERROR"].contains(&key.1.as_str()) {
                     return Err(Error(format!("a task was lost: {status}")));
+                }
+                if ["TASK_FINISHED", "TASK_FAILED", "TASK_KILLED"].contains(&key.1.as_str()) {
+                    self.ended.insert(key.0.clone());
                 }
                 self.states.entry(key).or_insert(at);
                 self.framework.acknowledge(status)?;

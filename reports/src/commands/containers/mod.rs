@@ -29,7 +29,7 @@ pub struct Options {
     #[arg(long, default_value_t = 1_000)]
     idle: usize,
     /// How many seconds each phase with neighbours takes.
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// The binary to measure [default: the one of this checkout, built for release].
     #[arg(long)]

@@ -12,7 +12,7 @@ mod turns;
 
 use crate::framework::{Framework, Received, amount};
 use crate::random::Random;
-use plan::{Kind, Victim, draw};
+use plan::{Kind, PROGRESS, Victim, draw};
 use scene::Scene;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
-use trial::Trial;
+use trial::{Event, Trial};
 
 /// How long nothing may happen before the tasks that have not ended are lost.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -55,6 +55,15 @@ pub struct Outcome {
     pub seconds: f64,
     /// What was wrong, the most important finding first.
     pub failures: Vec<String>,
+    /// How many of the findings there are of each kind.
+    pub failure_kinds: BTreeMap<String, usize>,
+}
+
+impl Outcome {
+    fn fail(&mut self, kind: &str, finding: String) {
+        *self.failure_kinds.entry(kind.to_owned()).or_default() += 1;
+        self.failures.push(finding);
+    }
 }
 
 /// Something to do later.
@@ -80,6 +89,8 @@ struct Run<'a> {
     /// How many keepers, agents and engines were to be killed so far.
     turns: [usize; 3],
     is_agent_away: bool,
+    /// For each framework: whether no task has run that it launched since the agent was killed.
+    may_be_stale: [bool; 2],
     outcome: Outcome,
 }
 
@@ -95,12 +106,13 @@ pub fn run(options: &Options) -> Result<Outcome, String> {
         let start = Instant::now();
         let mut run = Run::start(&options)?;
         if let Err(failure) = run.drive() {
-            run.outcome.failures.push(failure);
+            run.outcome.fail("the run was given up", failure);
         }
         run.judge();
         run.frameworks.clear();
         if let Err(left) = run.scene.finish() {
-            run.outcome.failures.push(format!("this is left:\n{left}"));
+            let finding = format!("this is left:\n{left}");
+            run.outcome.fail("something is left", finding);
         }
         run.outcome.seconds = start.elapsed().as_secs_f64();
         Ok(run.outcome)
@@ -131,6 +143,7 @@ impl Run<'_> {
             due: BTreeMap::new(),
             turns: [0; 3],
             is_agent_away: false,
+            may_be_stale: [false; 2],
             outcome: Outcome {
                 left_out: scene.left_out.clone(),
                 ..Outcome::default()
@@ -247,6 +260,7 @@ impl Run<'_> {
                 self.later(after, Due::Strike(id.clone(), Victim::Task));
             }
             self.live += 1;
+            let stale = self.may_be_stale[framework].then_some(Event::OfferMayBeStale);
             let trial = Trial {
                 draft,
                 framework,
@@ -254,7 +268,7 @@ impl Run<'_> {
                 agent: agent_id["value"].as_str().unwrap_or_default().to_owned(),
                 checkpoint: framework == 0,
                 container: None,
-                events: [].into(),
+                events: stale.into_iter().collect(),
                 states: Vec::new(),
             };
             self.trials.insert(id, trial);
@@ -286,6 +300,9 @@ impl Run<'_> {
             self.live -= 1;
             *self.outcome.ends.entry(state).or_default() += 1;
         } else if state == "TASK_RUNNING" && trial.container.is_none() {
+            if !trial.events.contains(&Event::AgentKilledBefore) {
+                self.may_be_stale[trial.framework] = false;
+            }
             let container = &status["container_status"]["container_id"]["value"];
             trial.container = container.as_str().map(str::to_owned);
             let strike = trial
@@ -310,18 +327,17 @@ impl Run<'_> {
             .iter()
             .filter(|(_, trial)| trial.end().is_some())
         {
-            let outputs = self
-                .scene
-                .outputs(id, trial, &self.frameworks[trial.framework].id);
+            let framework = &self.frameworks[trial.framework].id;
+            let written = |file| self.scene.written((id.as_str(), trial), framework, file);
             let all = groups.get(trial.executor.as_str()).into_iter().flatten();
             let others: Vec<&Trial> = all
                 .filter(|other| !std::ptr::eq(**other, trial))
                 .copied()
                 .collect();
-            if let Err(why) = trial.judge(&outputs, &others) {
-                self.outcome
-                    .failures
-                    .push(format!("{id}: {why}: {trial:?}"));
+            if let Err(why) = trial.judge(&written(PROGRESS), &written("stdout"), &others) {
+                let end = trial.end().unwrap_or_default();
+                let kind = format!("{:?}, {end}: {why}", trial.draft.kind);
+                self.outcome.fail(&kind, format!("{id}: {why}: {trial:?}"));
             }
         }
     }

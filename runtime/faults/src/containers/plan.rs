@@ -133,7 +133,7 @@ impl Draft {
         task
     }
 
-    /// The output shows how far the program came.
+    /// The output and the file [`PROGRESS`] show how far the program came.
     fn line(&self) -> String {
         let trap = if self.stubborn { "trap '' TERM; " } else { "" };
         let hidden = if self.hides {
@@ -143,12 +143,16 @@ impl Draft {
         };
         let seconds = self.lasts.as_secs_f64();
         let code = self.code;
-        format!("{trap}echo {BEGUN}; {hidden}sleep {seconds}; echo {DONE}; exit {code}")
+        let say = format!("say() {{ echo $1 >>$MESOS_SANDBOX/{PROGRESS}; echo $1; }}");
+        format!("{say}; {trap}say {BEGUN}; {hidden}sleep {seconds}; say {DONE}; exit {code}")
     }
 }
 
 /// The name of the network that tasks join.
 pub const NETWORK: &str = "kills";
+
+/// The file in its sandbox to which a task writes too. Docker Engine may lose output.
+pub const PROGRESS: &str = "progress";
 
 /// What a task writes first.
 pub const BEGUN: &str = "begun";

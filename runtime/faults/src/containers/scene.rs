@@ -107,7 +107,8 @@ impl Scene {
             masters: 1,
             agents: 1,
             resources: String::from("cpus:100;mem:100000;disk:100000"),
-            master_flags: Vec::new(),
+            // Each launch needs a new offer.
+            master_flags: vec![String::from("--allocation_interval=20ms")],
             agent_flags,
         };
         let cluster = Cluster::start(plan).map_err(|error| error.to_string())?;
@@ -219,9 +220,9 @@ impl Scene {
         engine.is_some_and(|engine| engine.signal(Signal::SIGKILL).is_ok())
     }
 
-    /// What the runs of a task have written.
+    /// What all runs of a task have written to this file in their sandboxes.
     #[must_use]
-    pub fn outputs(&self, id: &str, trial: &Trial, framework: &str) -> Vec<String> {
+    pub fn written(&self, (id, trial): (&str, &Trial), framework: &str, file: &str) -> String {
         let executor = format!(
             "agent-1/slaves/{}/frameworks/{framework}/executors/{}/runs",
             trial.agent, trial.executor
@@ -237,7 +238,7 @@ impl Scene {
                 true => run.path(),
                 false => run.path().join("tasks").join(id),
             };
-            fs::read_to_string(folder.join("stdout")).ok()
+            fs::read_to_string(folder.join(file)).ok()
         });
         outputs.collect()
     }
@@ -260,7 +261,7 @@ impl Scene {
 
     fn left_of_containers(&self) -> Vec<String> {
         let agent = self.folder.join("agent-1/meta");
-        let mut folders = vec![agent.join("roots"), agent.join("networks")];
+        let mut folders = Vec::from(["roots", "networks", "docker"].map(|name| agent.join(name)));
         folders.extend(below(self.folder.join("run")).map(|agent| agent.join("containers")));
         folders.extend(below("/sys/fs/cgroup").map(|hierarchy| hierarchy.join(&self.groups)));
         folders.push(Path::new("/var/lib/cni/networks").join(NETWORK));

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 pub enum Event {
     /// Something of its own container was killed.
     Killed(Victim),
+    /// It was launched on an offer that may be from before its agent was killed.
+    OfferMayBeStale,
     /// Its agent was killed before the task ran.
     AgentKilledBefore,
     /// Its agent was killed while the task ran.
@@ -68,29 +70,29 @@ impl Trial {
     pub fn note(&mut self, state: &str, message: &str) -> Result<(), String> {
         let former = self.end().map(str::to_owned);
         self.states.push((state.to_owned(), message.to_owned()));
+        // The master answers a kill in this way if it has dropped the task meanwhile.
+        let answers_kill = state == "TASK_UNKNOWN" && self.suffered(Event::Killed(Victim::Task));
         match former {
+            Some(former) if former == "TASK_DROPPED" && answers_kill => Ok(()),
             Some(former) if former != state => Err(format!("it was {former}, then {state}")),
             _ => Ok(()),
         }
     }
 
-    /// Compares the end of the task with what happened to it. `outputs` are those of all its runs,
-    /// and `others` are the other tasks of its group.
+    /// Compares the end of the task with what happened to it. `progress` and `output` are what all
+    /// its runs have written, and `others` are the other tasks of its group.
     ///
     /// # Errors
     /// Says what does not fit.
-    pub fn judge(&self, outputs: &[String], others: &[&Trial]) -> Result<(), String> {
-        let has = |word: &str| {
-            outputs
-                .iter()
-                .flat_map(|text| text.lines())
-                .filter(|line| *line == word)
-                .count()
-        };
+    pub fn judge(&self, progress: &str, output: &str, others: &[&Trial]) -> Result<(), String> {
+        let has = |word: &str| progress.lines().filter(|line| *line == word).count();
         let (begun, done) = (has(BEGUN), has(DONE));
         if begun > 1 {
             return Err(format!("it ran {begun} times"));
         }
+        let mut states = self.states.iter();
+        let last = states.find(|(state, _)| TERMINAL.contains(&state.as_str()));
+        let (end, message) = last.cloned().unwrap_or_default();
         let own = self
             .events
             .iter()
@@ -103,16 +105,21 @@ impl Trial {
         let by_engine = self.draft.kind == Kind::Docker && self.suffered(Event::EngineKilled);
         let without_agent = self.suffered(Event::AgentKilled) && !self.checkpoint;
         let unseen = self.suffered(Event::AgentKilledBefore);
-        let fits = match self.end().unwrap_or_default() {
-            "TASK_FINISHED" => code == 0 && done == 1,
+        let is_complete = done == 1 && message == format!("Command exited with status {code}");
+        if is_complete && !by_engine && !own && output != progress {
+            return Err(String::from("its output is wrong"));
+        }
+        let fits = match end.as_str() {
+            "TASK_FINISHED" => code == 0 && is_complete,
             "TASK_FAILED" => {
                 let ended_with_agent = without_agent || unseen && !self.checkpoint;
-                (code != 0 && done == 1) || own || by_engine || ended_with_agent
+                (code != 0 && is_complete) || own || by_engine || ended_with_agent
             }
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
             // The agent may never have received the task, or have ended it with itself.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
-                without_agent || unseen && (begun == 0 || !self.checkpoint)
+                let is_stale = self.suffered(Event::OfferMayBeStale) && begun == 0;
+                without_agent || is_stale || unseen && (begun == 0 || !self.checkpoint)
             }
             _ => false,
         };

@@ -87,6 +87,7 @@ impl Run<'_> {
             self.turns[1] += 1;
             self.scene.kill_agent()?;
             self.is_agent_away = true;
+            self.may_be_stale = [true; 2];
             *self.outcome.kills.entry(String::from("agent")).or_default() += 1;
             let has_run = |trial: &Trial| match trial.container {
                 Some(_) => Event::AgentKilled,
