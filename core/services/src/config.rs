@@ -20,7 +20,8 @@ pub struct Config {
     /// Put before the names of `HOST` and the `PORT` variables (`env_vars_prefix`).
     pub env_prefix: String,
     /// For how long a running task with ports is shown as `TASK_KILLING` before it receives a
-    /// signal, so that load balancers stop sending requests to it.
+    /// signal, so that load balancers stop sending requests to it. With registered load balancers,
+    /// the time begins when they have confirmed that.
     pub drain: Duration,
     /// A task that is not running after this time is replaced (`task_launch_timeout`).
     pub launch_timeout: Duration,

@@ -9,6 +9,8 @@ use tepui_core::scheduler::replicated::Entries;
 
 /// The listed versions of an app; the last one is current.
 pub const APP: &str = "app:";
+/// A registered load balancer. The value is empty.
+pub const BALANCER: &str = "balancer:";
 /// All callback URLs.
 pub const CALLBACKS: &str = "callbacks";
 /// One version of an app.

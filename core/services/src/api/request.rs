@@ -36,6 +36,14 @@ pub enum Request {
     Subscribe(String),
     /// Removes such a URL, if it is stored.
     Unsubscribe(String),
+    /// Registers a load balancer for 30 seconds. Kills of tasks with ports wait for its
+    /// confirmation.
+    Balancer {
+        /// Distinguishes it from other load balancers.
+        name: String,
+        /// Tasks in the state `Killing` to which it sends no new requests.
+        removed: Vec<TaskId>,
+    },
     /// The result of a [`super::Probe`].
     Probed(ProbeResult),
 }

@@ -87,7 +87,7 @@ pub struct Health {
     pub last_success: Option<Wall>,
     /// When the check last failed.
     pub last_failure: Option<Wall>,
-    /// Why it failed then.
+    /// Why it failed then. While `alive` is `None`: why it fails during the grace period.
     pub last_failure_cause: Option<String>,
 }
 

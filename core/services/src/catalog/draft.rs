@@ -9,9 +9,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_workload::Constraint;
 
 /// The most problems in one answer.
 const PROBLEMS_MAX: usize = 1_000;
+/// The compiled size of the new patterns in one request. Their compilation blocks the leader.
+const PATTERN_BYTES_MAX: usize = 24 << 20;
 
 /// Changes on top of the catalog. `None` removes an app or a group.
 pub struct Draft<'a> {
@@ -22,12 +25,18 @@ pub struct Draft<'a> {
     /// The dependencies of groups.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
     pub(super) problems: Vec<Problem>,
+    pub(super) is_rollback: bool,
+    pattern_bytes: usize,
+    /// See [`Wanted::reclaimed`].
+    reclaimed: BTreeMap<PathId, Vec<u16>>,
 }
 
 pub(super) struct Wanted {
     pub app: App,
     /// Overrides [`Definition::restarted_at`].
     pub restarted_at: Option<Version>,
+    /// The assigned service ports of the earlier version to which the app returns.
+    pub reclaimed: Vec<u16>,
     /// The app's place in the request, for errors.
     pub place: String,
 }
@@ -41,6 +50,26 @@ impl<'a> Draft<'a> {
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             problems: Vec::new(),
+            is_rollback: false,
+            pattern_bytes: 0,
+            reclaimed: BTreeMap::new(),
+        }
+    }
+
+    /// The app with which it returns to an earlier version.
+    fn recall(&mut self, earlier: &Definition) -> App {
+        let id = &earlier.app.id;
+        (self.reclaimed).insert(id.clone(), earlier.assigned_ports.clone());
+        let current = self.catalog.app(id).map(|current| &**current);
+        self.catalog.ports.reclaim(earlier, current)
+    }
+
+    fn recall_group(&mut self, group: &Group) -> GroupUpdate {
+        GroupUpdate {
+            id: group.id.clone(),
+            apps: Some(group.apps.iter().map(|app| self.recall(app)).collect()),
+            groups: Some(group.groups.iter().map(|g| self.recall_group(g)).collect()),
+            dependencies: Some(group.dependencies.clone()),
         }
     }
 
@@ -57,6 +86,16 @@ impl<'a> Draft<'a> {
     fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
         app.normalise();
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
+        let stored = before.map_or(&[][..], |before| &before.constraints);
+        let new = app.constraints.iter().filter(|one| !stored.contains(one));
+        let cost: usize = new.map(Constraint::cost).sum();
+        self.pattern_bytes += cost;
+        if cost > 0 && self.pattern_bytes > PATTERN_BYTES_MAX {
+            let message = "The request has too many regular expressions. Use fewer or simpler \
+                           ones, or send it in several parts.";
+            self.report(Problem::new("/constraints", message), place);
+            app.constraints.clear();
+        }
         for problem in app.problems(before, self.config) {
             self.report(problem, place);
         }
@@ -64,6 +103,7 @@ impl<'a> Draft<'a> {
         let wanted = Wanted {
             app,
             restarted_at,
+            reclaimed: self.reclaimed.remove(&id).unwrap_or_default(),
             place: place.into(),
         };
         if let Some(Some(_)) = self.apps.insert(id.clone(), Some(wanted)) {
@@ -93,7 +133,7 @@ impl<'a> Draft<'a> {
                 self.existing(id)?;
                 let earlier = self.catalog.archive.get(id, *version);
                 let earlier = earlier.ok_or_else(|| Error::NoAppVersion(id.clone(), *version))?;
-                Ok(App::clone(&earlier.app))
+                Ok(self.recall(&earlier))
             }
         };
         match result {
@@ -129,7 +169,10 @@ impl<'a> Draft<'a> {
         self.existing_group(id)?;
         for definition in self.catalog.apps(id) {
             let instances = factor.ceil(u64::from(definition.app.instances));
-            let instances = u32::try_from(instances).unwrap_or(u32::MAX);
+            let mut instances = u32::try_from(instances).unwrap_or(u32::MAX);
+            if definition.app.every_agent {
+                instances = instances.min(1);
+            }
             self.put(scaled(&definition.app, instances), None, "");
         }
         Ok(())
@@ -228,16 +271,20 @@ impl<'a> Draft<'a> {
 
     pub fn revert_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
         let earlier = self.catalog.group_at(id, version)?;
-        self.put_group(&as_update(&earlier), "");
+        let update = self.recall_group(&earlier);
+        self.put_group(&update, "");
         Ok(())
     }
 
     /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
     pub fn undo(&mut self, apps: &[AppDifference], groups: &[(PathId, Option<Vec<PathId>>)]) {
+        self.is_rollback = true;
         for difference in apps {
-            match &difference.before {
-                Some(before) => self.put(App::clone(&before.app), Some(before.restarted_at), ""),
-                None => drop(self.apps.insert(difference.id.clone(), None)),
+            if let Some(before) = &difference.before {
+                let app = self.recall(before);
+                self.put(app, Some(before.restarted_at), "");
+            } else {
+                self.apps.insert(difference.id.clone(), None);
             }
         }
         // Inner groups come first. A new group stays if later changes have added members to it.
@@ -256,14 +303,5 @@ fn scaled(app: &App, instances: u32) -> App {
     App {
         instances,
         ..app.clone()
-    }
-}
-
-fn as_update(group: &Group) -> GroupUpdate {
-    GroupUpdate {
-        id: group.id.clone(),
-        apps: Some(group.apps.iter().map(|app| App::clone(&app.app)).collect()),
-        groups: Some(group.groups.iter().map(as_update).collect()),
-        dependencies: Some(group.dependencies.clone()),
     }
 }

@@ -35,6 +35,8 @@ pub struct Catalog {
     /// The last changes, oldest first.
     revisions: VecDeque<Revision>,
     ports: ServicePorts,
+    /// The sum over all apps.
+    instances: usize,
     versions_max: usize,
     pub archive: Archive,
 }
@@ -69,6 +71,7 @@ impl Catalog {
             groups: BTreeMap::from([(PathId::root(), GroupInfo::default())]),
             revisions: VecDeque::new(),
             ports: ServicePorts::new(config.service_ports.clone()),
+            instances: 0,
             versions_max: config.versions_max.max(1),
             archive: Archive::restore(entries)?,
         };
@@ -80,6 +83,7 @@ impl Catalog {
             for version in &versions {
                 catalog.archive.retain(&id, *version);
             }
+            catalog.instances += definition.app.instances as usize;
             catalog.ports.add(&definition.app);
             let listed = Listed {
                 definition,
@@ -183,6 +187,7 @@ impl Catalog {
         let mut versions = Vec::new();
         if let Some(before) = self.apps.remove(id) {
             self.ports.remove(&before.definition.app);
+            self.instances -= before.definition.app.instances as usize;
             versions = before.versions;
         }
         let kept = after.map_or(0, |_| self.versions_max - 1);
@@ -196,6 +201,7 @@ impl Catalog {
         versions.push(definition.version);
         self.archive.insert(&definition, writes);
         self.ports.add(&definition.app);
+        self.instances += definition.app.instances as usize;
         writes.put(key(APP, id), wire::encode(&versions));
         let listed = Listed {
             definition,

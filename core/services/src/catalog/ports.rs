@@ -42,6 +42,26 @@ impl ServicePorts {
         }
     }
 
+    /// The app of an `earlier` version, with 0 in place of the assigned ports that it cannot have
+    /// back: another app has received them, or the `current` version has received other ones.
+    pub fn reclaim(&self, earlier: &Definition, current: Option<&Definition>) -> App {
+        let present: Vec<u16> = current.map_or_else(Vec::new, |c| c.app.service_ports().collect());
+        let former: Vec<u16> = earlier.app.service_ports().collect();
+        let is_successor = |port: &u16| {
+            current.is_some_and(|one| one.assigned_ports.contains(port)) && !former.contains(port)
+        };
+        let mut app = App::clone(&earlier.app);
+        for (index, port) in app.ports.iter_mut().enumerate() {
+            let number = port.service_port;
+            let is_lost =
+                self.used.contains_key(&number) || present.get(index).is_some_and(is_successor);
+            if is_lost && earlier.assigned_ports.contains(&number) && !present.contains(&number) {
+                port.service_port = 0;
+            }
+        }
+        app
+    }
+
     /// The free ports, lowest first.
     pub fn free(&self) -> impl Iterator<Item = u16> {
         self.free.iter().copied()
@@ -50,14 +70,17 @@ impl ServicePorts {
 
 /// Replaces each service port 0 of `app`: by the port that `before` had at the same index, by
 /// another one that was assigned to it, or by the next of `free`. Returns all assigned ports of the
-/// app, or `None` if too few are free.
+/// app, or `None` if too few are free. `reclaimed` has those of the version that `app` returns to.
 pub fn assign(
     app: &mut App,
     before: Option<&Definition>,
+    reclaimed: &[u16],
     free: &mut impl Iterator<Item = u16>,
 ) -> Option<Vec<u16>> {
     let former: Vec<u16> = before.map_or_else(Vec::new, |b| b.app.service_ports().collect());
-    let was_assigned = |port: &u16| before.is_some_and(|b| b.assigned_ports.contains(port));
+    let was_assigned = |port: &u16| {
+        reclaimed.contains(port) || before.is_some_and(|b| b.assigned_ports.contains(port))
+    };
     let mut ports: Vec<u16> = app.service_ports().collect();
     let mut assigned: Vec<u16> = ports.iter().copied().filter(was_assigned).collect();
     for index in 0..ports.len() {

@@ -12,9 +12,11 @@ use alloc::vec::Vec;
 use tepui_core::wire;
 
 const CHANGE_BYTES_MAX: usize = 32 << 20;
-const CATALOG_BYTES_MAX: usize = 160 << 20;
+const STORED_BYTES_MAX: usize = 190 << 20;
 /// About what is stored for an app or a group besides its definition.
 const ENTRY_BYTES: usize = 600;
+/// About what is stored for the tasks of one instance. It has two during an upgrade.
+const INSTANCE_BYTES: usize = 500;
 
 /// A valid change that is not applied yet.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub struct Proposal {
     pub ranks: Vec<u32>,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
+    /// Whether it undoes a deployment.
+    pub is_rollback: bool,
     /// Those groups, and all groups whose version changes because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
 }
@@ -50,6 +54,7 @@ impl Draft<'_> {
             apps: differences(catalog, self.apps, version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
+            is_rollback: self.is_rollback,
             groups: BTreeMap::new(),
         };
         for (id, after) in self.groups {
@@ -129,8 +134,17 @@ fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     // Removals are always possible.
     let adds = definitions > 0 || proposal.groups_before.iter().any(|(_, old)| old.is_none());
     let entries = (catalog.apps.len() + catalog.groups.len()) * ENTRY_BYTES;
-    if adds && catalog.archive.bytes() + entries + definitions + groups > CATALOG_BYTES_MAX {
-        let message = "The store is full. Remove apps, or keep fewer versions (--zk_max_versions).";
+    let instances = |app: Option<&Arc<Definition>>| app.map_or(0, |app| app.app.instances as usize);
+    let mut total = catalog.instances;
+    for app in &proposal.apps {
+        total = total - instances(app.before.as_ref()) + instances(app.after.as_ref());
+    }
+    let stored = catalog.archive.bytes() + entries + total.saturating_mul(INSTANCE_BYTES);
+    if adds && stored + definitions + groups > STORED_BYTES_MAX {
+        let message = format!(
+            "The store has no room for these apps with {total} instances in all. Remove apps or \
+             instances, or keep fewer versions (--zk_max_versions)."
+        );
         return Err(Error::invalid("/", message));
     }
     Ok(())
@@ -172,7 +186,8 @@ fn define(
     free: &mut impl Iterator<Item = u16>,
 ) -> Result<Arc<Definition>, Error> {
     let mut app = wanted.app;
-    let Some(assigned_ports) = ports::assign(&mut app, before.map(|b| &**b), free) else {
+    let assigned = ports::assign(&mut app, before.map(|b| &**b), &wanted.reclaimed, free);
+    let Some(assigned_ports) = assigned else {
         let message = "All service ports are in use. Name a port, or widen the range with \
                        --local_port_min and --local_port_max.";
         let problem = Problem::new("/ports", message).under(&wanted.place);

@@ -6,12 +6,13 @@ pub use plan::plan;
 
 use crate::Writes;
 use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
-use crate::catalog::Archive;
+use crate::catalog::{Archive, Proposal};
 use crate::definition::{PathId, Version};
 use crate::keys::{self, DEPLOYMENT, STEP, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
@@ -30,6 +31,7 @@ pub struct Deployments {
 pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,
+    is_rollback: bool,
     step: usize,
     /// The apps whose action in this step is not finished.
     open: BTreeSet<PathId>,
@@ -42,9 +44,36 @@ struct Record {
     /// The versions before and after.
     apps: Vec<(PathId, Option<Version>, Option<Version>)>,
     groups_before: GroupsBefore,
+    is_rollback: bool,
 }
 
 impl Running {
+    fn new(plan: Arc<Deployment>, groups_before: GroupsBefore, is_rollback: bool) -> Running {
+        Running {
+            plan,
+            groups_before,
+            is_rollback,
+            step: 0,
+            open: BTreeSet::new(),
+        }
+    }
+
+    /// The upgrades of the current step that have a timeout. A rollback has none, or two versions
+    /// that do not work would replace each other for ever.
+    pub fn timeouts(&self) -> impl Iterator<Item = (&PathId, Duration)> {
+        let is_limited =
+            move |action: &&Action| action.kind == ActionKind::Restart && !self.is_rollback;
+        self.actions()
+            .iter()
+            .filter(is_limited)
+            .filter_map(move |action| {
+                let apps = &self.plan.apps;
+                let index = apps.binary_search_by(|app| app.id.cmp(&action.app)).ok()?;
+                let timeout = apps[index].after.as_ref()?.app.upgrade_timeout()?;
+                Some((&action.app, timeout))
+            })
+    }
+
     pub fn step(&self) -> usize {
         self.step
     }
@@ -97,28 +126,17 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            deployments.insert(plan, record.groups_before, step, archive);
+            let running = Running::new(plan, record.groups_before, record.is_rollback);
+            deployments.insert(running, step, archive);
         }
         Ok(deployments)
     }
 
-    fn insert(
-        &mut self,
-        plan: Arc<Deployment>,
-        groups_before: GroupsBefore,
-        step: usize,
-        archive: &mut Archive,
-    ) {
-        for action in plan.steps.iter().flatten() {
-            let lock = (plan.id.clone(), action.kind == ActionKind::Restart);
+    fn insert(&mut self, mut running: Running, step: usize, archive: &mut Archive) {
+        for action in running.plan.steps.iter().flatten() {
+            let lock = (running.plan.id.clone(), action.kind == ActionKind::Restart);
             self.locks.insert(action.app.clone(), lock);
         }
-        let mut running = Running {
-            plan,
-            groups_before,
-            step,
-            open: BTreeSet::new(),
-        };
         running.enter(step);
         for (id, version) in running.references() {
             archive.retain(id, version);
@@ -130,7 +148,7 @@ impl Deployments {
     pub fn start(
         &mut self,
         plan: Arc<Deployment>,
-        groups_before: GroupsBefore,
+        proposal: Proposal,
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
@@ -143,10 +161,12 @@ impl Deployments {
             version: plan.version,
             steps: plan.steps.clone(),
             apps: plan.apps.iter().map(versions).collect(),
-            groups_before,
+            groups_before: proposal.groups_before,
+            is_rollback: proposal.is_rollback,
         };
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
-        self.insert(plan, record.groups_before, 0, archive);
+        let running = Running::new(plan, record.groups_before, record.is_rollback);
+        self.insert(running, 0, archive);
     }
 
     /// Records that an app's action is finished. Returns the deployment if this ends its step.

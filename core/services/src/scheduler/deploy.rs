@@ -1,13 +1,22 @@
 //! Starts, advances and cancels deployments.
 
 use super::{Services, Turn};
-use crate::api::{ActionKind, Deployment, DeploymentId, Event};
+use crate::api::{ActionKind, Change, Deployment, DeploymentId, Event};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
-use crate::service::Service;
+use crate::deployments;
+use crate::service::{Service, Timer};
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use tepui_core::ids::UpdateId;
 
 impl Services {
+    pub(super) fn plan(&mut self, proposal: &Proposal) -> Deployment {
+        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
+        deployments::plan(id, proposal, |app| self.deployments.is_restarting(app))
+    }
+
     /// Stores a change, and begins its deployment. None of its apps may be locked.
     pub(super) fn deploy(
         &mut self,
@@ -27,8 +36,8 @@ impl Services {
             entry.or_insert_with(|| Service::new(app.id.clone()));
             self.with(&app.id, turn, |service, cx| service.store(cx));
         }
-        let (archive, groups) = (&mut self.catalog.archive, proposal.groups_before);
-        (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);
+        let archive = &mut self.catalog.archive;
+        (self.deployments).start(Arc::clone(plan), proposal, archive, turn.step);
         if self.begin_step(&plan.id, turn) {
             self.end_steps(&plan.id, turn);
         }
@@ -41,6 +50,7 @@ impl Services {
         };
         let (plan, step) = (Arc::clone(&running.plan), running.step());
         let is_finished = running.open().len() == 0;
+        self.shared.limit_upgrades(running, turn.now);
         turn.emit(Event::StepStarted(Arc::clone(&plan), step));
         for action in plan.steps[step]
             .iter()
@@ -57,6 +67,7 @@ impl Services {
 
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         self.with(app, turn, Service::end_action);
+        self.shared.timers.cancel(&Timer::Upgrade(app.clone()));
         if let Some(id) = self.deployments.finish_action(app) {
             self.end_steps(&id, turn);
         }
@@ -82,6 +93,7 @@ impl Services {
         &mut self,
         id: &DeploymentId,
         successor: Option<&Deployment>,
+        reason: String,
         turn: &mut Turn<'_>,
     ) {
         let archive = &mut self.catalog.archive;
@@ -90,6 +102,7 @@ impl Services {
         };
         let taken_over = successor.map_or(&[][..], |successor| &successor.apps);
         for app in &running.plan.apps {
+            self.shared.timers.cancel(&Timer::Upgrade(app.id.clone()));
             let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
             self.touch(&app.id, turn, |service, cx| {
                 if waits.is_ok() {
@@ -101,11 +114,23 @@ impl Services {
                 }
             });
         }
-        let reason = match successor {
-            Some(next) => alloc::format!("The deployment was superseded by {}.", next.id),
-            None => "The deployment was cancelled.".into(),
-        };
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
         turn.emit(Event::DeploymentFailed(running.plan, reason));
+    }
+
+    /// Rolls the app's deployment back, as a user would.
+    pub(super) fn on_upgrade_timeout(&mut self, app: &PathId, turn: &mut Turn<'_>) {
+        let Some(id) = self.deployments.locking(app).map(|one| one.plan.id.clone()) else {
+            return;
+        };
+        let late = format!("The upgrade of {app} did not end within its timeout.");
+        let Ok(proposal) = self.propose(&Change::Rollback(id.clone()), turn.now) else {
+            let reason = format!("{late} It is cancelled: the earlier state cannot be restored.");
+            return self.cancel(&id, None, reason, turn);
+        };
+        let rollback = Arc::new(self.plan(&proposal));
+        let reason = format!("{late} It is rolled back by {}.", rollback.id);
+        self.cancel(&id, Some(&rollback), reason, turn);
+        self.deploy(&rollback, proposal, turn);
     }
 }

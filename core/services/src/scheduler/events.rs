@@ -15,6 +15,7 @@ use tepui_core::scheduler::Event;
 /// A new master reports no task of an agent that has not registered again, which may take minutes.
 /// Deployments do not wait that long.
 const RECONCILIATION_PATIENCE: Duration = Duration::from_secs(10);
+const POSTPONED: Duration = Duration::from_secs(1);
 /// Tasks move this long before a maintenance. From then on the pool places none on the agent.
 const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
 /// The master does not report that a maintenance was cancelled, but it stops asking.
@@ -143,7 +144,13 @@ impl Services {
     }
 
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
+        let is_timeout = matches!(timer, Timer::Task(_) | Timer::Upgrade(_));
+        if is_timeout && !self.shared.is_informed {
+            // What the timeout waits for may have happened, and is reported soon.
+            return self.shared.timers.set(timer, turn.now.mono + POSTPONED);
+        }
         match timer {
+            Timer::Upgrade(id) => self.on_upgrade_timeout(&id, turn),
             Timer::Task(task_id) => {
                 if let Some(id) = PathId::of_task(&task_id) {
                     self.touch(&id, turn, |service, cx| service.on_task_timer(&task_id, cx));
@@ -166,6 +173,7 @@ impl Services {
             Timer::Stay(agent_id) => {
                 self.evacuate(&agent_id, false, turn);
             }
+            Timer::Balancer(name) => self.shared.expire_balancer(&name, turn.now, turn.step),
             Timer::Informed => self.on_informed(),
             Timer::Sweep if self.shared.is_sweeping => {
                 self.shared.is_sweeping = false;

@@ -121,7 +121,8 @@ impl Services {
         self.budget = TASKS_PER_STEP_MAX;
     }
 
-    /// Ends, because each app is only touched again when a deployment enters its next step.
+    /// Steers the touched apps. The loop terminates, because an app is only touched again when a
+    /// deployment enters its next step.
     fn steer(&mut self, turn: &mut Turn<'_>) {
         while self.budget > 0 {
             let Some(id) = self.touched.pop_first() else {
@@ -200,6 +201,7 @@ impl Replicated for Services {
     ) -> Result<Services, DecodeError> {
         let mut catalog = Catalog::restore(config, entries)?;
         let mut shared = Shared::new(config, term, &rng);
+        shared.restore_balancers(now, entries);
         let deployments = Deployments::restore(entries, &mut catalog.archive)?;
         let mut services = service::restore(now, entries, &mut catalog.archive, &mut shared)?;
         for action in deployments.iter().flat_map(Running::actions) {
@@ -212,6 +214,9 @@ impl Replicated for Services {
                     services.insert(action.app.clone(), service);
                 }
             }
+        }
+        for running in deployments.iter() {
+            shared.limit_upgrades(running, now);
         }
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
         Ok(Services {

@@ -4,6 +4,7 @@ use super::Services;
 use crate::api::{AppView, DeploymentView, Error, QueueEntry, Statistics, Task};
 use crate::definition::{Definition, Group, PathId, Version};
 use crate::service::Service;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -112,6 +113,14 @@ impl Services {
         self.services.iter().filter_map(entry).collect()
     }
 
+    /// One app's entry in [`Self::queue`].
+    #[must_use]
+    pub fn queue_entry(&self, now: Now, id: &PathId) -> Option<QueueEntry> {
+        let service = self.services.get(id)?;
+        let launching = service.queue_entry(now, &self.shared.pool, EXAMINED_MAX);
+        launching.or_else(|| self.held_entry(id, service))
+    }
+
     /// The entry of an app whose step has not begun.
     fn held_entry(&self, id: &PathId, service: &Service) -> Option<QueueEntry> {
         let sentence = self.why_held(id)?;
@@ -157,6 +166,12 @@ impl Services {
         (self.why_held(id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             .or_else(|| service.why_unsettled())
+    }
+
+    /// The registered load balancers, each with the number of kills that wait for it.
+    #[must_use]
+    pub fn balancers(&self) -> BTreeMap<Arc<str>, usize> {
+        self.shared.balancers.list()
     }
 
     /// The URLs that receive all events.

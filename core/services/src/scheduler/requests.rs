@@ -7,15 +7,12 @@ use crate::api::{
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId};
-use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use tepui_core::ids::UpdateId;
 use tepui_core::time::Now;
 use tepui_core::wire;
 
@@ -39,7 +36,7 @@ impl Services {
                 if self.deployments.get(&id).is_none() {
                     return Err(Error::NoDeployment(id));
                 }
-                self.cancel(&id, None, turn);
+                self.cancel(&id, None, "The deployment was cancelled.".into(), turn);
             }
             Request::ResetDelay(id) => {
                 if self.catalog.app(&id).is_none() {
@@ -61,6 +58,9 @@ impl Services {
             Request::Unsubscribe(url) => {
                 self.callbacks.remove(&url);
                 (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+            }
+            Request::Balancer { name, removed } => {
+                (self.shared).on_balancer(&name, &removed, turn.now, turn.step)?;
             }
             Request::Probed(result) => {
                 if let Some(id) = PathId::of_task(&result.id.task_id) {
@@ -129,8 +129,7 @@ impl Services {
         if adds_one && self.deployments.len() >= most {
             return Err(Error::TooManyDeployments(most));
         }
-        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
-        let mut plan = deployments::plan(id, &proposal, |app| self.deployments.is_restarting(app));
+        let mut plan = self.plan(&proposal);
         let (apps, created) = self.outcome(change, &plan);
         if proposal.is_empty() {
             // Clients wait until their app has the version of the answer.
@@ -140,7 +139,8 @@ impl Services {
         let deployment = Arc::new(plan);
         if !dry_run {
             for id in &conflicts {
-                self.cancel(id, Some(&deployment), turn);
+                let reason = format!("The deployment was superseded by {}.", deployment.id);
+                self.cancel(id, Some(&deployment), reason, turn);
             }
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
@@ -152,7 +152,7 @@ impl Services {
         })
     }
 
-    fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
+    pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         let mut draft = Draft::new(&self.catalog, &self.shared.config, version);
         match change {
@@ -179,7 +179,12 @@ impl Services {
                 draft.undo(&running.plan.apps, &running.groups_before);
             }
         }
-        draft.propose()
+        let mut proposal = draft.propose()?;
+        if matches!(change, Change::KillAndScale(_)) {
+            // The tasks are killed at once. An app that waited for its step would replace them.
+            proposal.ranks.fill(0);
+        }
+        Ok(proposal)
     }
 
     /// The instances that remain without the selected tasks.

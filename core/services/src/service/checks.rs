@@ -161,7 +161,13 @@ impl Service {
             },
             ProbeOutcome::Failed(why) => Some(why),
         };
-        if failure.is_some() && is_in_grace(&task, index, cx.now) {
+        if let Some(cause) = &failure
+            && is_in_grace(&task, index, cx.now)
+        {
+            // The failure does not count, but it explains why a deployment waits.
+            self.tasks.modify(task_id, |task| {
+                task.health[index].last_failure_cause = Some(shortened(cause));
+            });
             let age = task.started_at.map(|at| elapsed(at, cx.now));
             let eager = (age.unwrap_or_default() / 4).clamp(EAGER_MIN, EAGER_MAX);
             return Some(check.interval.min(eager));
@@ -223,6 +229,9 @@ impl Service {
                 health.last_failure_cause = Some(shortened(cause));
             } else {
                 health.consecutive_failures = 0;
+                if health.last_failure.is_none() {
+                    health.last_failure_cause = None;
+                }
                 health.first_success.get_or_insert(now);
                 health.last_success = Some(now);
             }
@@ -283,11 +292,24 @@ fn absolute(path: &str) -> String {
     format!("/{}", path.strip_prefix('/').unwrap_or(path))
 }
 
+fn target<'a>(task: &'a Task, check: &HealthCheck) -> Option<(&'a str, u16)> {
+    match check.port {
+        Some(port) => Some((task.address()?, port)),
+        None => task.endpoint(check.port_index? as usize),
+    }
+}
+
+/// Names a check for users, such as `GET /health on host:31000`.
+pub(super) fn describe(task: &Task, check: &HealthCheck) -> String {
+    match (target(task, check), check.path.as_deref()) {
+        (Some((host, port)), Some(path)) => format!("GET {} on {host}:{port}", absolute(path)),
+        (Some((host, port)), None) => format!("the connection to {host}:{port}"),
+        (None, _) => "its health check".into(),
+    }
+}
+
 fn health_probe(id: ProbeId, task: &Task, check: &HealthCheck) -> Option<Probe> {
-    let (host, port) = match check.port {
-        Some(port) => (task.address()?, port),
-        None => task.endpoint(check.port_index? as usize)?,
-    };
+    let (host, port) = target(task, check)?;
     Some(Probe {
         id,
         protocol: match check.protocol {

@@ -1,8 +1,10 @@
 //! What all apps share, and what a step passes to them.
 
+use super::drain::Balancers;
 use crate::api::{CheckId, Event, Output};
 use crate::catalog::Archive;
 use crate::definition::PathId;
+use crate::deployments::Running;
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -25,6 +27,8 @@ pub enum Timer {
     Check(TaskId, CheckId),
     /// The end of an app's back-off.
     Delay(PathId),
+    /// An app's upgrade has taken too long.
+    Upgrade(PathId),
     /// The next look at an app on every agent that is being deployed.
     Vacancies(PathId),
     /// A reservation that was never seen is given up.
@@ -35,9 +39,11 @@ pub enum Timer {
     Informed,
     /// A search for reservations without an owner ends, or the next one begins.
     Sweep,
+    /// A load balancer has been silent for too long.
+    Balancer(Arc<str>),
 }
 
-/// None of this is stored.
+/// None of this is stored, apart from the names of load balancers.
 #[derive(Debug)]
 pub struct Shared {
     pub config: Config,
@@ -45,6 +51,7 @@ pub struct Shared {
     pub rng: Rng,
     pub pool: Pool,
     pub kills: Kills,
+    pub balancers: Balancers,
     pub timers: Timers<Timer>,
     /// The apps that need offers, by the time since which they do.
     pub queue: BTreeSet<(Time, PathId)>,
@@ -69,6 +76,7 @@ impl Shared {
             pool: Pool::new(rng.fork("pool")),
             rng,
             kills: Kills::default(),
+            balancers: Balancers::default(),
             timers: Timers::default(),
             queue: BTreeSet::new(),
             by_agent: BTreeMap::new(),
@@ -77,6 +85,13 @@ impl Shared {
             is_informed: false,
             is_sweeping: false,
             launched: 0,
+        }
+    }
+
+    /// Starts the timeouts of the deployment's current step. A new leader starts them again.
+    pub fn limit_upgrades(&mut self, deployment: &Running, now: Now) {
+        for (app, timeout) in deployment.timeouts() {
+            (self.timers).set(Timer::Upgrade(app.clone()), now.mono + timeout);
         }
     }
 

@@ -88,6 +88,9 @@ impl Service {
             .census()
             .map(|census| (cx.shared.pool).place(cx.now, &demand, census, &mut queued.waiting));
         for placement in placements.into_iter().flatten() {
+            if cx.shared.pool.is_spent() {
+                break;
+            }
             let task_id = self.new_task_id(cx.shared);
             if queued.needs.volumes.is_empty() {
                 self.launch(task_id, &active, &placement, None, cx);
@@ -114,6 +117,9 @@ impl Service {
             .map(|(key, on)| (Arc::clone(key), Arc::clone(on)))
             .collect();
         for (key, agent) in &idle {
+            if cx.shared.pool.is_spent() {
+                break;
+            }
             let is_allowed = self.tasks.census().is_some_and(|one| one.matches(agent));
             if is_allowed && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs) {
                 let task_id = self.new_task_id(cx.shared);

@@ -33,7 +33,7 @@ impl Service {
     pub(super) fn restore_task(&mut self, task: Arc<Task>, now: Now, shared: &mut Shared) {
         if task.kill.is_some() {
             // The earlier leader may have failed before the load balancers received its event.
-            send_kill(&task, now, shared);
+            shared.schedule_kill(&task, now);
         }
         self.start_checks(&task, now, shared);
         self.add_task(task, now, shared);
@@ -94,14 +94,14 @@ impl Service {
             cx.shared.pool.forget(&task.agent.id);
         } else if task.kill.is_some() {
             // Kills are not repeated while a task is unreachable.
-            send_kill(&task, cx.now, cx.shared);
+            cx.shared.schedule_kill(&task, cx.now);
         }
         if matches!(task.reported, TaskState::Starting | TaskState::Running)
             && let Some(key) = &task.reservation
         {
             self.confirm(key, cx);
         }
-        if before.is_inactive && !task.is_inactive {
+        if before.is_inactive && !task.is_inactive && self.is_contested(&task) {
             self.find_misplaced(cx);
         }
         if task.state() != before.state() || task.ip_addresses != before.ip_addresses {
@@ -115,6 +115,10 @@ impl Service {
         let Some(task) = self.remove_task(&status.task_id, status.state, cx) else {
             return;
         };
+        if status.reason == Some(Reason::AgentDraining) {
+            // It sends no more offers, so no app must wait for it.
+            cx.shared.pool.forget(&task.agent.id);
+        }
         let was_killed = status.state == S::Killed;
         let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
         if by_agent_check {
@@ -171,6 +175,7 @@ impl Service {
         record::delete_task(task_id, cx.step);
         (cx.archive).release(&self.id, task.definition.version, cx.step);
         cx.shared.timers.cancel(&Timer::Task(task_id.clone()));
+        cx.shared.balancers.forget_task(task_id);
         self.stop_checks(&task, cx.shared);
         if let Some(on_agent) = cx.shared.by_agent.get_mut(&task.agent.id) {
             on_agent.remove(task_id);
@@ -203,7 +208,7 @@ impl Service {
         let task = self.update(task_id, cx, |task| task.kill = Some(cause))?;
         self.stop_checks(&task, cx.shared);
         self.set_deadline(&task, cx.now, cx.shared);
-        send_kill(&task, cx.now, cx.shared);
+        cx.shared.schedule_kill(&task, cx.now);
         if task.state() != before.state() {
             let (task, message) = (Arc::clone(&task), String::from(explanation(cause)));
             cx.emit(Event::Status { task, message });
@@ -297,13 +302,6 @@ fn is_final(cause: KillCause) -> bool {
         cause,
         KillCause::Requested | KillCause::Scaled | KillCause::Removed
     )
-}
-
-fn send_kill(task: &Task, now: Now, shared: &mut Shared) {
-    let has_clients = task.reported == TaskState::Running && !task.definition.app.ports.is_empty();
-    let drain = Some(shared.config.drain).filter(|_| has_clients);
-    let at = now.mono + drain.unwrap_or_default();
-    (shared.kills).add(task.id.clone(), Some(task.agent.id.clone()), at);
 }
 
 fn explanation(cause: KillCause) -> &'static str {

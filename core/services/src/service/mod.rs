@@ -5,6 +5,7 @@
 mod backoff;
 mod checks;
 mod context;
+mod drain;
 mod every_agent;
 mod launch;
 mod lifecycle;
@@ -203,6 +204,19 @@ impl Service {
         for task_id in changed {
             self.update(&task_id, cx, |task| task.is_misplaced ^= true);
         }
+    }
+
+    /// Whether the other tasks rule out this one's agent. Unlike [`Self::find_misplaced`], it does
+    /// not visit them, which matters when many tasks return at once.
+    fn is_contested(&mut self, task: &Task) -> bool {
+        let is_counted = !task.is_outdated && task.reservation.is_none();
+        let Some(census) = self.census().filter(|_| is_counted) else {
+            return false;
+        };
+        census.remove(&task.agent);
+        let is_admitted = census.admits(&task.agent);
+        census.add(&task.agent);
+        !is_admitted
     }
 
     /// The counts for the constraints. `None` only without an active version.

@@ -57,7 +57,7 @@ impl Service {
         let is_kept = |class: Class| class.is_instance() && !is_old(class);
         if cx.shared.is_informed {
             let surplus = self.tasks.count(is_kept).saturating_sub(wanted);
-            self.kill_surplus(surplus, is_kept, app.kill_selection, cx);
+            self.kill_surplus(surplus, is_kept, app, cx);
             self.kill_old(min_healthy, app.kill_selection, cx);
         }
         let kept = self.tasks.count(is_kept);
@@ -123,14 +123,19 @@ impl Service {
     }
 
     /// Kills `count` tasks, the least useful ones first. Among equal ones it keeps the groups of
-    /// `GROUP_BY` even, and then follows `order`.
+    /// `GROUP_BY` even, and then follows the kill selection.
     fn kill_surplus(
         &mut self,
         count: usize,
         wanted: impl Fn(Class) -> bool,
-        order: KillSelection,
+        app: &App,
         cx: &mut Context<'_>,
     ) {
+        let order = app.kill_selection;
+        // Only the comparison of groups needs to visit all tasks.
+        if !(app.constraints.iter()).any(|one| one.operator == Operator::GroupBy) {
+            return self.kill_some(count, wanted, (order, KillCause::Scaled), cx);
+        }
         let mut left = count.min(*cx.budget);
         while left > 0 {
             let victims = self.most_crowded(left, &wanted, order);

@@ -1,8 +1,9 @@
 //! Explains in one sentence why an app is not as it is defined.
 
 use super::Service;
+use super::checks::describe;
 use super::tasks::{Class, Condition};
-use crate::api::{QueueEntry, Task};
+use crate::api::{Failure, QueueEntry, Task};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -10,6 +11,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::time::Now;
 use tepui_workload::{Demand, Pool};
+
+/// A task is a retry if it was launched this soon after the longest back-off.
+const RETRY_WITHIN: Duration = Duration::from_secs(60);
 
 fn tasks(count: usize) -> String {
     match count {
@@ -59,10 +63,20 @@ impl Service {
         let seconds = left.as_millis().div_ceil(1000);
         let start = format!("The next launch is delayed by {seconds} s, because tasks keep ending");
         match &self.last_failure {
-            Some(last) if last.message.is_empty() => format!("{start} (last: {}).", last.state),
-            Some(last) => format!("{start} (last: {}, {}).", last.state, last.message),
+            Some(last) => format!("{start} (last: {}).", summary(last)),
             None => format!("{start}."),
         }
+    }
+
+    /// The failure after which the youngest task that does not serve yet was launched.
+    fn retried_failure(&self) -> Option<&Failure> {
+        let (failure, active) = (self.last_failure.as_deref()?, self.active.as_ref()?);
+        let is_pending = |c: Class| (Condition::Staging..Condition::Serving).contains(&c.condition);
+        let (staged_at, _) = self.tasks.least_useful(is_pending)?.last()?;
+        let waited = Duration::from_millis(u64::try_from(staged_at.0 - failure.at.0).ok()?);
+        let is_retry = failure.version >= active.last_config_change_at
+            && waited <= active.app.backoff.max.saturating_add(RETRY_WITHIN);
+        is_retry.then_some(failure)
     }
 
     /// What the app waits for apart from launches.
@@ -95,7 +109,17 @@ impl Service {
             self.tasks.count(|c| is_outdated(c) && !is_old(c)),
             "outdated after a cancelled deployment (restart the app to replace them)",
         );
+        if let Some(failure) = self.retried_failure() {
+            parts.push(format!("the last attempt failed ({})", summary(failure)));
+        }
         (!parts.is_empty()).then(|| format!("{}.", parts.join("; ")))
+    }
+}
+
+fn summary(failure: &Failure) -> String {
+    match failure.message.as_str() {
+        "" => failure.state.name().into(),
+        message => format!("{}, {message}", failure.state),
     }
 }
 
@@ -110,8 +134,17 @@ fn why_not_serving(task: &Task) -> String {
             cause => format!("unhealthy ({})", cause.trim_end_matches('.')),
         };
     }
-    match task.health.iter().any(|health| health.alive.is_none()) {
-        true => "running, but no health check has passed yet".into(),
-        false => "running, but the readiness check has not passed yet".into(),
+    let mut checks = task.definition.app.health_checks.iter().zip(&task.health);
+    let Some((check, health)) = checks.find(|(_, health)| health.alive.is_none()) else {
+        return "running, but the readiness check has not passed yet".into();
+    };
+    match health.last_failure_cause.as_deref() {
+        Some(cause) => format!(
+            "running, but {} fails ({}); failures count after the grace period of {} s",
+            describe(task, check),
+            cause.trim_end_matches('.'),
+            check.grace_period.as_secs()
+        ),
+        None => "running, but no health check has passed yet".into(),
     }
 }

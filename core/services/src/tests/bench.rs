@@ -6,7 +6,7 @@ use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
-    MasterInfo, Offer, OfferOperation, ResourceOperation, Source, TaskInfo, TaskStatus,
+    MasterInfo, Offer, OfferOperation, Reason, ResourceOperation, Source, TaskInfo, TaskStatus,
 };
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
@@ -75,6 +75,12 @@ impl Bench {
 
     /// A new leader starts from what is stored.
     pub fn fail_over(&mut self) {
+        self.elect();
+        self.event(&MasterEvent::Reconciled);
+    }
+
+    /// A new leader has subscribed, and has not received the states of its tasks yet.
+    pub fn elect(&mut self) {
         self.term += 1;
         self.services = restore(&self.config, self.now, self.term, &self.entries);
         let master = MasterInfo {
@@ -85,7 +91,6 @@ impl Bench {
             framework_id: framework_id(),
             master,
         });
-        self.event(&MasterEvent::Reconciled);
     }
 
     fn step<T>(&mut self, act: impl FnOnce(&mut Services, Now, &mut Writes) -> T) -> T {
@@ -211,6 +216,16 @@ impl Bench {
     }
 
     pub fn report_health(&mut self, task_id: &TaskId, state: TaskState, healthy: Option<bool>) {
+        self.report_fully(task_id, state, healthy, None);
+    }
+
+    pub fn report_fully(
+        &mut self,
+        task_id: &TaskId,
+        state: TaskState,
+        healthy: Option<bool>,
+        reason: Option<Reason>,
+    ) {
         let launched = self.launched.iter().find(|task| task.task_id == *task_id);
         let agent_id = launched.map(|task| task.agent_id.clone());
         if let Some(task) = launched.filter(|_| state.is_terminal()) {
@@ -223,7 +238,7 @@ impl Bench {
             task_id: task_id.clone(),
             state,
             source: Source::Executor,
-            reason: None,
+            reason,
             message: "the message".into(),
             agent_id,
             executor_id: None,

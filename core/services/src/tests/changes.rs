@@ -144,3 +144,28 @@ fn deployments_are_limited_and_callbacks_are_stored() {
     bench.fail_over();
     assert_eq!(bench.services.callbacks(), ["http://lb"]);
 }
+
+#[test]
+fn more_instances_than_the_store_can_hold_are_refused() {
+    let mut bench = Bench::new();
+    bench.change(put(&app("/one", 300_000)));
+    bench.fail_over();
+    let two = put(&app("/two", 300_000));
+    let error = bench.try_change(two.clone(), false).expect_err("refused");
+    assert_eq!(paths(&error), ["/"]);
+    bench.try_change(put(&app("/one", 1)), true).expect("fewer");
+    bench.change(two);
+}
+
+#[test]
+fn tasks_that_are_killed_to_scale_are_not_replaced_while_a_dependency_scales() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/db", 2));
+    bench.deploy(&App {
+        dependencies: vec![path("/db")],
+        ..app("/web", 2)
+    });
+    let tasks = ["/db", "/web"].map(|id| bench.task_ids(id).remove(0));
+    bench.change(Change::KillAndScale(Selection::Tasks(tasks.into())));
+    assert_eq!(bench.offer(), []);
+}

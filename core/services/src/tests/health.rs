@@ -26,6 +26,11 @@ fn failures_count_after_the_grace_period_and_get_the_task_killed() {
         bench.answer_probes(500);
     }
     assert_eq!(bench.view("/web").counts.unhealthy, 0);
+    let why = bench.why("/web");
+    assert!(
+        why.contains("GET / on agent-") && why.contains("500"),
+        "{why}"
+    );
     for failures in 1..=3 {
         bench.wait(2 * SECOND);
         assert_eq!(bench.probes.len(), 1);
@@ -37,6 +42,11 @@ fn failures_count_after_the_grace_period_and_get_the_task_killed() {
     assert!(bench.view("/web").last_failure.is_some());
     assert_eq!(bench.start().len(), 1);
     assert_eq!(bench.services.deployments().len(), 1);
+    let why = bench.why("/web");
+    assert!(
+        why.contains("the last attempt failed (TASK_KILLED"),
+        "{why}"
+    );
     bench.answer_probes(302);
     assert_eq!(bench.services.deployments(), []);
 }

@@ -2,9 +2,12 @@
 
 mod bench;
 mod changes;
+mod drain;
 mod groups;
 mod health;
+mod ports;
 mod tasks;
+mod timeouts;
 mod upgrades;
 mod validation;
 mod volumes;

@@ -177,3 +177,16 @@ fn a_task_leaves_before_a_maintenance_once_its_replacement_runs() {
     assert_eq!(bench.reap(), 1);
     assert_eq!(bench.task_ids("/web"), [new[0].task_id.clone()]);
 }
+
+#[test]
+fn an_app_on_every_agent_does_not_wait_for_a_drained_one() {
+    let mut bench = Bench::new();
+    bench.deploy(&App {
+        every_agent: true,
+        ..app("/logs", 1)
+    });
+    let task_id = bench.task_ids("/logs").remove(0);
+    let reason = Some(tepui_core::model::Reason::AgentDraining);
+    bench.report_fully(&task_id, TaskState::Killed, None, reason);
+    assert_eq!(bench.why("/logs"), "");
+}

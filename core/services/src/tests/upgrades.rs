@@ -159,9 +159,15 @@ fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
     }
     let scaled = App {
         instances: 2,
+        ..huge.clone()
+    };
+    let error = bench.try_change(put(&scaled), true).expect_err("refused");
+    assert_eq!(paths(&error), ["/instances"]);
+    let retuned = App {
+        kill_selection: KillSelection::OldestFirst,
         ..huge
     };
-    bench.try_change(put(&scaled), true).expect("forced");
+    bench.try_change(put(&retuned), true).expect("forced");
     bench.settle();
     assert_eq!(bench.view("/logs").counts.running, 3);
     bench

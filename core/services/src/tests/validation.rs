@@ -120,3 +120,14 @@ fn rules_for_volumes() {
     ];
     check(&resident("/db", 1), cases);
 }
+
+#[test]
+fn too_many_patterns_are_refused_before_they_are_compiled() {
+    let invalid = Constraint::read(&["rack", "LIKE", "(".repeat(5_000).as_str()]).expect("a list");
+    let greedy = App {
+        constraints: vec![invalid; 100],
+        ..app("/web", 1)
+    };
+    let error = Bench::new().try_change(put(&greedy), false);
+    assert_eq!(paths(&error.expect_err("refused")), ["/constraints"]);
+}

@@ -2,6 +2,7 @@
 
 use super::*;
 use alloc::collections::BTreeSet;
+use tepui_core::ids::AgentId;
 use tepui_core::model::ResourceOperation;
 
 fn destroyed(bench: &Bench) -> usize {
@@ -77,5 +78,24 @@ fn the_resources_of_an_app_with_volumes_cannot_change() {
     for (changed, place) in [(larger, "/"), (app("/db", 1), "/container/volumes")] {
         let error = bench.try_change(put(&changed), true).expect_err("refused");
         assert_eq!(paths(&error), [place]);
+    }
+}
+
+#[test]
+fn a_volume_follows_the_new_id_of_its_agent() {
+    for last_state in [TaskState::Unreachable, TaskState::Killed] {
+        let mut bench = Bench::new();
+        bench.deploy(&resident("/db", 1));
+        let first = Arc::clone(&bench.launched[0]);
+        bench.report(&first.task_id, last_state);
+        let new_id = AgentId::new("agent-3").expect("valid");
+        bench.reserved = [(new_id.clone(), first.resources.reserved())].into();
+        bench.agents = 4;
+        bench.settle();
+        assert_eq!(bench.launched[1].agent_id, new_id);
+        // The new id is stored with the reservation, which the invariants compare with its task.
+        bench.fail_over();
+        assert_eq!(bench.count("/db", |_| true), 1);
+        assert_eq!((volumes(&bench), destroyed(&bench)), (1, 0));
     }
 }

@@ -120,19 +120,36 @@ impl Constraint {
     /// # Errors
     /// The first problem found.
     pub fn parse<S: AsRef<str>>(parts: &[S]) -> Result<Constraint, ConstraintError> {
+        let constraint = Constraint::read(parts)?;
+        constraint.validate()?;
+        Ok(constraint)
+    }
+
+    /// Like [`Self::parse`], but does not check the value, which may take long. See [`Self::cost`].
+    ///
+    /// # Errors
+    /// If the list has the wrong length, or the operator does not exist.
+    pub fn read<S: AsRef<str>>(parts: &[S]) -> Result<Constraint, ConstraintError> {
         let (field, name, value) = match parts {
             [field, name] => (field, name.as_ref(), None),
             [field, name, value] => (field, name.as_ref(), Some(value.as_ref())),
             _ => return Err(ConstraintError::Parts),
         };
         let operator = Operator::ALL.into_iter().find(|one| one.name() == name);
-        let constraint = Constraint {
+        Ok(Constraint {
             field: field.as_ref().to_string(),
             operator: operator.ok_or_else(|| ConstraintError::Operator(name.to_string()))?,
             value: value.map(String::from),
-        };
-        constraint.validate()?;
-        Ok(constraint)
+        })
+    }
+
+    /// About how many bytes the compiled pattern has; 0 without one. The time of [`Self::validate`]
+    /// is proportional to it, so limit the sum over a request first.
+    #[must_use]
+    pub fn cost(&self) -> usize {
+        let is_pattern = matches!(self.operator, Operator::Like | Operator::Unlike);
+        let pattern = self.value.as_deref().filter(|_| is_pattern);
+        pattern.map_or(0, rule::pattern_cost)
     }
 
     /// Checks that the value suits the operator.

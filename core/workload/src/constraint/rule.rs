@@ -11,6 +11,19 @@ use tepui_core::resources::Scalar;
 /// The largest size of a compiled pattern, in bytes. A list of a thousand host names fits.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
+/// A short pattern must not be expensive, as `(.{30}){30}` is.
+fn size_limit(text: &str) -> usize {
+    ((16 << 10) + 100 * text.len()).min(PATTERN_BYTES_MAX)
+}
+
+/// About the compiled size of a pattern. Only counted repetitions let it outgrow its text.
+pub(super) fn pattern_cost(text: &str) -> usize {
+    match text.contains('{') {
+        true => size_limit(text),
+        false => (1 << 10) + 64 * text.len(),
+    }
+}
+
 /// What a constraint requires of a field's value.
 #[derive(Clone, Debug)]
 pub(super) enum Test {
@@ -64,7 +77,7 @@ impl Test {
 fn pattern(text: &str) -> Result<Regex, ConstraintError> {
     let compile = |expression: &str| {
         let mut builder = RegexBuilder::new(expression);
-        let built = builder.unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+        let built = builder.unicode(false).size_limit(size_limit(text)).build();
         built.map_err(|error| {
             // The lines before the last one repeat the expression.
             let report = error.to_string();
@@ -73,7 +86,9 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
         })
     };
     // Unbalanced parentheses in `text` could close the group that is added below.
-    compile(text)?;
+    if text.contains(')') {
+        compile(text)?;
+    }
     compile(&format!("\\A(?:{text})\\z"))
 }
 

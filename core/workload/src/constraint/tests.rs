@@ -18,7 +18,7 @@ fn operators_test_the_whole_value() {
     let agent = agent("db-7", "rack:r12;speed:2.50;slots:[1-5]");
     let accepted = r"rack:LIKE:r\d+ rack:LIKE:(?i)R12 rack:UNLIKE:r1 rack:UNLIKE:r1|2 speed:IS:2.500
         rack:EQUALS:r12 rack:CLUSTER:r12 slots:CLUSTER:[1-5] @zone:IS:eu-1 @region:IS:eu
-        @hostname:LIKE:db-.* missing:UNLIKE:.*";
+        @hostname:LIKE:db-.* hostname:LIKE:[a-z0-9-]{1,63} missing:UNLIKE:.*";
     for rule in accepted.split_whitespace() {
         assert!(census(rule).admits(&agent), "{rule}");
     }
@@ -62,7 +62,7 @@ fn invalid_constraints_are_rejected_with_the_reason() {
         (&["rack", "GROUP_BY", "x"], "whole number"),
         (&["rack", "IS", "[1-2]"], "set or a range"),
         (&["rack", "LIKE", "a)|(b"], "unopened group"),
-        (&["rack", "LIKE", "(x{999}){999}"], "size limit"),
+        (&["rack", "LIKE", "(.{30}){30}"], "size limit"),
     ];
     for (parts, reason) in cases {
         let error = Constraint::parse(parts).unwrap_err().to_string();

@@ -30,10 +30,15 @@ use tepui_core::model::{OfferOperation, TaskInfo};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::time::{Now, Time};
+use tepui_core::wire;
 
 /// How long tasks wait for the groups of `GROUP_BY` that have less than their share. Afterwards
 /// they go to the smallest group with room, so a full or missing group never stops an application.
 pub const GROUP_PATIENCE: Duration = Duration::from_secs(3);
+
+/// A step launches no more after this many bytes of tasks. An `ACCEPT` above 64 MiB would break the
+/// connection to the master.
+const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 
 /// Places tasks on offers, answers the offers, and requests new ones. It is not stored.
 #[derive(Clone, Debug)]
@@ -44,6 +49,8 @@ pub struct Pool {
     reserved: BTreeMap<(Arc<str>, AgentId), usize>,
     /// How many offers this step has examined to record why work did not fit.
     examined: usize,
+    /// The encoded size of the tasks that this step has launched.
+    launched_bytes: usize,
     agents: Agents,
     interest: Interest,
 }
@@ -57,6 +64,7 @@ impl Pool {
             lots: Lots::default(),
             reserved: BTreeMap::new(),
             examined: 0,
+            launched_bytes: 0,
             agents: Agents::default(),
             interest: Interest::default(),
         }
@@ -104,7 +112,7 @@ impl Pool {
         census: &mut Census,
         waiting: &mut Waiting,
     ) -> Vec<Placement> {
-        if demand.count == 0 || !self.has_offers() {
+        if demand.count == 0 || !self.has_offers() || self.is_spent() {
             return Vec::new();
         }
         let mut placed = Vec::new();
@@ -128,11 +136,21 @@ impl Pool {
         placed
     }
 
+    /// Whether this step must launch no more. Unused placements are then offered again.
+    #[must_use]
+    pub const fn is_spent(&self) -> bool {
+        self.launched_bytes >= LAUNCHED_BYTES_MAX
+    }
+
     /// Launches a task on a placement of this step.
     ///
     /// # Panics
     /// May panic if the placement is from an earlier step.
     pub fn launch(&mut self, placement: &Placement, task: Arc<TaskInfo>) {
+        self.launched_bytes += wire::encoded_len(&*task);
+        if self.is_spent() {
+            self.wake();
+        }
         let operations = self.lots.operations(placement.lot);
         match operations.last_mut() {
             Some(OfferOperation::Launch(tasks)) => tasks.push(task),
@@ -166,6 +184,7 @@ impl Pool {
         }
         self.reserved.clear();
         self.examined = 0;
+        self.launched_bytes = 0;
         let agents = self.agents.iter().len();
         calls.extend(self.interest.call(now.mono, wants_offers, agents));
     }

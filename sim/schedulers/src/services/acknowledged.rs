@@ -1,15 +1,15 @@
 //! The changes that were acknowledged, to compare them with what leaders show.
 
+use super::Verdict;
 use super::apps::build_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_services::{
-    ActionKind, App, AppChange, Change, Changed, Definition, PathId, Services, Version,
+    ActionKind, App, AppChange, Change, Changed, Definition, Deployment, PathId, Services, Version,
 };
 
-type Verdict = Result<(), (&'static str, String)>;
-
 const SURVIVES: &str = "services.acknowledged-changes-survive";
+const PORTS: &str = "services.ports-are-exclusive";
 
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
@@ -45,6 +45,9 @@ impl Acknowledged {
             let Some((before, after)) = app.before.as_ref().zip(app.after.as_ref()) else {
                 continue;
             };
+            if !before.app.service_ports().eq(after.app.service_ports()) {
+                return Err((PORTS, format!("{} loses its service port", app.id)));
+            }
             let is_same = build_of(&before.app) == build_of(&after.app);
             let mut actions = deployment.steps.iter().flatten();
             let replaces = actions.any(|a| a.app == app.id && a.kind == ActionKind::Restart);
@@ -59,6 +62,12 @@ impl Acknowledged {
                 ));
             }
         }
+        self.apply(deployment);
+        Ok(())
+    }
+
+    /// Records a change that is stored. After a timeout the scheduler makes one by itself.
+    pub fn apply(&mut self, deployment: &Deployment) {
         // A later leader may have shown the change before its answer arrived.
         if deployment.version > self.version {
             self.version = deployment.version;
@@ -69,7 +78,6 @@ impl Acknowledged {
                 };
             }
         }
-        Ok(())
     }
 
     /// Call this only while everything that the leader shows is stored.
@@ -78,13 +86,23 @@ impl Acknowledged {
         let views = leader.apps(&PathId::root()).into_iter();
         let apps = views.map(|view| (view.definition.app.id.clone(), view.definition));
         let apps: BTreeMap<_, _> = apps.collect();
-        let is_ahead = root.version > self.version && (self.is_uncertain || is_request_open);
+        let has_timeout = |one: &Arc<Definition>| one.app.upgrade_timeout().is_some();
+        let may_roll_back = self.apps.values().any(has_timeout);
+        let is_ahead =
+            root.version > self.version && (self.is_uncertain || is_request_open || may_roll_back);
         if !is_ahead && (root.version, &apps) != (self.version, &self.apps) {
             let (shown, expected) = (root.version, self.version);
             let found = format!("the apps of version {shown} are not those of {expected}");
             return Err((SURVIVES, found));
         }
         (self.apps, self.version, self.is_uncertain) = (apps, root.version, false);
+        let mut owners = BTreeMap::new();
+        for (id, definition) in &self.apps {
+            let mut ports = definition.app.service_ports();
+            if let Some(other) = ports.find_map(|port| owners.insert(port, id)) {
+                return Err((PORTS, format!("{id} has the service port of {other}")));
+            }
+        }
         let mut locked = BTreeSet::new();
         for view in leader.deployments() {
             let mut apps = view.deployment.apps.iter();

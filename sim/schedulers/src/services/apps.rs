@@ -8,7 +8,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
     App, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
-    UnreachableStrategy, UpgradeStrategy,
+    UPGRADE_TIMEOUT_LABEL, UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
@@ -177,11 +177,15 @@ pub(super) fn retune(app: &mut App, rng: &mut Rng) {
         &[KillSelection::YoungestFirst, KillSelection::OldestFirst],
     );
     app.labels.insert("note".into(), rng.below(9).to_string());
+    app.labels.remove(UPGRADE_TIMEOUT_LABEL);
+    if rng.chance(1, 6) {
+        (app.labels).insert(UPGRADE_TIMEOUT_LABEL.into(), "4".into());
+    }
     if may_exceed {
-        let inactive_after = Duration::from_secs(pick(rng, &[0, 2]));
+        let inactive_after = Duration::from_secs(pick(rng, &[0, 2, 6]));
         app.unreachable = UnreachableStrategy::Enabled {
             inactive_after,
-            expunge_after: inactive_after * 20,
+            expunge_after: inactive_after * pick(rng, &[1, 4, 20]),
         };
     }
 }
@@ -198,10 +202,14 @@ pub(super) fn rebuild(app: &mut App, build: u64, behaviour: Behaviour, rng: &mut
         _ => "sleep infinity".into(),
     });
     if app.id.as_str() == "/batch/worker" {
-        let choices: [&[&str]; 4] = [
+        let choices: [&[&str]; 7] = [
             &["rack", "MAX_PER", "2"],
             &["rack", "GROUP_BY"],
+            // There are only two racks.
+            &["rack", "GROUP_BY", "3"],
             &["rack", "LIKE", "a"],
+            &["rack", "UNLIKE", "a"],
+            &["rack", "IS", "b"],
             &["rack", "CLUSTER"],
         ];
         app.constraints = constraints(pick(rng, &choices));

@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::apps::build_of;
-use super::decisions::broken_constraint;
+use super::placement::broken_constraint;
 use std::collections::BTreeSet;
 use tepui_services::{AppView, PathId, Services};
 use tepui_workload::Agent;

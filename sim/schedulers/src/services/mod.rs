@@ -7,11 +7,15 @@
 //! | `no-needless-restart` | at each launch and kill: a task of the wanted build stays |
 //! | `deployments-are-not-at-war` | no app has two; none is cancelled without force |
 //! | `deployments-keep-their-order` | at each launch: the dependencies have served |
+//! | `deployments-end-when-done` | at each success: new tasks have served, old ones have ended |
 //! | `no-task-without-owner` | at each `ACCEPT`: the masters have stored the task |
 //! | `acknowledged-changes-survive` | at each election, and between requests |
 //! | `constraints-hold` | at each launch, and at the end |
-//! | `volumes-are-kept` | at each `DESTROY`, and at each start of a process |
+//! | `ports-are-exclusive` | at each start of a process; service ports between requests |
+//! | `volumes-are-kept` | at each `ACCEPT`, and at each start of a process |
+//! | `unreachable-tasks-get-their-time` | in runs in which only agents fail |
 //! | `tasks-are-drained`, `failures-delay-launches` | in runs without faults |
+//! | `unhealthy-tasks-are-replaced` | at each probe, in runs without faults |
 //!
 //! After the healing, the processes must become exactly those that are defined. After the removal
 //! of all apps, no process and no entry may remain.
@@ -19,11 +23,25 @@
 mod acknowledged;
 mod apps;
 mod decisions;
+mod delays;
 mod goal;
+mod outages;
+mod placement;
 mod requests;
+mod scene;
 mod truth;
 mod users;
+mod volumes;
 
 pub(crate) use users::Deployers;
 
 type Context<'a> = tepui_sim::replicated::Context<'a, tepui_services::Services>;
+
+/// The error has the name of the broken promise, and what was found.
+type Verdict = Result<(), (&'static str, String)>;
+
+fn enforce(cx: &mut Context<'_>, verdict: Verdict) {
+    if let Err((promise, found)) = verdict {
+        cx.violate(promise, found);
+    }
+}

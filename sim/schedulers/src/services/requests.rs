@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tepui_core::rng::Rng;
 use tepui_services::{
     App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request, Selection, Services,
+    UPGRADE_TIMEOUT_LABEL,
 };
 
 #[derive(Debug)]
@@ -29,6 +30,13 @@ fn put(apps: Vec<App>) -> Change {
         apps: apps.into_iter().map(replace).collect(),
         mode: Mode::Put,
     }
+}
+
+/// The users leave the choice of service ports to the scheduler.
+fn as_written(stored: &App) -> App {
+    let mut app = stored.clone();
+    app.ports[0].service_port = 0;
+    app
 }
 
 impl Requests {
@@ -56,7 +64,7 @@ impl Requests {
             let app = apps::first(id, &mut self.rng);
             return self.rebuilt(app, behaviour);
         };
-        let mut app = App::clone(&view.definition.app);
+        let mut app = as_written(&view.definition.app);
         if self.rng.chance(1, 3) {
             apps::scale(&mut app, &mut self.rng);
         }
@@ -139,7 +147,8 @@ impl Requests {
             let is_left = view.deployment.is_none();
             let are_good = !is_left || view.tasks.values().all(|task| works(&task.definition.app));
             if !works(app) || !are_good {
-                let mut app = App::clone(app);
+                let mut app = as_written(app);
+                app.labels.remove(UPGRADE_TIMEOUT_LABEL);
                 app.instances = app.instances.min(instances_max(&app));
                 repaired.push(self.rebuilt(app, Behaviour::Good));
             }

@@ -1,26 +1,39 @@
 //! What really happened to the tasks, and what the users have asked for.
 
-use super::Context;
 use super::apps::{Behaviour, WARM_UP, build_of};
+use super::placement::listens_on;
+use super::volumes::Volumes;
+use super::{Context, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
-use tepui_services::{App, Change, CheckId, PathId, Request, Selection};
+use tepui_services::{
+    ActionKind, App, Change, CheckId, Deployment, PathId, Probe, Request, Selection, Version,
+};
 
 /// How long the end of a process may take to reach the scheduler in a run without faults.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// The users' health checks allow this many failures in a row.
+const FAILURES_MAX: u32 = 3;
+/// By this age the grace period and the allowed failures after it have passed.
+const SICK_FOR_AT_MOST: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Life {
     /// The definition that it was launched from.
     pub app: Arc<App>,
+    pub version: Version,
     pub needs_readiness: bool,
-    pub has_started: bool,
+    pub launched_at: Duration,
+    pub started_at: Option<Duration>,
     pub ended_at: Option<Duration>,
     pub was_healthy: bool,
     pub was_ready: bool,
     pub failed_probes: u32,
+    pub failed_in_a_row: u32,
+    /// How many of its next health checks fail.
+    pub hiccups: u32,
     /// Whether this one task has stopped answering.
     pub is_stuck: bool,
     /// When a leader first showed it as being killed.
@@ -31,7 +44,21 @@ impl Life {
     /// Whether the task has ever been fit to serve.
     pub fn has_served(&self) -> bool {
         let is_healthy = self.was_healthy || self.app.health_checks.is_empty();
-        self.has_started && is_healthy && (self.was_ready || !self.needs_readiness)
+        self.started_at.is_some() && is_healthy && (self.was_ready || !self.needs_readiness)
+    }
+
+    fn age(&self, now: Duration) -> Duration {
+        self.started_at.map_or(Duration::ZERO, |at| now - at)
+    }
+
+    /// Whether its health check allows a kill. With faults, results may be lost on their way.
+    pub fn has_failed_checks(&self, is_calm: bool, now: Duration) -> bool {
+        let mut checks = self.app.health_checks.iter();
+        let is_in_grace = !self.was_healthy && checks.any(|one| self.age(now) < one.grace_period);
+        match is_calm {
+            true => self.failed_in_a_row >= FAILURES_MAX && !is_in_grace,
+            false => self.failed_probes >= FAILURES_MAX,
+        }
     }
 }
 
@@ -39,15 +66,14 @@ impl Life {
 pub(super) struct Truth {
     /// Whether the run has no faults.
     pub is_calm: bool,
+    /// Whether at most agents fail, and none is due for maintenance.
+    pub is_steady: bool,
     pub lives: BTreeMap<TaskId, Life>,
     /// The tasks that users have named in a request to kill.
     pub doomed: BTreeSet<TaskId>,
-    /// The apps that users have asked to restart.
+    /// The apps that users have asked to restart, or have removed.
     pub restarted: BTreeSet<PathId>,
-    /// The volumes that a process has used, and that no user has given up.
-    pub precious: BTreeSet<String>,
-    /// Whether a user has given volumes up since the last look at the leader.
-    pub may_lose_volumes: bool,
+    pub volumes: Volumes,
 }
 
 impl Truth {
@@ -67,7 +93,7 @@ impl Truth {
             } => self.restarted.extend([id.clone()]),
             _ => {}
         }
-        self.may_lose_volumes = matches!(request, Request::Kill { wipe: true, .. });
+        self.volumes.is_wiping = matches!(request, Request::Kill { wipe: true, .. });
     }
 
     /// Whether the scheduler may count the task as serving.
@@ -86,27 +112,70 @@ impl Truth {
             .count()
     }
 
+    /// Checks what a deployment that has succeeded has achieved.
+    pub fn on_success(&self, cx: &Context<'_>, deployment: &Deployment) -> Verdict {
+        const PROMISE: &str = "services.deployments-end-when-done";
+        for app in &deployment.apps {
+            let before = app.before.as_ref().map(|before| build_of(&before.app));
+            let build = app.after.as_ref().map(|after| build_of(&after.app));
+            if let Some(after) = app.after.as_ref().map(|after| &after.app)
+                && before != build
+                && !after.every_agent
+                && self.have_served(after) < after.instances as usize
+            {
+                return Err((PROMISE, format!("too few tasks of {} have served", app.id)));
+            }
+            let mut actions = deployment
+                .steps
+                .iter()
+                .flatten()
+                .filter(|a| a.app == app.id);
+            let ends_tasks =
+                actions.any(|a| matches!(a.kind, ActionKind::Stop | ActionKind::Restart));
+            let is_old = |life: &Life| {
+                life.app.id == app.id
+                    && life.version < deployment.version
+                    && Some(build_of(&life.app)) != build
+            };
+            // With faults, a task that was given up may still run.
+            let mut running = cx.processes().keys().filter(|_| self.is_calm && ends_tasks);
+            if let Some(id) = running.find(|id| self.lives.get(*id).is_some_and(is_old)) {
+                return Err((PROMISE, format!("{id} still runs")));
+            }
+        }
+        Ok(())
+    }
+
     /// Makes a check of a task. Returns whether it passes.
-    pub fn probe(&mut self, cx: &Context<'_>, task_id: &TaskId, check: CheckId) -> bool {
+    pub fn probe(&mut self, cx: &mut Context<'_>, probe: &Probe) -> bool {
+        let (task_id, check) = (&probe.id.task_id, probe.id.check);
         let Some(life) = self.lives.get_mut(task_id) else {
             return false;
         };
-        let process = cx.processes().get(task_id);
-        let is_warm = process.is_some_and(|process| process.started + WARM_UP <= cx.now());
+        let is_addressed = cx.processes().get(task_id).is_some_and(|process| {
+            process.hostname == probe.host && listens_on(&process.task) == Some(probe.port)
+        });
         let passes = match (Behaviour::of(&life.app), check) {
-            (Behaviour::Slow, _) => is_warm,
+            (Behaviour::Slow, _) => life.age(cx.now()) >= WARM_UP,
             (Behaviour::Sick, CheckId::Health(_)) | (Behaviour::Unready, CheckId::Readiness) => {
                 false
             }
             _ => true,
         };
-        let passes = passes && cx.reaches(task_id) && !life.is_stuck;
-        match check {
-            CheckId::Health(_) => {
-                life.was_healthy |= passes;
-                life.failed_probes += u32::from(!passes);
-            }
-            CheckId::Readiness => life.was_ready |= passes,
+        let passes = passes && is_addressed && cx.reaches(task_id) && !life.is_stuck;
+        if check == CheckId::Readiness {
+            life.was_ready |= passes;
+            return passes;
+        }
+        let passes = passes && life.hiccups == 0;
+        life.hiccups = life.hiccups.saturating_sub(1);
+        life.was_healthy |= passes;
+        life.failed_probes += u32::from(!passes);
+        life.failed_in_a_row = if passes { 0 } else { life.failed_in_a_row + 1 };
+        let counts = life.was_healthy || life.age(cx.now()) > SICK_FOR_AT_MOST;
+        if self.is_calm && counts && life.failed_in_a_row > FAILURES_MAX {
+            let found = format!("{task_id} has failed {} checks", life.failed_in_a_row);
+            cx.violate("services.unhealthy-tasks-are-replaced", found);
         }
         passes
     }

@@ -6,13 +6,13 @@ use super::apps::{path, pick};
 use super::decisions::Decisions;
 use super::requests::{Requests, forced};
 use super::truth::Truth;
-use super::{Context, goal};
+use super::{Context, enforce, goal, placement};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{FrameworkInfo, OfferOperation, ResourceOperation, TaskState};
-use tepui_core::resources::{Resources, Role};
+use tepui_core::model::{FrameworkInfo, OfferOperation, TaskState};
+use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
@@ -33,6 +33,8 @@ pub(crate) struct Settings {
     agents: usize,
     /// The scenario has no faults, which allows stricter checks.
     calm: bool,
+    /// Only agents fail, and none is due for maintenance.
+    steady: bool,
 }
 
 impl Default for Settings {
@@ -41,6 +43,7 @@ impl Default for Settings {
             every: Duration::from_millis(1_500),
             agents: 4,
             calm: false,
+            steady: false,
         }
     }
 }
@@ -62,11 +65,6 @@ pub(crate) struct Deployers {
     has_converged: bool,
 }
 
-fn volumes(resources: &Resources) -> impl Iterator<Item = String> {
-    let volumes = resources.iter().filter_map(|item| item.kind.volume());
-    volumes.map(|volume| volume.id.to_string())
-}
-
 impl Deployers {
     fn send(&mut self, cx: &mut Context<'_>, request: Request) {
         cx.note(|| summary(&request));
@@ -80,7 +78,7 @@ impl Deployers {
         self.open = Some((cx.request(request.clone()), request));
     }
 
-    /// Makes one process crash, or stop answering.
+    /// Makes one process crash, or stop answering for a moment or for ever.
     fn harm(&mut self, cx: &mut Context<'_>) {
         let tasks: Vec<&TaskId> = cx.processes().keys().collect();
         if tasks.is_empty() {
@@ -88,6 +86,7 @@ impl Deployers {
         }
         let task_id = pick(&mut self.rng, &tasks);
         match self.truth.lives.get_mut(task_id) {
+            Some(life) if self.rng.chance(1, 2) => life.hiccups = 2,
             Some(life) if self.rng.chance(1, 2) => life.is_stuck = true,
             _ => cx.end_process(task_id, self.rng.below(2) as i32),
         }
@@ -95,7 +94,7 @@ impl Deployers {
 
     fn next_request(&mut self, cx: &mut Context<'_>, leader: &Services) -> Option<Request> {
         let Some(healed_at) = self.healed_at else {
-            if self.rng.chance(1, 6) {
+            if self.rng.chance(1, 3) {
                 self.harm(cx);
             }
             return self.requests.draw(leader);
@@ -133,16 +132,8 @@ impl Deployers {
                 cx.violate("services.no-task-without-owner", found);
             }
         }
-        if let OfferOperation::Resources {
-            operation: ResourceOperation::Destroy { volumes: destroyed },
-            ..
-        } = operation
-        {
-            cx.probe("services.volume-destroyed");
-            if let Some(id) = volumes(destroyed).find(|id| self.truth.precious.contains(id)) {
-                cx.violate("services.volumes-are-kept", format!("{id} is destroyed"));
-            }
-        }
+        let verdict = self.truth.volumes.on_operation(cx, operation);
+        enforce(cx, verdict);
     }
 
     fn on_kill(&self, cx: &mut Context<'_>, task_id: &TaskId) {
@@ -163,18 +154,26 @@ impl Deployers {
         }
     }
 
-    /// Volumes become precious once the scheduler has stored that a task ran on them.
-    fn watch_volumes(&mut self, cx: &Context<'_>, leader: &Services) {
-        let db = leader.app(&path("/shop/db"));
-        let Some(db) = db.filter(|_| !self.truth.may_lose_volumes) else {
-            self.truth.precious.clear();
-            return;
-        };
-        if cx.is_stored() {
-            let serving = db.tasks.values().filter(|task| task.is_serving());
-            let processes = serving.filter_map(|task| cx.processes().get(&task.id));
-            let used = processes.flat_map(|process| volumes(&process.task.resources));
-            self.truth.precious.extend(used);
+    fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
+        match event {
+            Event::StepStarted(deployment, 0) => self.acknowledged.apply(deployment),
+            Event::DeploymentSucceeded(deployment) => {
+                let verdict = self.truth.on_success(cx, deployment);
+                enforce(cx, verdict);
+            }
+            Event::DeploymentFailed(deployment, _) if !self.may_cancel => {
+                let mut apps = deployment.apps.iter().filter_map(|app| app.after.as_ref());
+                if apps.any(|after| after.app.upgrade_timeout().is_some()) {
+                    return cx.probe("services.upgrade-timed-out");
+                }
+                let found = format!("{} is cancelled without force", deployment.id);
+                cx.violate("services.deployments-are-not-at-war", found);
+            }
+            // The operator has declared the agent's volumes lost.
+            Event::Status { task, .. } if task.reported == TaskState::GoneByOperator => {
+                self.truth.volumes.give_up();
+            }
+            _ => {}
         }
     }
 }
@@ -195,6 +194,7 @@ impl Users for Deployers {
             rng,
             truth: Truth {
                 is_calm: settings.calm,
+                is_steady: settings.calm || settings.steady,
                 ..Truth::default()
             },
             acknowledged: Acknowledged::default(),
@@ -231,10 +231,14 @@ impl Users for Deployers {
         let Some(leader) = cx.leader().filter(|_| self.open.is_none()) else {
             return;
         };
-        if cx.is_stored()
-            && let Err((promise, found)) = self.acknowledged.compare(leader, false)
-        {
-            cx.violate(promise, found);
+        if cx.is_stored() {
+            enforce(cx, self.acknowledged.compare(leader, false));
+        }
+        if self.truth.is_steady {
+            for view in leader.apps(&PathId::root()) {
+                let verdict = self.decisions.outages.none_is_late(&view, cx.now());
+                enforce(cx, verdict);
+            }
         }
         if let Some(request) = self.next_request(cx, leader) {
             self.send(cx, request);
@@ -247,9 +251,7 @@ impl Users for Deployers {
         };
         match (request, result) {
             (Request::Change { change, .. }, Ok(Ok(Reply::Changed(changed)))) => {
-                if let Err((promise, found)) = self.acknowledged.on_changed(&change, &changed) {
-                    cx.violate(promise, found);
-                }
+                enforce(cx, self.acknowledged.on_changed(&change, &changed));
             }
             (_, Ok(Err(Error::Locked(_)))) => cx.probe("services.locked"),
             (_, Err(Failure::UnknownOutcome)) => self.acknowledged.is_uncertain = true,
@@ -260,7 +262,7 @@ impl Users for Deployers {
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
         match output {
             Output::Probe(probe) => {
-                let outcome = match self.truth.probe(cx, &probe.id.task_id, probe.id.check) {
+                let outcome = match self.truth.probe(cx, &probe) {
                     true => ProbeOutcome::Response(Response {
                         status: 200,
                         ..Response::default()
@@ -270,17 +272,7 @@ impl Users for Deployers {
                 let id = probe.id;
                 cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
             }
-            Output::Event(_, Event::DeploymentFailed(deployment, _)) if !self.may_cancel => {
-                let found = format!("{} is cancelled without force", deployment.id);
-                cx.violate("services.deployments-are-not-at-war", found);
-            }
-            // The operator has declared the agent's volumes lost.
-            Output::Event(_, Event::Status { task, .. })
-                if task.reported == TaskState::GoneByOperator =>
-            {
-                self.truth.precious.clear();
-            }
-            Output::Event(..) => {}
+            Output::Event(_, event) => self.on_event(cx, &event),
         }
     }
 
@@ -302,30 +294,25 @@ impl Users for Deployers {
         if !leader.deployments().is_empty() {
             cx.probe("services.failover-in-deployment");
         }
-        if let Err((promise, found)) = self.acknowledged.compare(leader, self.open.is_some()) {
-            cx.violate(promise, found);
-        }
+        enforce(cx, self.acknowledged.compare(leader, self.open.is_some()));
     }
 
     fn on_handled(&mut self, cx: &mut Context<'_>) {
         if let Some(leader) = cx.leader() {
             self.decisions.on_step(cx, leader, &mut self.truth);
-            self.watch_volumes(cx, leader);
+            self.truth.volumes.watch(cx, leader);
         }
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
         let task = &process.task;
         if let Some(life) = self.truth.lives.get_mut(&task.task_id) {
-            life.has_started = true;
+            life.started_at = Some(cx.now());
         }
+        let verdict = self.truth.volumes.on_process_start(cx, process);
+        enforce(cx, verdict.and(placement::owns_its_port(task)));
         let is_solo = |id: &TaskId| PathId::of_task(id) == Some(path("/solo"));
-        for (id, other) in cx.processes().iter().filter(|(id, _)| **id != task.task_id) {
-            let mut theirs = volumes(&other.task.resources);
-            if theirs.any(|one| volumes(&task.resources).any(|own| own == one)) {
-                let found = format!("{} and {id} have one volume", task.task_id);
-                cx.violate("services.volumes-are-kept", found);
-            }
+        for id in cx.processes().keys().filter(|id| **id != task.task_id) {
             // With faults, users may give up a task that still runs.
             let is_listed = cx.leader().is_some_and(|leader| leader.task(id).is_some());
             let is_own = cx

@@ -4,7 +4,7 @@ mod checks;
 mod container;
 mod network;
 
-use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
+use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UPGRADE_TIMEOUT_LABEL, UnreachableStrategy};
 use crate::Config;
 use crate::api::Problem;
 use alloc::format;
@@ -43,7 +43,7 @@ impl App {
         rules.identity();
         rules.command();
         rules.resources();
-        rules.constraints();
+        rules.constraints(before);
         rules.policies();
         rules.networks();
         rules.ports();
@@ -135,15 +135,22 @@ impl Rules<'_> {
             let message = format!("got {}, expected at most {INSTANCES_MAX}", app.instances);
             self.problems.push(Problem::new("/instances", message));
         }
+        self.require(
+            !app.every_agent || app.instances <= 1,
+            "/instances",
+            "must be 1 (run) or 0 (suspend) for an app on every agent",
+        );
     }
 
-    fn constraints(&mut self) {
+    fn constraints(&mut self, before: Option<&App>) {
         let constraints = &self.app.constraints;
         if !self.at_most(constraints.len(), CONSTRAINTS_MAX, "/constraints") {
             return;
         }
         for (index, constraint) in constraints.iter().enumerate() {
-            if let Err(error) = constraint.validate() {
+            // A stored constraint is valid, and its pattern need not be compiled again.
+            let is_stored = before.is_some_and(|app| app.constraints.contains(constraint));
+            if !is_stored && let Err(error) = constraint.validate() {
                 let path = format!("/constraints({index})");
                 self.problems.push(Problem::new(path, error.to_string()));
             }
@@ -171,6 +178,10 @@ impl Rules<'_> {
             let message = "inactiveAfterSeconds must be less or equal to expungeAfterSeconds";
             let is_ordered = inactive_after <= expunge_after;
             self.require(is_ordered, "/unreachableStrategy", message);
+        }
+        if app.labels.contains_key(UPGRADE_TIMEOUT_LABEL) {
+            let message = format!("{UPGRADE_TIMEOUT_LABEL} must be a whole number above 0");
+            self.require(app.upgrade_timeout().is_some(), "/labels", &message);
         }
         if app.is_single_instance() {
             let with = format!("with the label {SINGLE_INSTANCE_LABEL}");

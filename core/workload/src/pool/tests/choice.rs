@@ -173,6 +173,24 @@ fn offers_of_one_agent_are_used_together_in_one_call() {
     assert_eq!((operations.len(), operations[0].tasks().len()), (1, 2));
 }
 
+#[test]
+fn a_step_with_large_tasks_ends_early_and_asks_for_offers_again() {
+    let mut pool = pool(&[offer("a", "cpus:3", "")]);
+    for placement in place(&mut pool, &needs(1, &[]), 2, "") {
+        assert!(!pool.is_spent());
+        let mut task = TaskSpec::default().into_task(TaskId::new("t").unwrap(), &placement);
+        Arc::make_mut(&mut task).name = "x".repeat(16 << 20);
+        pool.launch(&placement, task);
+    }
+    assert!(pool.is_spent() && place(&mut pool, &needs(1, &[]), 1, "").is_empty());
+    let calls = settle(&mut pool, 10_000, true);
+    assert!(matches!(
+        calls[..],
+        [Call::Accept { .. }, Call::Revive { .. }]
+    ));
+    assert!(!pool.is_spent());
+}
+
 /// A search that visited every offer for every task would call `exclude` 50 million times.
 #[test]
 fn five_thousand_placements_visit_few_of_ten_thousand_offers() {

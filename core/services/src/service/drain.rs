@@ -1,0 +1,138 @@
+//! Delays the kill of a task until load balancers have stopped sending requests to it.
+//!
+//! A fixed delay is not enough: a load balancer may be slow, or without events during a failover.
+//! So a load balancer registers, and confirms each `TASK_KILLING` task that it has removed from its
+//! configuration. [`crate::Config::drain`] begins with the last confirmation, and is the time for
+//! the requests that the task has already received.
+//!
+//! Only the names of the load balancers are stored. A new leader waits for all of them again.
+
+use super::{Shared, Timer};
+use crate::Writes;
+use crate::api::{Error, KillCause, Task};
+use crate::keys::{self, BALANCER, key};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::model::TaskState;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::time::Now;
+
+/// The longest wait for a confirmation. A load balancer that is silent for this long is removed, so
+/// a broken one slows deployments down but cannot stop them.
+const PATIENCE: Duration = Duration::from_secs(30);
+const BALANCERS_MAX: usize = 1_000;
+const NAME_BYTES_MAX: usize = 300;
+
+/// The registered load balancers, and the kills that wait for them.
+#[derive(Debug, Default)]
+pub struct Balancers {
+    names: BTreeSet<Arc<str>>,
+    /// The agent of each task, and the load balancers that have not confirmed it.
+    unconfirmed: BTreeMap<TaskId, (AgentId, Vec<Arc<str>>)>,
+}
+
+impl Balancers {
+    /// Each name, with the number of tasks that wait for its confirmation.
+    pub fn list(&self) -> BTreeMap<Arc<str>, usize> {
+        let mut counts: BTreeMap<_, _> = self.names.iter().map(|one| (one.clone(), 0)).collect();
+        for name in self.unconfirmed.values().flat_map(|(_, names)| names) {
+            counts.entry(name.clone()).and_modify(|count| *count += 1);
+        }
+        counts
+    }
+
+    pub fn forget_task(&mut self, task_id: &TaskId) {
+        self.unconfirmed.remove(task_id);
+    }
+}
+
+impl Shared {
+    /// Call this before the tasks are restored.
+    pub fn restore_balancers(&mut self, now: Now, entries: &Entries) {
+        for (name, _) in keys::with_prefix(entries, BALANCER) {
+            self.renew(name, now);
+        }
+    }
+
+    /// Returns whether the name is new.
+    fn renew(&mut self, name: &str, now: Now) -> bool {
+        let timer = Timer::Balancer(name.into());
+        self.timers.set(timer, now.mono + PATIENCE);
+        self.balancers.names.insert(name.into())
+    }
+
+    /// Sets the time of the task's kill, unless it is set already.
+    pub(super) fn schedule_kill(&mut self, task: &Task, now: Now) {
+        if self.kills.contains(&task.id) {
+            return;
+        }
+        let mut at = now.mono;
+        if task.reported == TaskState::Running && !task.definition.app.ports.is_empty() {
+            at = at + self.config.drain;
+            // The tasks of a removed app are not listed, so they cannot be confirmed.
+            if !self.balancers.names.is_empty() && task.kill != Some(KillCause::Removed) {
+                at = at + PATIENCE;
+                let names = self.balancers.names.iter().cloned().collect();
+                let entry = (task.agent.id.clone(), names);
+                self.balancers.unconfirmed.insert(task.id.clone(), entry);
+            }
+        }
+        (self.kills).add(task.id.clone(), Some(task.agent.id.clone()), at);
+    }
+
+    /// See [`crate::Request::Balancer`].
+    pub fn on_balancer(
+        &mut self,
+        name: &str,
+        removed: &[TaskId],
+        now: Now,
+        step: &mut Writes,
+    ) -> Result<(), Error> {
+        let names = &self.balancers.names;
+        let is_full = names.len() >= BALANCERS_MAX && !names.contains(name);
+        if is_full || !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+            let message = format!(
+                "At most {BALANCERS_MAX} load balancers can register, with names of 1 to \
+                 {NAME_BYTES_MAX} bytes."
+            );
+            return Err(Error::invalid("/name", message));
+        }
+        if self.renew(name, now) {
+            step.put(key(BALANCER, name), Vec::new());
+        }
+        for task_id in removed {
+            self.confirm(name, task_id, now);
+        }
+        Ok(())
+    }
+
+    /// Removes a load balancer that has fallen silent.
+    pub fn expire_balancer(&mut self, name: &str, now: Now, step: &mut Writes) {
+        self.balancers.names.remove(name);
+        step.delete(key(BALANCER, name));
+        let waiting: Vec<TaskId> = self.balancers.unconfirmed.keys().cloned().collect();
+        for task_id in &waiting {
+            self.confirm(name, task_id, now);
+        }
+    }
+
+    fn confirm(&mut self, name: &str, task_id: &TaskId, now: Now) {
+        let unconfirmed = &mut self.balancers.unconfirmed;
+        let Some((_, names)) = unconfirmed.get_mut(task_id) else {
+            return;
+        };
+        names.retain(|other| **other != *name);
+        // No kill is scheduled while the task is unreachable.
+        if names.is_empty()
+            && let Some((agent_id, _)) = unconfirmed.remove(task_id)
+            && self.kills.remove(task_id)
+        {
+            let at = now.mono + self.config.drain;
+            self.kills.add(task_id.clone(), Some(agent_id), at);
+        }
+    }
+}

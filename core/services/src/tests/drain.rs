@@ -1,0 +1,76 @@
+//! Kills wait for load balancers.
+
+use super::*;
+use tepui_core::ids::TaskId;
+
+fn report(bench: &mut Bench, name: &str, removed: &[TaskId]) -> Answer {
+    bench.request(Request::Balancer {
+        name: name.into(),
+        removed: removed.to_vec(),
+    })
+}
+
+/// Registers load balancers, and decides to kill the only task of an app.
+fn draining(names: &[&str]) -> (Bench, Vec<TaskId>) {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 1));
+    let ids = bench.task_ids("/web");
+    for name in names {
+        // A confirmation counts only after the decision.
+        report(&mut bench, name, &ids).expect("accepted");
+    }
+    bench.change(put(&app("/web", 0)));
+    (bench, ids)
+}
+
+#[test]
+fn the_drain_begins_with_the_last_confirmation_also_under_a_new_leader() {
+    let (mut bench, ids) = draining(&["a", "b"]);
+    report(&mut bench, "a", &ids).expect("accepted");
+    bench.wait(5 * SECOND);
+    let waiting: Vec<usize> = bench.services.balancers().into_values().collect();
+    assert_eq!(waiting, [0, 1]);
+    bench.fail_over();
+    bench.wait(5 * SECOND);
+    report(&mut bench, "b", &ids).expect("accepted");
+    bench.wait(5 * SECOND);
+    report(&mut bench, "a", &ids).expect("accepted");
+    bench.wait(SECOND / 2);
+    assert!(bench.signalled.is_empty());
+    bench.wait(SECOND / 2);
+    assert_eq!(bench.signalled.len(), 1);
+}
+
+#[test]
+fn a_balancer_that_never_confirms_delays_a_kill_for_a_limited_time() {
+    let (mut bench, _) = draining(&["stuck"]);
+    for _ in 0..30 {
+        bench.wait(SECOND);
+        report(&mut bench, "stuck", &[]).expect("accepted");
+    }
+    assert!(bench.signalled.is_empty());
+    assert_eq!(bench.reap(), 1);
+    assert_eq!(bench.services.balancers()["stuck"], 0);
+}
+
+#[test]
+fn a_silent_balancer_is_removed() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 1));
+    report(&mut bench, "silent", &[]).expect("accepted");
+    assert!(report(&mut bench, "", &[]).is_err());
+    bench.wait(28 * SECOND);
+    bench.change(put(&app("/web", 0)));
+    assert_eq!([bench.reap(), bench.reap(), bench.reap()], [0, 0, 1]);
+    bench.fail_over();
+    assert!(bench.services.balancers().is_empty());
+}
+
+#[test]
+fn the_tasks_of_a_removed_app_do_not_wait() {
+    let mut bench = Bench::new();
+    bench.deploy(&app("/web", 1));
+    report(&mut bench, "a", &[]).expect("accepted");
+    bench.change(Change::DeleteApp(path("/web")));
+    assert_eq!(bench.reap(), 1);
+}

@@ -1,0 +1,95 @@
+//! Checks the unreachable strategy against the true time. It needs a leader without faults.
+
+use super::truth::Truth;
+use super::{Context, Verdict};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_services::{App, AppView, Task, Tasks, UnreachableStrategy};
+
+const PROMISE: &str = "services.unreachable-tasks-get-their-time";
+/// For the drift of the leader's clock, and for its tick.
+const TOLERANCE: Duration = Duration::from_millis(200);
+
+/// Since when each task is reported as unreachable, without an interruption.
+#[derive(Debug, Default)]
+pub(super) struct Outages(BTreeMap<TaskId, Duration>);
+
+/// After how long a task is replaced, and after how long it is forgotten.
+fn limits(app: &App) -> (Duration, Duration) {
+    match app.unreachable {
+        UnreachableStrategy::Disabled => (Duration::MAX, Duration::MAX),
+        UnreachableStrategy::Enabled {
+            inactive_after,
+            expunge_after,
+        } => (inactive_after, expunge_after),
+    }
+}
+
+impl Outages {
+    fn length(&self, task_id: &TaskId, now: Duration) -> Duration {
+        self.0.get(task_id).map_or(Duration::ZERO, |at| now - *at)
+    }
+
+    /// Call this with each change of an app's tasks, before [`Self::none_is_early`].
+    pub fn record(&mut self, cx: &mut Context<'_>, tasks: &Tasks) {
+        for task in tasks.values() {
+            if task.reported == TaskState::Unreachable {
+                self.0.entry(task.id.clone()).or_insert(cx.now());
+            } else if self.0.remove(&task.id).is_some() {
+                cx.probe("services.task-returned");
+            }
+        }
+    }
+
+    /// No task is replaced or forgotten before its time.
+    pub fn none_is_early(
+        &self,
+        cx: &mut Context<'_>,
+        view: &AppView,
+        earlier: &Tasks,
+        truth: &Truth,
+    ) -> Verdict {
+        let (inactive_after, expunge_after) = limits(&view.definition.app);
+        let is_wanted = |task: &Task| task.kill.is_none() && !truth.doomed.contains(&task.id);
+        for before in earlier.values().filter(|task| is_wanted(task)) {
+            let (id, length) = (&before.id, self.length(&before.id, cx.now()));
+            let (what, limit) = match view.tasks.get(id) {
+                Some(task) if task.is_inactive && !before.is_inactive => {
+                    ("replaced", inactive_after)
+                }
+                None if cx.processes().contains_key(id) => ("forgotten", expunge_after),
+                _ => continue,
+            };
+            cx.probe("services.unreachable-task-replaced");
+            if length + TOLERANCE < limit {
+                return Err((
+                    PROMISE,
+                    format!("{id} is {what} after {length:?}, not {limit:?}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// No task still counts after its time.
+    pub fn none_is_late(&self, view: &AppView, now: Duration) -> Verdict {
+        let (inactive_after, expunge_after) = limits(&view.definition.app);
+        let is_late = |task: &Task| {
+            let limit = if task.is_inactive {
+                expunge_after
+            } else {
+                inactive_after
+            };
+            task.kill.is_none() && self.length(&task.id, now).saturating_sub(TOLERANCE) > limit
+        };
+        // An app that waits for its step still follows an earlier strategy.
+        match view.tasks.values().find(|task| is_late(task)) {
+            Some(task) if view.deployment.is_none() => {
+                Err((PROMISE, format!("{} is awaited for too long", task.id)))
+            }
+            _ => Ok(()),
+        }
+    }
+}

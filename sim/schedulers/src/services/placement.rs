@@ -1,0 +1,65 @@
+//! Constraints and host ports, computed without the scheduler's code.
+
+use super::Verdict;
+use tepui_core::model::TaskInfo;
+use tepui_core::resources::Value;
+use tepui_services::App;
+use tepui_workload::{Agent, Constraint, Operator};
+
+/// The scenarios have the racks `a` and `b`.
+const RACKS: usize = 2;
+
+fn beside(constraint: &Constraint, agent: &Agent, others: &[&Agent]) -> usize {
+    let value = agent.field(&constraint.field);
+    let is_equal = |other: &&&Agent| other.field(&constraint.field) == value;
+    others.iter().filter(is_equal).count()
+}
+
+/// What is wrong with a task on `agent`, if equal tasks are on `others`.
+pub(super) fn broken_constraint(app: &App, agent: &Agent, others: &[&Agent]) -> Option<String> {
+    let is_broken = |constraint: &&Constraint| {
+        let (value, parameter) = (agent.field(&constraint.field), constraint.value.as_deref());
+        let equal = beside(constraint, agent, others);
+        match constraint.operator {
+            Operator::Unique => equal > 0,
+            Operator::MaxPer => parameter.and_then(|most| most.parse().ok()) <= Some(equal),
+            // The users' patterns are plain texts.
+            Operator::Like | Operator::Is | Operator::Equals => value != parameter,
+            Operator::Unlike => value == parameter,
+            Operator::Cluster => equal < others.len(),
+            Operator::GroupBy => false,
+        }
+    };
+    if app.every_agent && others.iter().any(|other| other.id == agent.id) {
+        return Some(format!("a second task is on {}", agent.hostname));
+    }
+    let broken = app.constraints.iter().find(is_broken)?;
+    Some(format!("a task on {} breaks {broken}", agent.hostname))
+}
+
+/// While all agents have room, `GROUP_BY` gives no rack more than its share of `total` tasks.
+pub(super) fn is_uneven(app: &App, agent: &Agent, others: &[&Agent], total: usize) -> bool {
+    let is_plain = |one: &&Constraint| one.operator == Operator::GroupBy && one.value.is_none();
+    let mut groupings = app.constraints.iter().filter(is_plain);
+    groupings.any(|constraint| beside(constraint, agent, others) >= total.div_ceil(RACKS))
+}
+
+/// The port on which the task's process listens.
+pub(super) fn listens_on(task: &TaskInfo) -> Option<u16> {
+    let variables = &task.command.as_ref()?.environment;
+    let (_, port) = variables.iter().find(|(name, _)| name == "PORT0")?;
+    port.parse().ok()
+}
+
+/// The port is among the task's resources, so no other task on the agent has it.
+pub(super) fn owns_its_port(task: &TaskInfo) -> Verdict {
+    let port = u64::from(listens_on(task).unwrap_or(0));
+    let is_owned = task.resources.iter().any(|item| match &item.value {
+        Value::Ranges(all) => (all.as_slice().iter()).any(|r| (r.begin..=r.end).contains(&port)),
+        _ => false,
+    });
+    let found = || format!("{} listens on {port}, which it was not given", task.task_id);
+    is_owned
+        .then_some(())
+        .ok_or_else(|| ("services.ports-are-exclusive", found()))
+}

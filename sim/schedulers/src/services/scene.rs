@@ -1,0 +1,189 @@
+//! The rules for one launch and for one kill.
+//!
+//! The limits are computed here, from the definitions alone. Which tasks serve is taken from the
+//! truth: a task counts only if its process has started and has passed its checks.
+
+use super::Verdict;
+use super::apps::build_of;
+use super::placement::{broken_constraint, is_uneven};
+use super::truth::Truth;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::model::TaskState;
+use tepui_services::{ActionKind, App, AppView, DeploymentView, KillCause, Task};
+use tepui_workload::Agent;
+
+/// One app after a step.
+pub(super) struct Scene<'a> {
+    pub view: &'a AppView,
+    pub wanted: &'a App,
+    pub deployment: Option<&'a DeploymentView>,
+    /// Whether the app waits for its step, and so still follows an earlier definition.
+    pub is_held: bool,
+    pub truth: &'a Truth,
+    pub now: Duration,
+}
+
+fn percent(ratio: tepui_services::Ratio) -> usize {
+    (ratio.to_f64() * 100.0).round() as usize
+}
+
+fn is_alive(task: &Task) -> bool {
+    task.kill.is_none() && task.reported != TaskState::Killing && !task.is_inactive
+}
+
+impl Scene<'_> {
+    fn count(&self, wanted: impl Fn(&Task) -> bool) -> usize {
+        self.view.tasks.values().filter(|task| wanted(task)).count()
+    }
+
+    /// Whether the task is what the users want now.
+    fn is_current(&self, task: &Task) -> bool {
+        let is_restarted = self.truth.restarted.contains(&self.wanted.id)
+            && task.definition.version < self.view.definition.restarted_at;
+        let app = &task.definition.app;
+        // An app that is restored may receive another service port.
+        build_of(app) == build_of(self.wanted) && app.ports == self.wanted.ports && !is_restarted
+    }
+
+    /// [`Self::misplace`] has checked the mark. Only runs with maintenance have evacuations.
+    fn may_move(&self, task: &Task) -> bool {
+        task.is_misplaced || (task.is_evacuating && !self.truth.is_steady)
+    }
+
+    /// The leader has marked the task as one that breaks a constraint.
+    pub fn misplace(&self, task: &Task) -> Verdict {
+        let app = &task.definition.app;
+        let is_equal = |other: &&Arc<Task>| {
+            other.id != task.id && build_of(&other.definition.app) == build_of(app)
+        };
+        let others = self.view.tasks.values().filter(is_equal);
+        let others: Vec<&Agent> = others.map(|other| &*other.agent).collect();
+        let found = || format!("{} must move, but breaks no constraint", task.id);
+        let broken = broken_constraint(app, &task.agent, &others).map(drop);
+        broken.ok_or_else(|| ("services.no-needless-restart", found()))
+    }
+
+    fn is_kept(&self, task: &Task) -> bool {
+        self.is_current(task) && is_alive(task) && !self.may_move(task)
+    }
+
+    fn is_upgrading(&self) -> bool {
+        let actions = self.deployment.map(|one| &one.deployment.steps[one.step]);
+        let mut actions = actions.into_iter().flatten();
+        let is_named = actions.any(|a| a.app == self.wanted.id && a.kind == ActionKind::Restart);
+        is_named && self.count(|task| is_alive(task) && !self.is_current(task)) > 0
+    }
+
+    fn min_healthy(&self, instances: usize) -> usize {
+        (instances * percent(self.wanted.upgrade.minimum_health_capacity)).div_ceil(100)
+    }
+
+    pub fn launch(&self, task: &Task) -> Verdict {
+        let is_latest = task.definition.version == self.view.definition.version;
+        if is_latest == self.is_held {
+            let found = format!("{} has the version {}", task.id, task.definition.version);
+            return Err(("services.deployments-keep-their-order", found));
+        }
+        if self.is_held {
+            return Ok(());
+        }
+        self.dependencies()?;
+        let is_counted = |other: &&Arc<Task>| self.is_current(other) && !other.is_inactive;
+        let others = self.view.tasks.values().filter(is_counted);
+        let others = others.filter(|other| other.id != task.id && !other.is_misplaced);
+        let others: Vec<&Agent> = others.map(|other| &*other.agent).collect();
+        if let Some(found) = broken_constraint(self.wanted, &task.agent, &others) {
+            return Err(("services.constraints-hold", found));
+        }
+        if self.wanted.every_agent {
+            return Ok(());
+        }
+        let instances = self.wanted.instances as usize;
+        let kept = self.count(|task| self.is_kept(task));
+        let total = instances + self.count(|task| self.is_current(task) && !self.is_kept(task));
+        if self.truth.is_calm && is_uneven(self.wanted, &task.agent, &others, total) {
+            let found = format!("{} is in a rack that has its share", task.id);
+            return Err(("services.constraints-hold", found));
+        }
+        if kept > instances {
+            let found = format!("{} is task {kept} of {instances} equal ones", task.id);
+            return Err(("services.no-needless-restart", found));
+        }
+        let over = percent(self.wanted.upgrade.maximum_over_capacity);
+        let spare = usize::from(!self.wanted.is_resident());
+        let most = (instances * (100 + over) / 100).max(self.min_healthy(instances) + spare);
+        let present = self.count(|task| !task.is_inactive);
+        if self.is_upgrading() && present > most {
+            let found = format!("{present} tasks exist, and {most} are allowed");
+            return Err(("services.never-more-than-allowed", found));
+        }
+        Ok(())
+    }
+
+    fn dependencies(&self) -> Verdict {
+        let changed = self.deployment.iter().flat_map(|one| &one.deployment.apps);
+        for other in changed.filter(|other| self.wanted.dependencies.contains(&other.id)) {
+            let Some(after) = other.after.as_ref().map(|after| &after.app) else {
+                continue;
+            };
+            let before = other.before.as_ref().map(|before| build_of(&before.app));
+            let served = self.truth.have_served(after);
+            if before != Some(build_of(after)) && served < after.instances as usize {
+                let found = format!("it starts while {served} tasks of {} have served", other.id);
+                return Err(("services.deployments-keep-their-order", found));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn kill(&self, task: &Task, before: &Task) -> Verdict {
+        let life = &self.truth.lives[&task.id];
+        let has_failed = match task.kill {
+            Some(KillCause::Unhealthy) => life.has_failed_checks(self.truth.is_calm, self.now),
+            Some(KillCause::LaunchTimeout) => before.started_at.is_none(),
+            _ => false,
+        };
+        if has_failed || self.truth.doomed.contains(&task.id) || self.wanted.instances == 0 {
+            return Ok(());
+        }
+        if self.is_held {
+            // Only the surplus of a cancelled deployment is killed now, or a task that must move.
+            let is_replaced = task.kill == Some(KillCause::Replaced);
+            return match is_replaced && !self.may_move(task) {
+                true => Err(("services.deployments-keep-their-order", task.id.to_string())),
+                false => Ok(()),
+            };
+        }
+        let instances = match self.wanted.every_agent {
+            true => self.count(|task| !task.is_inactive),
+            false => self.wanted.instances as usize,
+        };
+        let was_needed = self.is_current(task) && !self.may_move(task);
+        let is_surplus = task.kill == Some(KillCause::Scaled) && self.count(is_alive) >= instances;
+        if was_needed && !is_surplus {
+            let found = format!("{} is killed as {:?}", task.id, task.kill);
+            return Err(("services.no-needless-restart", found));
+        }
+        let mut least = self.min_healthy(instances);
+        if self.wanted.is_resident() || self.wanted.every_agent {
+            least = least.min(instances.saturating_sub(1));
+        }
+        let serves = |task: &Task| {
+            let is_shown = task.state() == TaskState::Running && task.is_healthy() != Some(false);
+            is_shown && self.truth.may_serve(&task.id, self.now)
+        };
+        let left = self.count(serves);
+        let is_double = self.wanted.every_agent && task.is_misplaced;
+        // The step that kills the task may also have learnt that it does not serve any more.
+        let has_served = before.is_serving() && task.reported == TaskState::Running;
+        if has_served && task.is_healthy() != Some(false) && left < least && !is_double {
+            let found = format!(
+                "after the kill of {}, {left} of {least} tasks serve",
+                task.id
+            );
+            return Err(("services.never-fewer-than-allowed", found));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! The volumes that contain data, which must neither be destroyed nor be left for new ones.
+
+use super::apps::path;
+use super::{Context, Verdict};
+use std::collections::BTreeSet;
+use tepui_core::ids::TaskId;
+use tepui_core::model::{OfferOperation, ResourceOperation};
+use tepui_core::resources::Resources;
+use tepui_services::{Services, Task};
+use tepui_sim::replicated::Process;
+
+const PROMISE: &str = "services.volumes-are-kept";
+
+#[derive(Debug, Default)]
+pub(super) struct Volumes {
+    /// The volumes that a process has used, and that no user has given up.
+    precious: BTreeSet<String>,
+    /// The tasks that were placed on a new volume although every instance has one.
+    surplus: BTreeSet<TaskId>,
+    /// Whether the last request gives volumes up.
+    pub is_wiping: bool,
+}
+
+fn ids(resources: &Resources) -> impl Iterator<Item = String> {
+    let volumes = resources.iter().filter_map(|item| item.kind.volume());
+    volumes.map(|volume| volume.id.to_string())
+}
+
+impl Volumes {
+    pub fn give_up(&mut self) {
+        self.precious.clear();
+        self.surplus.clear();
+    }
+
+    /// Volumes become precious once the scheduler has stored that a task ran on them.
+    pub fn watch(&mut self, cx: &Context<'_>, leader: &Services) {
+        let db = leader.app(&path("/shop/db"));
+        let Some(db) = db.filter(|_| !self.is_wiping) else {
+            return self.give_up();
+        };
+        if cx.is_stored() {
+            let serving = db.tasks.values().filter(|task| task.is_serving());
+            let processes = serving.filter_map(|task| cx.processes().get(&task.id));
+            let used = processes.flat_map(|process| ids(&process.task.resources));
+            self.precious.extend(used);
+        }
+    }
+
+    /// The leader has decided to launch the task.
+    pub fn on_placed(&mut self, task: &Task) {
+        let app = &task.definition.app;
+        let is_new = task.reservation.as_deref() == Some(task.id.as_str());
+        if is_new && self.precious.len() >= app.instances as usize {
+            self.surplus.insert(task.id.clone());
+        }
+    }
+
+    pub fn on_operation(&self, cx: &mut Context<'_>, operation: &OfferOperation) -> Verdict {
+        let mut tasks = operation.tasks().iter();
+        if let Some(task) = tasks.find(|task| self.surplus.contains(&task.task_id)) {
+            let found = format!("{} gets a new volume in place of a used one", task.task_id);
+            return Err((PROMISE, found));
+        }
+        if let OfferOperation::Resources {
+            operation: ResourceOperation::Destroy { volumes },
+            ..
+        } = operation
+        {
+            cx.probe("services.volume-destroyed");
+            if let Some(id) = ids(volumes).find(|id| self.precious.contains(id)) {
+                return Err((PROMISE, format!("{id} is destroyed")));
+            }
+        }
+        Ok(())
+    }
+
+    /// No two processes have one volume.
+    pub fn on_process_start(&self, cx: &mut Context<'_>, process: &Process) -> Verdict {
+        let task = &process.task;
+        for own in ids(&task.resources) {
+            if self.precious.contains(&own) {
+                cx.probe("services.volume-reused");
+            }
+            let mut others = cx.processes().iter().filter(|(id, _)| **id != task.task_id);
+            if let Some((id, _)) = others.find(|(_, p)| ids(&p.task.resources).any(|v| v == own)) {
+                return Err((
+                    PROMISE,
+                    format!("{} and {id} have one volume", task.task_id),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
