@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
-    planning, soak, speed, state, swarm, tasks,
+    planning, schedulers, soak, speed, state, swarm, tasks,
 };
 
 /// Creates the reports: measures, compares the results with other systems, and draws plots.
@@ -44,6 +44,8 @@ enum Command {
     Mutants(mutants::Options),
     /// Measures the planner on a published trace, and checks its goals.
     Planning(planning::Options),
+    /// Measures the schedulers of services and of jobs, and checks their goals.
+    Schedulers(schedulers::Options),
     /// Injects random faults into a real cluster, checks what it promises, and measures how long it
     /// takes to recover.
     Soak(soak::Options),
@@ -73,6 +75,7 @@ fn main() -> ExitCode {
         Command::Launch(options) => launch::run(&options, &out),
         Command::Mutants(options) => mutants::run(&options, &out),
         Command::Planning(options) => planning::run(&options, &out),
+        Command::Schedulers(options) => schedulers::run(&options, &out),
         Command::Speed(options) => speed::run(&options, &out),
         Command::State(options) => state::run(&options, &out),
         Command::Swarm(options) => swarm::run(&options, &out),

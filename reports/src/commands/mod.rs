@@ -10,6 +10,7 @@ pub mod kills;
 pub mod launch;
 pub mod mutants;
 pub mod planning;
+pub mod schedulers;
 pub mod soak;
 pub mod speed;
 pub mod state;

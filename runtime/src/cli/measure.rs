@@ -1,7 +1,7 @@
 //! The hidden `tepui measure`: figures of real clusters on this host, as JSON.
 
 use super::{Failure, process};
-use crate::measure::{append, failover, launch, scheduler, services, state, tasks};
+use crate::measure::{append, failover, launch, scheduler, schedulers, services, state, tasks};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -61,6 +61,8 @@ enum What {
         #[arg(long, default_value_t = 10)]
         instances: u16,
     },
+    /// Measure `tepui service` or `tepui cron` through its API.
+    Schedulers(schedulers::Plan),
     /// Launch tasks through one master until all of them run at the same time.
     Tasks(tasks::Plan),
     /// Run a scheduler that launches as many tasks as it reads from its standard input, and records
@@ -130,6 +132,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 let report = services::measure(usize::from(*apps), u32::from(*instances));
                 failover::write(&report, output)
             }
+            What::Schedulers(plan) => failover::write(&schedulers::measure(*plan).await, output),
             What::Tasks(plan) => {
                 let report = tasks::measure(*plan).await;
                 failover::write(&report.map_err(Failure::run)?, output)

@@ -4,16 +4,16 @@
 //! agents are simulated: they speak the agents' protocol, and report each task as running at once.
 //! Nothing ends, so all tasks run in the end.
 
-mod agent;
 mod progress;
 mod scheduler;
 
-use super::agents;
 use super::master::{Master, cpu_of, cpu_of_host};
+use super::{agents, simulated_agent};
 use clap::Args;
 use progress::Progress;
 use serde::Serialize;
 use std::sync::Arc;
+use tepui_core::message::agent::ToAgent;
 
 /// What is measured.
 #[derive(Clone, Copy, Debug, Args)]
@@ -75,7 +75,14 @@ pub struct Point {
 pub async fn measure(plan: Plan) -> Result<Report, String> {
     let master = Master::start().await?;
     let progress = Arc::new(Progress::new(plan.tasks));
-    let run = |agent, stream| agent::run(agent, stream, Arc::clone(&progress));
+    let run = |agent, stream| {
+        let progress = Arc::clone(&progress);
+        simulated_agent::run(agent, stream, move |message: &ToAgent| {
+            if matches!(message, ToAgent::Acknowledge { .. }) {
+                progress.count();
+            }
+        })
+    };
     agents::start(plan.agents, master.address(), run).await?;
     let agents = plan.agents as f64;
     master.wait_for("master/slaves_active", agents).await?;

@@ -1,15 +1,14 @@
-//! A simulated agent. Its tasks run as soon as it receives them, and never end.
+//! A simulated agent. Its tasks run as soon as it receives them, and end only by a kill.
 
-use super::progress::Progress;
-use crate::measure::agents::Agent;
+use super::agents::Agent;
 use crate::net::FrameRoom;
 use crate::net::dial::halves;
 use crate::net::framing::{FrameError, encode_frame};
 use std::sync::Arc;
 use std::time::SystemTime;
-use tepui_core::ids::{AgentId, FrameworkId, UpdateId};
+use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateId};
 use tepui_core::message::agent::{ToAgent, ToMaster};
-use tepui_core::model::{Source, StatusUpdate, TaskInfo, TaskState, TaskStatus};
+use tepui_core::model::{Source, StatusUpdate, TaskState, TaskStatus};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
 use tepui_mesos::convert::ids;
@@ -19,8 +18,18 @@ use tepui_mesos::v1::{self, task_status};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// Serves the agent's connection until the master closes it.
-pub async fn run(agent: Agent, stream: TcpStream, progress: Arc<Progress>) -> Result<(), String> {
+/// A task's state in the core and in the executor's message.
+type State = (TaskState, v1::TaskState);
+
+const RUNNING: State = (TaskState::Running, v1::TaskState::Running);
+const KILLED: State = (TaskState::Killed, v1::TaskState::Killed);
+
+/// Serves the agent's connection until the master closes it. `observe` sees each message.
+pub async fn run(
+    agent: Agent,
+    stream: TcpStream,
+    observe: impl Fn(&ToAgent),
+) -> Result<(), String> {
     let text = |error: FrameError| error.to_string();
     let mut stream = halves(stream, FrameRoom::default());
     let mut executor = Executor {
@@ -36,7 +45,8 @@ pub async fn run(agent: Agent, stream: TcpStream, progress: Arc<Progress>) -> Re
             written.map_err(|error| error.to_string())?;
             frames.clear();
         }
-        match stream.reader.next::<ToAgent>().await.map_err(text)? {
+        let message = stream.reader.next::<ToAgent>().await.map_err(text)?;
+        match message.inspect(&observe) {
             None => return Ok(()),
             Some(ToAgent::Ping { .. }) => {
                 encode_frame(&ToMaster::Pong, &mut frames).map_err(text)?;
@@ -46,11 +56,19 @@ pub async fn run(agent: Agent, stream: TcpStream, progress: Arc<Progress>) -> Re
             }) => {
                 let framework_id = framework.id.clone().ok_or("a framework without an id")?;
                 for task in tasks {
-                    let update = executor.run(&framework_id, &task);
+                    let own = task.executor.as_ref().map(|own| own.executor_id.clone());
+                    let update = executor.update(&framework_id, &task.task_id, own, RUNNING);
                     encode_frame(&ToMaster::Update(update), &mut frames).map_err(text)?;
                 }
             }
-            Some(ToAgent::Acknowledge { .. }) => progress.count(),
+            Some(ToAgent::Kill {
+                framework_id,
+                task_id,
+                ..
+            }) => {
+                let update = executor.update(&framework_id, &task_id, None, KILLED);
+                encode_frame(&ToMaster::Update(update), &mut frames).map_err(text)?;
+            }
             Some(_) => {}
         }
     }
@@ -63,36 +81,47 @@ struct Executor {
 }
 
 impl Executor {
-    /// The update for a task that runs, as an agent sends it for an executor that uses the HTTP
-    /// API.
-    fn run(&mut self, framework_id: &FrameworkId, task: &TaskInfo) -> StatusUpdate {
+    /// An update as an agent sends it for an executor that uses the HTTP API.
+    fn update(
+        &mut self,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+        executor_id: Option<ExecutorId>,
+        (state, written_state): State,
+    ) -> StatusUpdate {
         let update_id = UpdateId::draw(&mut self.updates);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let written = written(task_id, written_state, update_id, now.as_secs_f64());
         let status = TaskStatus {
-            task_id: task.task_id.clone(),
-            state: TaskState::Running,
+            task_id: task_id.clone(),
+            state,
             source: Source::Executor,
             reason: None,
             message: String::new(),
             agent_id: Some(self.agent_id.clone()),
-            executor_id: task.executor.as_ref().map(|own| own.executor_id.clone()),
+            executor_id,
             timestamp: Wall(i64::try_from(now.as_millis()).unwrap_or(i64::MAX)),
             update_id: Some(update_id),
             healthy: None,
             data: Arc::default(),
             unreachable_at: None,
-            verbatim: protobuf::encode(&written(task, update_id, now.as_secs_f64())).into(),
+            verbatim: protobuf::encode(&written).into(),
         };
         StatusUpdate {
             framework_id: framework_id.clone(),
             status: Arc::new(status),
-            latest_state: TaskState::Running,
+            latest_state: state,
         }
     }
 }
 
 /// The executor's own message, to which the agent adds the container and its address.
-fn written(task: &TaskInfo, update_id: UpdateId, timestamp: f64) -> v1::TaskStatus {
+fn written(
+    task_id: &TaskId,
+    state: v1::TaskState,
+    update_id: UpdateId,
+    timestamp: f64,
+) -> v1::TaskStatus {
     let address = IpAddress {
         protocol: Some(Protocol::Ipv4),
         ip_address: Some("10.0.0.1".to_owned()),
@@ -110,8 +139,8 @@ fn written(task: &TaskInfo, update_id: UpdateId, timestamp: f64) -> v1::TaskStat
         cgroup_info: None,
     };
     v1::TaskStatus {
-        task_id: Some(ids::task_id_to_v1(&task.task_id)),
-        state: Some(v1::TaskState::Running),
+        task_id: Some(ids::task_id_to_v1(task_id)),
+        state: Some(state),
         source: Some(task_status::Source::Executor),
         timestamp: Some(timestamp),
         uuid: Some(update_id.0.to_vec()),

@@ -1,0 +1,210 @@
+//! Measures the schedulers of services and of jobs on real processes, and checks their goals.
+
+use super::{Error, Figures, at, build_tepui};
+use crate::{Provenance, Report};
+use clap::Args;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tepui_show::Table;
+
+/// What to run.
+#[derive(Args, Debug)]
+pub struct Options {
+    /// A hundredth of the apps and jobs, and one round. The results are not for publishing.
+    #[arg(long)]
+    quick: bool,
+    /// Multiplies the time limit of each part, for a slow host or a build without optimisation.
+    #[arg(long, default_value_t = 1)]
+    patience: u32,
+    /// The binary under test [default: the one of this checkout, built for release].
+    #[arg(long)]
+    binary: Option<PathBuf>,
+}
+
+/// One run of `tepui measure schedulers`.
+struct Part {
+    name: &'static str,
+    size: u32,
+    seconds: u32,
+    text: String,
+    /// The name of a duration in the output, its description, and its goal in milliseconds.
+    rows: &'static [(&'static str, &'static str, Option<u32>)],
+}
+
+/// The output of `tepui measure schedulers`.
+#[derive(Default, Deserialize)]
+struct Measured {
+    times: BTreeMap<String, Figures>,
+    error: Option<String>,
+}
+
+fn small_parts() -> [Part; 3] {
+    const SCALED: &[(&str, &str, Option<u32>)] = &[(
+        "running",
+        "from the PUT until 100 instances are listed as running",
+        Some(1_000),
+    )];
+    let part = |name, seconds, text: &str, rows| Part {
+        name,
+        size: 100,
+        seconds,
+        text: text.to_owned(),
+        rows,
+    };
+    [
+        part(
+            "scale",
+            30,
+            "From 1 to 100 instances, with three masters and four real agents. Each instance is a \
+             process that runs `sleep`.",
+            SCALED,
+        ),
+        part(
+            "scale-simulated",
+            15,
+            "The same with one master and four simulated agents, so without the time that the host \
+             takes to start processes.",
+            SCALED,
+        ),
+        part(
+            "leadership",
+            35,
+            "Three masters and three instances of `tepui service`. The time is from the signal to \
+             the leading instance until another one has stored a change. A stopped process keeps \
+             its connections open, like a host that falls silent.",
+            &[
+                ("kill", "after `kill -9`", Some(1_000)),
+                ("stop", "after SIGSTOP", Some(5_000)),
+            ],
+        ),
+    ]
+}
+
+fn large_parts(apps: u32) -> [Part; 2] {
+    let (agents, tasks, jobs) = (apps / 10, apps * 10, apps * 10);
+    let (due, job_agents) = (jobs / 20, jobs / 500);
+    [
+        Part {
+            name: "large",
+            size: apps,
+            seconds: 100,
+            text: format!(
+                "{apps} applications with {tasks} instances, on one master and {agents} simulated \
+                 agents. They are posted one by one by 200 clients, while another client opens the \
+                 event stream and never reads it."
+            ),
+            rows: &[
+                ("posted", "all applications are stored", None),
+                ("running", "all instances run", None),
+                ("list", "`GET /v2/apps`", Some(200)),
+                ("list_tasks", "`GET /v2/apps?embed=apps.tasks`", None),
+                (
+                    "first_step",
+                    "from an upgrade's PUT until an agent has its first task",
+                    Some(100),
+                ),
+                (
+                    "failover",
+                    "from `kill -9` of the leader until the next one has stored a change",
+                    Some(2_000),
+                ),
+                (
+                    "failover_launch",
+                    "from that kill until an agent has the change's task",
+                    None,
+                ),
+            ],
+        },
+        Part {
+            name: "burst",
+            size: jobs,
+            seconds: 40,
+            text: format!(
+                "{jobs} jobs, of which {due} are due in the same second, on one master and \
+                 {job_agents} simulated agents. A job has started when an agent has its task."
+            ),
+            rows: &[
+                ("posted", "all jobs are stored, up to 10,000 at once", None),
+                ("first", "from the due time to the first start", None),
+                ("last", "from the due time to the last start", Some(5_000)),
+            ],
+        },
+    ]
+}
+
+/// Measures and writes `schedulers.md`.
+///
+/// # Errors
+/// If a part does not finish. The report is written nevertheless, with the figures that exist.
+pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+    let binary = match &options.binary {
+        Some(binary) => at(binary.display(), binary.canonicalize())?,
+        None => build_tepui()?,
+    };
+    let (apps, rounds, flag) = match options.quick {
+        true => (100, 1, " --quick"),
+        false => (10_000, 3, ""),
+    };
+    let command = format!("cargo run --release -p tepui-reports -- schedulers{flag}");
+    let mut report = Report::new("Services and jobs", Provenance::here(&command));
+    report.text(format!(
+        "Masters and schedulers are real processes, and share one host with the agents and the \
+         client. A simulated agent is a connection that reports each task as running at once. \
+         A goal is met if the longest of the rounds ({rounds}) meets it."
+    ));
+    let mut failures = Vec::new();
+    for part in small_parts().into_iter().chain(large_parts(apps)) {
+        eprintln!("measuring: {}", part.name);
+        let seconds = part.seconds.saturating_mul(options.patience);
+        let measured = measure(&binary, &part, rounds, seconds);
+        let measured = measured.unwrap_or_else(|Error(why)| Measured {
+            error: Some(why),
+            ..Measured::default()
+        });
+        report.text(&part.text);
+        report.table(table(&part, &measured));
+        if let Some(why) = measured.error {
+            report.text(format!("This part did not finish. It failed while {why}."));
+            failures.push(format!("{}: {why}", part.name));
+        }
+        // After each part, so that an interruption loses only the current one.
+        at(out.display(), report.write(out, "schedulers"))?;
+    }
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(Error(failures.join("\n"))),
+    }
+}
+
+fn measure(binary: &Path, part: &Part, rounds: u32, seconds: u32) -> Result<Measured, Error> {
+    let output = Command::new(binary)
+        .args(["measure", "schedulers", part.name])
+        .arg(format!("--size={}", part.size))
+        .arg(format!("--rounds={rounds}"))
+        .arg(format!("--seconds={seconds}"))
+        .stderr(Stdio::inherit())
+        .output();
+    let output = at("running `tepui measure`", output)?;
+    let place = format!("running `tepui measure` ({})", output.status);
+    at(place, serde_json::from_slice(&output.stdout))
+}
+
+fn table(part: &Part, measured: &Measured) -> Table {
+    let mut table = Table::new(&["ms", "median", "longest", "goal", "met"]);
+    for (name, description, goal) in part.rows {
+        let figures = measured.times.get(*name);
+        let shown = |ms: Option<f64>| ms.map_or(String::from("missing"), |ms| format!("{ms:.0}"));
+        let is_met = |goal: u32| figures.is_some_and(|figures| figures.max_ms <= f64::from(goal));
+        let verdict = goal.map_or("", |goal| if is_met(goal) { "yes" } else { "no" });
+        table.row([
+            (*description).to_owned(),
+            shown(figures.map(|figures| figures.p50_ms)),
+            shown(figures.map(|figures| figures.max_ms)),
+            goal.map(|goal| goal.to_string()).unwrap_or_default(),
+            verdict.to_owned(),
+        ]);
+    }
+    table
+}

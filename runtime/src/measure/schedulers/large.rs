@@ -1,0 +1,110 @@
+//! Many apps with ten instances each: their creation, their lists, upgrades and failovers.
+
+use super::instance::{Api, Instance, take_leader};
+use super::{Plan, Simulated, Times};
+use nix::sys::signal::Signal;
+use serde_json::json;
+use std::time::Instant;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+const INSTANCES: usize = 10;
+const TASKS_PER_AGENT: usize = 100;
+/// How many requests create apps at the same time.
+const CLIENTS: usize = 200;
+
+pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
+    let apps = plan.size as usize;
+    let cluster = Simulated::start((apps * INSTANCES).div_ceil(TASKS_PER_AGENT)).await?;
+    let leader = Instance::start("service", cluster.master.address()).await?;
+    create(&leader.api, apps, times).await?;
+    times.stage = "listing the apps";
+    for (name, path) in [
+        ("list", "/v2/apps"),
+        ("list_tasks", "/v2/apps?embed=apps.tasks"),
+    ] {
+        for _ in 0..plan.rounds {
+            let start = Instant::now();
+            leader.api.get(path).await?;
+            times.add(name, start.elapsed());
+        }
+    }
+    times.stage = "upgrading";
+    for number in 0..(plan.rounds as usize).min(apps) {
+        let (before, start) = (cluster.launches(), Instant::now());
+        let change = json!({ "cmd": "exec sleep 601" });
+        leader.api.send("PUT", &path(number), &change).await?;
+        cluster.wait_for_launches(before + 1).await;
+        times.add("first_step", start.elapsed());
+        leader.api.until_deployed().await?;
+    }
+    let mut instances = vec![leader];
+    for _ in 0..plan.rounds {
+        instances.push(Instance::start("service", cluster.master.address()).await?);
+        fail_over(&cluster, &mut instances, times).await?;
+    }
+    Ok(())
+}
+
+fn id(number: usize) -> String {
+    format!("/team-{}/app-{number}", number % 100)
+}
+
+fn path(number: usize) -> String {
+    format!("/v2/apps{}", id(number))
+}
+
+/// Posts each app with a request of its own, while a client of the event stream never reads.
+async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String> {
+    times.stage = "posting the apps";
+    let failed = |error: std::io::Error| error.to_string();
+    let mut stalled = TcpStream::connect(&api.0).await.map_err(failed)?;
+    let request = format!("GET /v2/events HTTP/1.1\r\nHost: {}\r\n\r\n", api.0);
+    let written = stalled.write_all(request.as_bytes()).await;
+    written.map_err(failed)?;
+    let (start, mut clients) = (Instant::now(), JoinSet::new());
+    for first in 0..CLIENTS {
+        let api = api.clone();
+        clients.spawn(async move {
+            for number in (first..apps).step_by(CLIENTS) {
+                let app = json!({
+                    "id": id(number), "cmd": "exec sleep 600",
+                    "cpus": 0.1, "mem": 32, "instances": INSTANCES,
+                });
+                api.send("POST", "/v2/apps", &app).await?;
+            }
+            Ok::<(), String>(())
+        });
+    }
+    for result in clients.join_all().await {
+        result?;
+    }
+    times.add("posted", start.elapsed());
+    times.stage = "waiting until all instances run";
+    api.until_deployed().await?;
+    times.add("running", start.elapsed());
+    Ok(())
+}
+
+async fn fail_over(
+    cluster: &Simulated,
+    instances: &mut Vec<Instance>,
+    times: &mut Times,
+) -> Result<(), String> {
+    times.stage = "waiting for a new leader";
+    let (leader, before) = (take_leader(instances).await, cluster.launches());
+    let (api, path) = (&instances[0].api, path(0) + "?force=true");
+    let start = leader.signal(Signal::SIGKILL)?;
+    let one_more = json!({ "instances": INSTANCES + 1 });
+    api.put_until_stored(&path, &one_more).await?;
+    times.add("failover", start.elapsed());
+    times.stage = "waiting for the new leader's first launch";
+    cluster.wait_for_launches(before + 1).await;
+    times.add("failover_launch", start.elapsed());
+    // A leader kills no task before it has reconciled, so the next round begins at rest.
+    times.stage = "waiting for the reconciliation";
+    let as_before = json!({ "instances": INSTANCES });
+    api.send("PUT", &path, &as_before).await?;
+    api.until_deployed().await
+}
