@@ -35,7 +35,9 @@ pub struct Catalog {
 }
 
 /// An application, or the tasks of one framework that have the same name.
-#[derive(Clone, Debug, Default, PartialEq)]
+///
+/// With `Eq`, two `Arc`s of the same application are compared without reading its tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct App {
     pub id: String,
     pub framework: String,
@@ -46,6 +48,8 @@ pub struct App {
     pub ports: Vec<ServicePort>,
     /// Only those in the state `TASK_RUNNING`. A task that is being killed is not among them.
     pub tasks: Vec<Task>,
+    /// The ids of the tasks that are about to be killed. Only Marathon's API reports them.
+    pub draining: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! `tepui haproxy` and `tepui dns` in front of a service, while it is upgraded and processes die.
 
 use crate::api::{Api, Reply};
-use crate::site::{Node, Site, leader_of};
+use crate::site::{Site, leader_of};
 use crate::support::{Running, free_ports, processes_with, tepui, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,12 +12,12 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const INSTANCES: usize = 20;
 const CLIENTS: usize = 4;
-/// Longer than the default, because other tests may keep the machine busy.
-const DRAIN: &str = "--task_drain_time=3000";
+/// Twice the default of `--task_drain_time`.
+const DELAY: Duration = Duration::from_secs(2);
 
 /// Answers with its version and its port after 30 ms. SIGTERM ends it at once, so a request fails
 /// if the instance is killed before it was removed from HAProxy.
@@ -121,15 +121,15 @@ impl Drop for Load {
     }
 }
 
-fn start_haproxy(site: &Site, instances: &[Node], health_port: u16) -> Running {
-    let addresses: Vec<&str> = instances.iter().map(|node| &*node.api.0).collect();
+fn start_dns(site: &Site, source: &str, port: u16) -> Running {
     let mut command = tepui();
-    command.args([
-        "haproxy",
-        "--ip=127.0.0.1",
-        "--marathon",
-        &addresses.join(","),
-    ]);
+    command.args(["dns", "--ip=127.0.0.1", source, &format!("--port={port}")]);
+    Running::start(&mut command, &site.path().join(format!("dns-{port}.log")))
+}
+
+fn start_haproxy(site: &Site, source: &str, health_port: u16) -> Running {
+    let mut command = tepui();
+    command.args(["haproxy", "--ip=127.0.0.1", source]);
     command.arg(format!("--health_port={health_port}"));
     command.arg("--output").arg(site.path().join("haproxy.cfg"));
     Running::start(&mut command, &site.path().join("haproxy.log"))
@@ -187,27 +187,35 @@ fn until_named(dns_port: u16, tasks: &[Value]) {
     });
 }
 
+/// Begins the upgrade, and holds the reload of HAProxy back for longer than the first tasks drain.
+fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
+    api.until("/v2/balancers", "HAProxy is registered", |all| {
+        all["balancers"][0].is_object()
+    });
+    haproxy.signal(Signal::SIGSTOP);
+    api.put("/v2/apps/shop/web", app).expect(200);
+    api.until("/v2/balancers", "a kill waits for HAProxy", |all| {
+        all["balancers"][0]["unconfirmedTasks"] != 0
+    });
+    std::thread::sleep(DELAY);
+    haproxy.signal(Signal::SIGCONT);
+}
+
 #[test]
-#[ignore = "on demand: on a loaded host, HAProxy is reloaded later than instances drain"]
 fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
     let has_haproxy = is_installed(&["haproxy", "/usr/sbin/haproxy"], "-v");
     if !has_haproxy || !is_installed(&["/usr/bin/python3"], "-V") {
         return;
     }
     let mut site = Site::start(3, 3);
-    let mut instances = vec![site.service(&[DRAIN]), site.service(&[DRAIN])];
-    let [service_port, health_port, dns_port] = free_ports(3)[..] else {
-        unreachable!("three ports were requested");
+    let mut instances = vec![site.service(&[]), site.service(&[])];
+    let [service_port, health_port, dns_port, masters_dns_port] = free_ports(4)[..] else {
+        unreachable!("four ports were requested");
     };
-    let _haproxy = start_haproxy(&site, &instances, health_port);
-    let mut dns = tepui();
-    dns.args([
-        "dns",
-        "--ip=127.0.0.1",
-        &site.master_flag(),
-        &format!("--port={dns_port}"),
-    ]);
-    let _dns = Running::start(&mut dns, &site.path().join("dns.log"));
+    let events = format!("--marathon={},{}", instances[0].api.0, instances[1].api.0);
+    let haproxy = start_haproxy(&site, &events, health_port);
+    let _dns = start_dns(&site, &events, dns_port);
+    let _masters_dns = start_dns(&site, &site.master_flag(), masters_dns_port);
     let leader = leader_of(&instances);
     let api = instances[1 - leader].api.clone();
     let is_done = |deployments: &Value| *deployments == json!([]);
@@ -220,8 +228,7 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
     let load = Load::start(&proxy);
     load.until_served_by("v1", INSTANCES);
 
-    api.put("/v2/apps/shop/web", &app("v2", service_port))
-        .expect(200);
+    upgrade_with_late_reload(&api, &haproxy, &app("v2", service_port));
     load.until_served_by("v2", 1);
     assert!(!is_done(&api.get("/v2/deployments").json()));
     let tasks = api.get("/v2/tasks").json();
@@ -251,6 +258,8 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
     if is_installed(&["dig"], "-v") {
         let is_whole = |all: &Value| all["tasks"].as_array().unwrap().len() == INSTANCES;
         let all = api.until("/v2/tasks", "only the new tasks are left", is_whole);
-        until_named(dns_port, all["tasks"].as_array().unwrap());
+        for port in [dns_port, masters_dns_port] {
+            until_named(port, all["tasks"].as_array().unwrap());
+        }
     }
 }

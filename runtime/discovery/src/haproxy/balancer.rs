@@ -5,6 +5,7 @@ use super::model::{Model, Settings};
 use super::process::Process;
 use super::template::Template;
 use crate::catalog::Snapshot;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -29,6 +30,7 @@ pub struct Balancer {
     loaded: Option<String>,
     /// Each warning is logged once, for as long as it applies.
     warnings: BTreeSet<String>,
+    lacks_port: bool,
 }
 
 impl Balancer {
@@ -47,6 +49,7 @@ impl Balancer {
             reload,
             loaded: None,
             warnings: BTreeSet::new(),
+            lacks_port: false,
         }
     }
 
@@ -84,8 +87,9 @@ impl Balancer {
         Ok(())
     }
 
-    pub fn has_warnings(&self) -> bool {
-        !self.warnings.is_empty()
+    /// Whether a port was left out because it could not be bound.
+    pub fn lacks_port(&self) -> bool {
+        self.lacks_port
     }
 
     fn render(&mut self, snapshot: &Snapshot) -> Result<String, String> {
@@ -97,13 +101,19 @@ impl Balancer {
             .iter()
             .flat_map(|text| bound_ports(text))
             .collect();
+        let lacks_port = Cell::new(false);
         let can_listen = |address: SocketAddr| match is_own && !bound.contains(&address.port()) {
             true => TcpListener::bind(address)
                 .map(drop)
+                .inspect_err(|_| lacks_port.set(true))
                 .map_err(|error| error.to_string()),
             false => Ok(()),
         };
-        let model = Model::new(&self.settings, snapshot, &can_listen);
+        let previous = self.loaded.clone();
+        let previous = previous.or_else(|| std::fs::read_to_string(&self.path).ok());
+        let previous = previous.unwrap_or_default();
+        let model = Model::new(&self.settings, snapshot, &previous, &can_listen);
+        self.lacks_port = lacks_port.get();
         for warning in model.warnings.difference(&self.warnings) {
             tracing::warn!("{warning}");
         }

@@ -42,6 +42,9 @@ pub async fn run(command: &mut Command) -> Result<(), String> {
 pub async fn replace(haproxy: &Path, path: &Path, text: &str) -> Result<(), String> {
     let new = beside(path, ".new");
     let failed = |error: io::Error| format!("cannot write {}: {error}", new.display());
+    path.parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .map_err(failed)?;
     let mut file = File::create(&new).map_err(failed)?;
     if let Ok(old) = fs::metadata(path) {
         file.set_permissions(old.permissions()).map_err(failed)?;

@@ -8,12 +8,13 @@ mod model;
 mod process;
 mod template;
 
+use crate::catalog::Catalog;
 use crate::source::{self, Source};
 use balancer::{Balancer, Reload};
 use model::{Model, Settings};
 use process::Process;
 use std::io::Write;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 use template::Template;
@@ -90,6 +91,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         let model = Model::new(
             &settings,
             &source.next_within(ONCE_PATIENCE).await?,
+            "",
             &|_| Ok(()),
         );
         model
@@ -113,7 +115,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
                 .apply(&source.next_within(ONCE_PATIENCE).await?)
                 .await
         }
-        false => follow(source, balancer).await,
+        false => follow(source, balancer, &name(flags.ip, flags.health_port)).await,
     }
 }
 
@@ -133,7 +135,16 @@ fn find(program: PathBuf) -> PathBuf {
         .unwrap_or(program)
 }
 
-async fn follow(mut source: Source, mut balancer: Balancer) -> Result<(), String> {
+/// The name under which this load balancer registers. It is the same after a restart, so that kills
+/// do not wait for the former process.
+fn name(ip: IpAddr, health_port: u16) -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    format!("{}/{}", host.trim(), SocketAddr::new(ip, health_port))
+}
+
+async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Result<(), String> {
+    // Register first: kills must also wait while the first configuration is loaded.
+    source.confirm(name, &Catalog::default());
     // The file of an earlier run is served even if the source is away.
     let is_serving = balancer.keep_running().await;
     let mut snapshot = source.next().await?;
@@ -144,10 +155,10 @@ async fn follow(mut source: Source, mut balancer: Balancer) -> Result<(), String
     }
     let mut logged = None;
     loop {
-        if let Err(why) = &result
-            && logged.as_ref() != Some(why)
-        {
-            tracing::error!("the configuration was not updated: {why}");
+        match &result {
+            Ok(()) => source.confirm(name, &snapshot.catalog),
+            Err(why) if logged.as_ref() == Some(why) => {}
+            Err(why) => tracing::error!("the configuration was not updated: {why}"),
         }
         logged = result.err();
         sleep(RELOAD_GAP).await;
@@ -160,7 +171,7 @@ async fn follow(mut source: Source, mut balancer: Balancer) -> Result<(), String
         };
         let is_running = balancer.keep_running().await;
         // A port that was in use may be free now.
-        let is_due = is_changed || !is_running || logged.is_some() || balancer.has_warnings();
+        let is_due = is_changed || !is_running || logged.is_some() || balancer.lacks_port();
         result = if is_due {
             balancer.apply(&snapshot).await
         } else {

@@ -4,6 +4,7 @@ use super::labels::{self, PortLabels};
 use crate::catalog::{App, Snapshot, Task};
 use serde::Serialize;
 use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -66,17 +67,20 @@ struct Builder<'a> {
     settings: &'a Settings,
     snapshot: &'a Snapshot,
     can_listen: &'a dyn Fn(SocketAddr) -> Result<(), String>,
-    ports: BTreeSet<u16>,
+    /// What each port is used for.
+    ports: BTreeMap<u16, String>,
     names: BTreeSet<String>,
     routes: BTreeSet<(Option<String>, Option<String>)>,
 }
 
 impl Model {
     /// A problem of one application leaves out only that application. `can_listen` tells why an
-    /// address cannot be used.
+    /// address cannot be used. If two applications claim a port or a route, it stays with the one
+    /// that comes first in the `previous` configuration.
     pub fn new(
         settings: &Settings,
         snapshot: &Snapshot,
+        previous: &str,
         can_listen: &dyn Fn(SocketAddr) -> Result<(), String>,
     ) -> Model {
         let address = |port| SocketAddr::new(settings.ip, port).to_string();
@@ -88,7 +92,10 @@ impl Model {
                 routes: Vec::new(),
                 warnings: BTreeSet::new(),
             },
-            ports: [settings.http_port, settings.health_port].into(),
+            ports: BTreeMap::from([
+                (settings.http_port, String::from("--http_port")),
+                (settings.health_port, String::from("--health_port")),
+            ]),
             names: BTreeSet::new(),
             routes: BTreeSet::new(),
             settings,
@@ -100,8 +107,15 @@ impl Model {
             let read = (0..app.ports.len()).filter_map(|index| builder.read(app, index));
             ports.extend(read.map(|(index, labels)| (app, index, labels)));
         }
-        // A label must not take the service port of another application.
-        ports.sort_by_key(|(_, _, labels)| labels.port.is_some());
+        let backends = previous
+            .lines()
+            .filter_map(|line| line.strip_prefix("backend "));
+        let ranks: BTreeMap<&str, usize> = backends.zip(0..).collect();
+        ports.sort_by_cached_key(|(app, index, labels)| {
+            let rank = ranks.get(&*plain_name(app, *index));
+            // A label must not take the service port of another application.
+            (labels.port.is_some(), rank.copied().unwrap_or(usize::MAX))
+        });
         for (app, index, labels) in ports {
             builder.add(app, index, &labels);
         }
@@ -166,16 +180,19 @@ impl Builder<'_> {
     }
 
     fn listen(&mut self, app: &App, port: u16) -> bool {
-        let result = match self.ports.insert(port) {
-            true => (self.can_listen)(SocketAddr::new(self.settings.ip, port)),
-            false => Err(String::from("it is used for something else")),
+        let result = match self.ports.entry(port) {
+            Entry::Vacant(free) => {
+                free.insert(format!("{:?}", app.id));
+                (self.can_listen)(SocketAddr::new(self.settings.ip, port))
+            }
+            Entry::Occupied(user) => Err(format!("it is used for {}", user.get())),
         };
         let warn = |why| self.warn(app, &format!("port {port} is not served: {why}"));
         result.map_err(warn).is_ok()
     }
 
     fn name(&mut self, app: &App, index: usize) -> String {
-        let mut name = format!("{}_{index}", word(app.id.trim_start_matches('/'), ""));
+        let mut name = plain_name(app, index);
         if self.names.contains(&name) {
             // No other name contains a colon.
             name = format!("{name}:{}", self.names.len());
@@ -261,6 +278,11 @@ impl Builder<'_> {
         });
         model
     }
+}
+
+/// The name of a service, unless another one has the same.
+fn plain_name(app: &App, index: usize) -> String {
+    format!("{}_{index}", word(app.id.trim_start_matches('/'), ""))
 }
 
 /// Replaces all but letters, digits, dots, hyphens and the characters of `also`.

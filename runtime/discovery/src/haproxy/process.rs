@@ -56,7 +56,8 @@ impl Process {
         }
     }
 
-    async fn ask(&self, command: &str) -> Option<String> {
+    /// Sends a command to the master's socket.
+    pub async fn ask(&self, command: &str) -> Option<String> {
         let exchange = async {
             let mut stream = UnixStream::connect(&self.socket).await.ok()?;
             stream.write_all(command.as_bytes()).await.ok()?;

@@ -53,7 +53,7 @@ fn default_template() -> Template {
 
 /// The lines that begin with `word`, without it, and the number of warnings.
 fn lines(settings: &Settings, apps: &[App], word: &str) -> (Vec<String>, usize) {
-    let model = Model::new(settings, &snapshot(apps), &|_| Ok(()));
+    let model = Model::new(settings, &snapshot(apps), "", &|_| Ok(()));
     let text = default_template().render(&model).unwrap();
     let found = text
         .lines()
@@ -76,8 +76,9 @@ fn only_healthy_instances_of_the_group_are_served() {
         group: Some(String::from("outer")),
         ..settings(80, 9090)
     };
+    // The first server is HAProxy itself.
     assert_eq!(
-        lines(&settings, &apps, "server ").0,
+        lines(&settings, &apps, "server ").0[1..],
         ["127.0.0.1_1 127.0.0.1:1"]
     );
 }
@@ -108,7 +109,7 @@ fn hostile_labels_reach_no_configuration() {
                 app("/bad", 10_000, &[(key, value)], &[1]),
                 app("/good", 10_001, &[], &[2]),
             ];
-            let model = Model::new(&settings(80, 9090), &snapshot(&apps), &|_| Ok(()));
+            let model = Model::new(&settings(80, 9090), &snapshot(&apps), "", &|_| Ok(()));
             let text = template.render(&model).unwrap();
             assert!(
                 !text.contains("evil") && text.contains("127.0.0.1:2"),
@@ -130,14 +131,33 @@ fn ports_names_and_routes_are_not_used_twice() {
     let found = |word| lines(&settings(80, 9090), &apps, word);
     assert_eq!(
         found("backend "),
-        (["a_b_0", "api_0", "a_b_0:2"].map(String::from).into(), 3)
+        (
+            ["reloaded", "a_b_0", "api_0", "a_b_0:2"]
+                .map(String::from)
+                .into(),
+            3
+        )
     );
     assert_eq!(found("bind 127.0.0.1:").0, ["9090", "80", "10001"]);
     let routes = [
         "api_0 if { req.hdr(host),field(1,:) -i shop.example } { path_beg /api }",
         "a_b_0 if { req.hdr(host),field(1,:) -i shop.example }",
     ];
-    assert_eq!(found("use_backend ").0, routes);
+    assert_eq!(found("use_backend ").0[1..3], routes);
+}
+
+#[test]
+fn a_new_application_takes_neither_port_nor_route_from_an_older_one() {
+    let host = [("0_VHOST", "shop.example")];
+    let old = app("/shop", 10_000, &host, &[1]);
+    let both = [app("/blog", 10_000, &host, &[2]), old.clone()];
+    let mut text = String::new();
+    for apps in [&[old][..], &both, &both] {
+        let model = Model::new(&settings(80, 9090), &snapshot(apps), &text, &|_| Ok(()));
+        text = default_template().render(&model).unwrap();
+        assert!(text.contains("frontend shop_0"), "{text}");
+        assert!(text.contains("use_backend shop_0"), "{text}");
+    }
 }
 
 async fn listener() -> (TcpListener, u16) {
@@ -160,8 +180,15 @@ async fn instance(text: &'static str) -> u16 {
     port
 }
 
+async fn connect(port: u16) -> TcpStream {
+    TcpStream::connect(("127.0.0.1", port)).await.unwrap()
+}
+
 async fn get(port: u16) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    get_on(connect(port).await).await
+}
+
+async fn get_on(mut stream: TcpStream) -> String {
     let request = b"GET / HTTP/1.0\r\nHost: SHOP.example:80\r\n\r\n";
     stream.write_all(request).await.unwrap();
     let mut answer = String::new();
@@ -176,7 +203,7 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
         return println!("skipped: haproxy is not installed");
     }
     let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("haproxy.cfg");
+    let path = folder.path().join("new/haproxy.cfg");
     let (old, new) = (instance("old").await, instance("new").await);
     let (_occupied, occupied_port) = listener().await;
     let free = [listener().await, listener().await, listener().await];
@@ -197,14 +224,28 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     for port in [service_port, service_port, http_port] {
         assert_eq!(get(port).await, "old");
     }
+    // Connections are accepted in order, so the answer proves that the old process has this one.
+    let idle = connect(service_port).await;
+    assert_eq!(get(service_port).await, "old");
+    let connected = std::time::Instant::now();
+    let master = Process::new(&haproxy, &path);
+    let info = master.ask("@1 show info\n").await.unwrap();
+    let pid = info.lines().find_map(|line| line.strip_prefix("Pid: "));
+    let old_info = format!("@!{} show info\n", pid.unwrap());
     // A process that is killed does not stop HAProxy.
     std::mem::forget(first);
     let mut second = balancer(default_template());
     assert!(second.keep_running().await);
     second.apply(&state(&[new])).await.unwrap();
     // The old worker accepts connections until it has received its signal.
-    let switched = async { while get(service_port).await != "new" {} };
-    timeout(Duration::from_secs(60), switched).await.unwrap();
+    let accepts = |info: String| info.contains("Stopping: 0");
+    let stopped = async { while master.ask(&old_info).await.is_some_and(accepts) {} };
+    timeout(Duration::from_secs(60), stopped).await.unwrap();
+    assert_eq!(get(service_port).await, "new");
+    // HAProxy closes a connection without a request after 15 seconds.
+    if connected.elapsed() < Duration::from_secs(10) {
+        assert_eq!(get_on(idle).await, "new");
+    }
 
     let good = std::fs::read_to_string(&path).unwrap();
     let mut broken = balancer(Template::new(String::from("nonsense\n")).unwrap());

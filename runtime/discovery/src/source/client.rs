@@ -80,7 +80,7 @@ impl Client {
         server: &Server,
         path: &str,
         accept: &'static str,
-        body: Option<&'static str>,
+        body: Option<String>,
     ) -> Result<Response, String> {
         let prefix = server.url.target.trim_end_matches('/');
         let url = server.url.with_target(&format!("{prefix}{path}"))?;

@@ -7,6 +7,7 @@ mod masters;
 
 use crate::catalog::{Catalog, Snapshot};
 use client::{Client, Server};
+use marathon::Confirmation;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -36,12 +37,14 @@ pub struct Flags {
 }
 
 type Publisher = watch::Sender<Option<Arc<Catalog>>>;
+type Confirmations = watch::Receiver<Option<Confirmation>>;
 
 /// The snapshots of a source. Dropping it ends the connection.
 pub struct Source {
     snapshots: watch::Receiver<Option<Snapshot>>,
     /// The reason of the last failure.
     failure: watch::Receiver<String>,
+    confirmation: watch::Sender<Option<Confirmation>>,
     _tasks: JoinSet<()>,
 }
 
@@ -52,8 +55,9 @@ impl Source {
             let servers = addresses.iter();
             servers.map(|text| Server::parse(text, port)).collect()
         };
+        let (confirmation, confirmations) = watch::channel(None);
         let (servers, state) = if flags.master.is_empty() {
-            let state = State::Marathon(marathon::Apps::default());
+            let state = State::Marathon(marathon::Apps::default(), confirmations);
             (parse(&flags.marathon, 8080)?, state)
         } else {
             let servers = parse(&flags.master, 5050)?;
@@ -69,6 +73,7 @@ impl Source {
         Ok(Source {
             snapshots,
             failure,
+            confirmation,
             _tasks: tasks,
         })
     }
@@ -78,6 +83,17 @@ impl Source {
         let ended = || String::from("the connection to the source has ended unexpectedly");
         self.snapshots.changed().await.map_err(|_| ended())?;
         self.snapshots.borrow_and_update().clone().ok_or_else(ended)
+    }
+
+    /// Registers the load balancer `name` with `tepui service`, and confirms that it sends no new
+    /// requests to the tasks that drain in `loaded`. It has no effect with `--master`.
+    pub fn confirm(&self, name: &str, loaded: &Catalog) {
+        let new = Some(Confirmation::new(name, loaded));
+        self.confirmation.send_if_modified(|current| {
+            let is_new = *current != new;
+            *current = new;
+            is_new
+        });
     }
 
     /// Like [`Self::next`], but fails if the source does not answer within `patience`.
@@ -92,7 +108,7 @@ impl Source {
 /// What was read so far. It outlives connections, because a new leader may lack some of it.
 enum State {
     Masters(masters::Cluster),
-    Marathon(marathon::Apps),
+    Marathon(marathon::Apps, Confirmations),
 }
 
 async fn follow(
@@ -117,7 +133,9 @@ async fn follow(
         };
         let result = match &mut state {
             State::Masters(cluster) => masters::read(&client, server, cluster, &mut publish).await,
-            State::Marathon(apps) => marathon::read(&client, server, apps, &mut publish).await,
+            State::Marathon(apps, confirmations) => {
+                marathon::read(&client, server, apps, confirmations, &mut publish).await
+            }
         };
         if was_connected {
             failures = 0;

@@ -2,11 +2,12 @@
 //! definitions are passed on as they are.
 
 use super::Flags;
+use super::definitions::{Definitions, service_ports};
 use super::server::{Server, Source};
 use super::table::{Row, Verdict};
 use axum::http::Method;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// Keys that are not a part of the definition. Marathon 1.9 adds its own role to every app.
 const STATUS_KEYS: [&str; 6] = [
@@ -24,39 +25,6 @@ pub struct Import<'a> {
     target: Server,
     source: Definitions,
     here: Definitions,
-}
-
-/// The content of a tree of groups, by id.
-#[derive(Debug, Default)]
-struct Definitions {
-    apps: BTreeMap<String, Value>,
-    /// The dependencies of each group.
-    groups: BTreeMap<String, Value>,
-    pods: Vec<String>,
-}
-
-impl Definitions {
-    /// Reads the answer to `GET /v2/groups` or `GET /v2/apps`.
-    fn of(root: Value) -> Option<Definitions> {
-        root.get("apps").or(root.get("groups"))?;
-        let id = |value: &Value| value["id"].as_str().unwrap_or("/").to_owned();
-        let list = |group: &mut Value, key| match group.get_mut(key).map(Value::take) {
-            Some(Value::Array(items)) => items,
-            _ => Vec::new(),
-        };
-        let (mut all, mut open) = (Definitions::default(), vec![root]);
-        while let Some(mut group) = open.pop() {
-            open.extend(list(&mut group, "groups"));
-            all.pods.extend(list(&mut group, "pods").iter().map(id));
-            let apps = list(&mut group, "apps")
-                .into_iter()
-                .filter(Value::is_object);
-            all.apps.extend(apps.map(|app| (id(&app), app)));
-            let dependencies = list(&mut group, "dependencies");
-            all.groups.insert(id(&group), Value::Array(dependencies));
-        }
-        Some(all)
-    }
 }
 
 /// A definition to send, and the row for it if it is accepted.
@@ -101,13 +69,50 @@ impl<'a> Import<'a> {
                 None => rows.push(Row::new("app", id, Verdict::Exists, "exists here")),
             }
         }
-        let accepted = self.send(changes, true, rows).await?;
+        self.refuse_taken_ports(&mut changes, rows);
+        let mut accepted = self.send(changes, true, rows).await?;
+        self.refuse_dependents(&mut accepted, rows);
         let accepted = match self.flags.dry_run {
             true => accepted,
             false => self.send(accepted, false, rows).await?,
         };
         rows.extend(accepted.into_iter().map(|(_, row)| row));
         Ok(())
+    }
+
+    /// Every Marathon assigns the same service ports. A load balancer can give a port to only one
+    /// application.
+    fn refuse_taken_ports(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
+        let taken = self.here.own_ports(&self.source);
+        changes.retain(|(app, row)| {
+            let ports = service_ports(app);
+            let Some((port, owner)) = ports.iter().find_map(|port| taken.get_key_value(port))
+            else {
+                return true;
+            };
+            let note = format!("{owner} has the service port {port} here: change one of the two");
+            rows.push(Row::new("app", &row.name, Verdict::Refused, note));
+            false
+        });
+    }
+
+    /// An application would start at once if its dependency did not exist.
+    fn refuse_dependents(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
+        let is_refused = |row: &&Row| row.kind == "app" && row.verdict == Verdict::Refused;
+        let refused = rows.iter().filter(is_refused);
+        let mut latest: BTreeSet<String> = refused.map(|row| row.name.clone()).collect();
+        while !latest.is_empty() {
+            let refused = std::mem::take(&mut latest);
+            changes.retain(|(_, row)| {
+                let Some(other) = self.source.dependency_among(&row.name, &refused) else {
+                    return true;
+                };
+                let note = format!("it depends on {other}, which was refused");
+                rows.push(Row::new("app", &row.name, Verdict::Refused, note));
+                latest.insert(row.name.clone());
+                false
+            });
+        }
     }
 
     fn is_chosen(&self, id: &str) -> bool {

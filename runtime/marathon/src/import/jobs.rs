@@ -83,10 +83,14 @@ impl<'a> Import<'a> {
 
     fn note(&self, job: &Value) -> String {
         let parents: Vec<&str> = parents(job).collect();
-        let when = match parents.is_empty() {
+        let mut when = match parents.is_empty() {
             true => job["schedule"].as_str().unwrap_or("once").to_owned(),
             false => format!("after {}", parents.join(", ")),
         };
+        let zone = job["scheduleTimeZone"].as_str();
+        if let Some(zone) = zone.filter(|zone| !zone.is_empty() && parents.is_empty()) {
+            when = format!("{when} in {zone}");
+        }
         match self.flags.suspended || is_disabled(job) {
             true => format!("disabled; {when}"),
             false => when,

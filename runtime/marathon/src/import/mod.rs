@@ -4,6 +4,7 @@
 //! be repeated.
 
 mod apps;
+mod definitions;
 mod jobs;
 mod server;
 mod table;

@@ -55,7 +55,7 @@ pub fn start(instance: &Instance<Services>) {
     });
 }
 
-/// What a probe needs to know, without its id.
+/// A probe without its id.
 struct Target<'a> {
     protocol: ProbeProtocol,
     host: &'a str,
@@ -159,11 +159,13 @@ impl Prober {
     }
 }
 
+/// `AddrNotAvailable` means that all local ports are in use.
 fn is_local(error: &io::Error) -> bool {
+    use io::ErrorKind::{AddrNotAvailable, OutOfMemory};
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
-        || error.kind() == io::ErrorKind::OutOfMemory
+        || matches!(error.kind(), OutOfMemory | AddrNotAvailable)
 }
 
 /// Encodes spaces and other bytes that a request line cannot contain.

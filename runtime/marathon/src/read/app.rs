@@ -161,7 +161,8 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
 }
 
 fn constraint(item: &Field<'_>) -> Option<Constraint> {
-    let constraint = Constraint::parse(&item.strings());
+    // The scheduler checks the value, after it has limited the cost of all patterns.
+    let constraint = Constraint::read(&item.strings());
     constraint
         .map_err(|error| item.invalid(error.to_string()))
         .ok()

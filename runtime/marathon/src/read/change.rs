@@ -106,6 +106,10 @@ pub fn task_ids(body: &Value) -> Result<Vec<TaskId>, Error> {
 /// The object's id, relative to `group`.
 fn id(json: &Field<'_>, group: &PathId) -> PathId {
     let field = json.at("id").required();
+    let is_relative = |text: &str| text.ends_with("/.") || text.ends_with("..");
+    if field.text().is_some_and(is_relative) {
+        field.invalid("must not end with '.' or '..'");
+    }
     let id = field.text().map(|text| group.join(text));
     let id = id.and_then(|id| id.map_err(|error| field.invalid(error.to_string())).ok());
     id.unwrap_or_else(|| group.clone())

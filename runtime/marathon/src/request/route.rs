@@ -29,6 +29,7 @@ pub enum Route {
     Delay(String),
     Events,
     Subscriptions,
+    Balancers,
     Info,
     Leader,
     /// Whether this instance leads.
@@ -45,6 +46,10 @@ impl Route {
     pub fn of(path: &str) -> Option<Route> {
         let path = unescaped(&path.replace('+', "%2B"));
         let segments: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
+        // `..` would lead out of a group, past a proxy that allows only that group's path.
+        if segments.iter().any(|part| matches!(*part, "." | "..")) {
+            return None;
+        }
         // The command line of DC/OS sends this prefix.
         let segments = segments
             .strip_prefix(&["service", "marathon"])
@@ -63,6 +68,7 @@ impl Route {
             ["v2", "queue", id @ .., "delay"] => Route::Delay(joined(id)),
             ["v2", "events"] => Route::Events,
             ["v2", "eventSubscriptions"] => Route::Subscriptions,
+            ["v2", "balancers"] => Route::Balancers,
             ["v2", "info"] => Route::Info,
             ["v2", "leader"] | ["leader"] => Route::Leader,
             ["v2", "leader", "self"] => Route::Leads,
@@ -112,6 +118,7 @@ impl Route {
             Route::Restart(_) | Route::DeleteTasks => "POST",
             Route::AppTask(..) | Route::Delay(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
+            Route::Balancers => "GET, HEAD, POST",
             Route::Subscriptions => "GET, HEAD, POST, DELETE",
             _ => "GET, HEAD",
         }
@@ -146,5 +153,6 @@ mod tests {
             assert_eq!(Route::of(path), Some(route), "{path}");
         }
         assert_eq!(Route::of("/v2/nothing"), None);
+        assert_eq!(Route::of("/v2/groups/a/%2e%2e"), None);
     }
 }

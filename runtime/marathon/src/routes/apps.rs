@@ -6,6 +6,7 @@ use crate::read::{self, Problems};
 use crate::request::{Embed, Query, Selector};
 use crate::write::status::Context;
 use crate::write::{self, Timestamp};
+use std::collections::BTreeMap;
 use tepui_services::{App, Change, Mode, Version};
 
 /// The parameters that choose apps from a list.
@@ -56,10 +57,22 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let (context, mut apps) = read.await??;
     aside(context.size(&apps), move || {
         apps.retain(|view| filter.matches(&view.definition.app));
-        apps.retain(|view| status.as_ref().is_none_or(|s| s == context.status(view)));
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        if embed.tepui {
+            apps.retain(|view| {
+                let own = context.status(view);
+                *counts.entry(own).or_default() += 1;
+                let has = |words: &String| words.split(',').take(5).any(|word| word == own);
+                status.as_ref().is_none_or(has)
+            });
+        }
         let page = apps.iter().skip(offset).take(limit);
-        let body =
-            write::object(|json| json.objects(key, page, |json, view| context.app(json, view)));
+        let body = write::object(|json| {
+            json.objects(key, page, |json, view| context.app(json, view));
+            if embed.tepui {
+                json.object("tepui", |json| json.put("counts", &counts));
+            }
+        });
         let mut response = json(body);
         set_header(&mut response, "x-total-count", &apps.len().to_string());
         response

@@ -110,7 +110,15 @@ impl Call {
         else {
             unreachable!("the answer to a change is Reply::Changed");
         };
-        for definition in changed.apps.iter().filter(|_| !dry_run) {
+        // Labels change without a restart. So for a group or a rollback, marathon-lb would receive
+        // none of the events that it subscribes to.
+        let others = changed
+            .deployment
+            .apps
+            .iter()
+            .filter(|_| changed.apps.is_empty());
+        let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
+        for definition in definitions.filter(|_| !dry_run) {
             self.api
                 .events
                 .hub()

@@ -3,6 +3,7 @@
 //! A handler takes a snapshot in the scheduler's loop, and writes its JSON afterwards.
 
 mod apps;
+mod balancers;
 mod call;
 mod deployments;
 mod groups;
@@ -127,6 +128,8 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("GET", Route::Subscriptions) => subscriptions::list(call).await,
         ("POST", Route::Subscriptions) => subscriptions::change(call, true).await,
         ("DELETE", Route::Subscriptions) => subscriptions::change(call, false).await,
+        ("GET", Route::Balancers) => balancers::list(call).await,
+        ("POST", Route::Balancers) => balancers::report(call).await,
         ("GET", Route::Info) => instance::info(call).await,
         ("DELETE", Route::Leader) => instance::abdicate(call).await,
         ("GET", Route::Plugins) => Ok(json(br#"{"plugins":[]}"#.to_vec())),

@@ -24,7 +24,7 @@ fn samples() -> Vec<Value> {
         json!({ "id": "plain", "cmd": "x" }),
         json!({
             "id": "/a/full", "args": ["run", ""], "user": "nobody", "env": { "A": "\"é\n" },
-            "instances": 3, "cpus": 0.125, "mem": 1.5, "disk": 7, "gpus": 1, "role": "web",
+            "instances": 0, "cpus": 0.125, "mem": 1.5, "disk": 7, "gpus": 1, "role": "web",
             "executor": "/bin/own", "constraints": [["hostname", "UNIQUE"], ["r", "MAX_PER", "2"]],
             "fetch": [{ "uri": "/a.tgz", "extract": false, "destPath": "b", "cache": true }],
             "portDefinitions": [{ "port": 80, "name": "www", "labels": { "k": "v" } }, {}],

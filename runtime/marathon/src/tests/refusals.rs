@@ -8,6 +8,7 @@ const INVALID: &str = r#"
 /id                      {"id": "Web"}
 /id                      {"id": "/"}
 /id                      {"id": "a/tasks"}
+/id                      {"id": "/a/."}
 /                        {"cmd": null}
 /                        {"args": ["x"]}
 /cmd                     {"cmd": ""}

@@ -44,6 +44,7 @@ async fn a_deployment_locks_its_app_until_it_is_forced_or_undone() {
     assert_eq!(running["currentActions"][0]["action"], "ScaleApplication");
     assert_eq!(running["tepui"]["apps"][0]["status"], "waiting");
     let queued = api.get("/v2/queue?embed=tepui").await["queue"][0].take();
+    assert_eq!(queued["app"].get("acceptedResourceRoles"), None);
     assert_eq!(
         queued["delay"],
         json!({ "timeLeftSeconds": 0, "overdue": true })
@@ -209,4 +210,39 @@ async fn a_callback_receives_an_event_again_after_its_failure() {
     while received.recv().await.unwrap()["appDefinition"]["id"] != "/a" {}
     api.expect(200, &format!("DELETE {path}"), "").await;
     assert_eq!(api.get(&path).await, json!({ "callbackUrls": [] }));
+}
+
+#[tokio::test]
+async fn a_load_balancer_registers_by_its_name() {
+    let api = Api::start();
+    api.expect(422, "POST /v2/balancers", "{}").await;
+    let report = json!({ "name": "edge", "removed": ["web.ended"] });
+    api.expect(204, "POST /v2/balancers", report).await;
+    assert_eq!(
+        api.get("/v2/balancers").await,
+        json!({ "balancers": [{ "name": "edge", "unconfirmedTasks": 0 }] })
+    );
+}
+
+#[tokio::test]
+async fn changes_by_a_group_and_by_a_rollback_have_an_event_for_each_app() {
+    let api = Api::start();
+    let group = |x| json!({ "apps": [{ "id": "a", "cmd": "x", "labels": { "x": x } }] });
+    let opened = api.open("GET /v2/events?event_type=api_post_event", String::new());
+    let mut stream = opened.await.into_body().into_data_stream();
+    api.expect(200, "PUT /v2/groups/g", group("1")).await;
+    let second = api
+        .expect(200, "PUT /v2/groups/g?force=true", group("2"))
+        .await;
+    let id = second["deploymentId"].as_str().unwrap();
+    api.expect(200, &format!("DELETE /v2/deployments/{id}"), "")
+        .await;
+    // The events are in the stream before the answers are sent.
+    let chunk = stream.next().await.unwrap().unwrap();
+    let lines = str::from_utf8(&chunk).unwrap().lines();
+    let labels: Vec<Value> = lines
+        .filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok())
+        .map(|event| event["appDefinition"]["labels"]["x"].clone())
+        .collect();
+    assert_eq!(labels, ["1", "2", "1"]);
 }

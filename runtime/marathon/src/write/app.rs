@@ -10,6 +10,14 @@ use tepui_workload::Constraint;
 
 /// All keys of one version of an app, without its status.
 pub fn definition(json: &mut Object<'_>, definition: &Definition) {
+    queued(json, definition);
+    if definition.app.accepted_roles.is_empty() {
+        json.null("acceptedResourceRoles");
+    }
+}
+
+/// An app in the queue. There, DC/OS' command line fails on `"acceptedResourceRoles": null`.
+pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     let app = &*definition.app;
     json.put("id", app.id.as_str());
     json.put("cmd", &app.cmd);
@@ -39,12 +47,9 @@ pub fn definition(json: &mut Object<'_>, definition: &Definition) {
     json.put("labels", &app.labels);
     json.object("secrets", |_| {});
     json.put_some("role", app.role.as_ref().map(Role::as_str));
-    match app.accepted_roles.is_empty() {
-        true => json.null("acceptedResourceRoles"),
-        false => json.values(
-            "acceptedResourceRoles",
-            app.accepted_roles.iter().map(Role::as_str),
-        ),
+    if !app.accepted_roles.is_empty() {
+        let roles = app.accepted_roles.iter().map(Role::as_str);
+        json.values("acceptedResourceRoles", roles);
     }
     policies(json, app);
     json.put("version", Timestamp::from(definition.version));

@@ -16,7 +16,7 @@ pub fn entry(json: &mut Object<'_>, entry: &QueueEntry, with_offers: bool, with_
         json.put("overdue", entry.delay_left.is_zero());
     });
     json.put("since", Timestamp(why.since));
-    json.object("app", |json| app::definition(json, &entry.definition));
+    json.object("app", |json| app::queued(json, &entry.definition));
     json.object("processedOffersSummary", |json| {
         json.put("processedOffersCount", why.processed_offers);
         json.put("unusedOffersCount", why.unused_offers);

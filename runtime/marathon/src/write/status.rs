@@ -29,7 +29,11 @@ impl Context {
         let mut unsettled = BTreeMap::new();
         if embed.tepui {
             // The queue bounds its work over all apps. `why` examines all agents for each one.
-            for entry in services.queue(now) {
+            let queue = match apps {
+                [one] => Vec::from_iter(services.queue_entry(now, &one.definition.app.id)),
+                _ => services.queue(now),
+            };
+            for entry in queue {
                 let queued = Some(if entry.delay_left.is_zero() {
                     "waiting"
                 } else {

@@ -137,3 +137,31 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
     assert_eq!(code, Some(0), "{rows:#?}");
     assert_rows(&rows, &["0 created, 0 resumed, 7 unchanged, 0 refused"]);
 }
+
+#[test]
+fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
+    let site = Site::start(1, 0);
+    let service = site.service(&[]);
+    let app = |id: &str, key: &str, value: Value| json!({ "id": id, "cmd": "x", key: value });
+    let own = app("/own", "ports", json!([10000]));
+    service.api.post("/v2/apps", &own).expect(201);
+    let apps = json!({ "apps": [
+        app("/blog/db", "portDefinitions", json!([{ "port": 10000 }])),
+        app("/cache", "dependencies", json!(["/blog"])),
+        app("/api", "dependencies", json!(["/cache"])),
+        app("/other", "dependencies", json!(["/own"])),
+    ]});
+    let file = site.path().join("apps.json");
+    std::fs::write(&file, apps.to_string()).unwrap();
+    let from = format!("--marathon={}", file.display());
+    let (_, rows) = import(&[&from, &format!("--to_service=http://{}", service.api.0)]);
+    assert_rows(
+        &rows,
+        &[
+            "app /blog/db refused /own has the service port 10000 here",
+            "app /cache refused it depends on /blog/db",
+            "app /api refused it depends on /cache",
+            "app /other created",
+        ],
+    );
+}

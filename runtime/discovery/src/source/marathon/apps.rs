@@ -130,6 +130,10 @@ impl Apps {
         };
     }
 
+    pub fn count(&self) -> usize {
+        self.apps.len()
+    }
+
     pub fn catalog(&self) -> Catalog {
         Catalog {
             schedulers: vec![self.scheduler.clone()],
@@ -161,7 +165,10 @@ impl Apps {
         let mut tasks: Vec<Task> = running.map(task).collect();
         tasks.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         let parts: Vec<&str> = app.id.rsplit('/').filter(|part| !part.is_empty()).collect();
+        let is_draining = |task: &&ListedTask| task.state.as_deref() == Some("TASK_KILLING");
+        let draining = app.tasks.iter().filter(is_draining);
         Arc::new(App {
+            draining: draining.map(|task| task.id.clone()).collect(),
             framework: self.scheduler.0.clone(),
             name: parts.join("."),
             ports: app.service_ports(),

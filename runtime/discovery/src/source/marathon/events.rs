@@ -12,8 +12,8 @@ const TYPES: [&str; 6] = [
     "app_terminated_event",
     "group_change_success",
 ];
-/// If more applications have changed, one request for all of them is used.
-const APPS_MAX: usize = 16;
+/// If more applications have changed, all are read.
+const APPS_MAX: usize = 1_000;
 /// The rest of a longer line is skipped, and all applications are read.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
@@ -35,6 +35,14 @@ impl Default for Changes {
 }
 
 impl Changes {
+    /// The changed applications, unless one request for all `count` applications is faster.
+    pub fn few_of(self, count: usize) -> Option<BTreeSet<String>> {
+        match self {
+            Changes::Apps(ids) if ids.len() <= (count / 10).max(16) => Some(ids),
+            _ => None,
+        }
+    }
+
     /// Returns whether the event is of interest.
     fn add(&mut self, data: &[u8]) -> bool {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();

@@ -2,12 +2,14 @@
 //! the order of events does not matter, and events that were missed do no harm.
 
 mod apps;
+mod confirm;
 mod events;
 
 pub use apps::Apps;
+pub use confirm::Confirmation;
 
 use super::client::{Client, Server, chunk, promptly, successful};
-use super::watch_leader;
+use super::{Confirmations, watch_leader};
 use crate::catalog::{Catalog, Endpoint};
 use apps::{AppList, OneApp};
 use events::Changes;
@@ -29,12 +31,14 @@ pub async fn read(
     client: &Client,
     server: &Server,
     apps: &mut Apps,
+    confirmations: &mut Confirmations,
     publish: &mut impl FnMut(Catalog),
 ) -> Result<(), String> {
     let first = leader(client, server).await?;
     tokio::select! {
         Err(reason) = subscribe(client, server, &first, apps, publish) => Err(reason),
         reason = watch_leader(&first, || leader(client, server)) => Err(reason),
+        never = confirm::send_all(client, server, confirmations) => match never {},
     }
 }
 
@@ -100,7 +104,7 @@ async fn update(
     apps: &mut Apps,
     changes: Changes,
 ) -> Result<(), String> {
-    let Changes::Apps(ids) = changes else {
+    let Some(ids) = changes.few_of(apps.count()) else {
         let list: Option<AppList> = client.json(server, "/v2/apps?embed=apps.tasks").await?;
         apps.replace(list.ok_or("/v2/apps does not exist")?);
         return Ok(());

@@ -39,6 +39,7 @@ fn only_running_tasks_that_passed_their_checks_serve() {
         ("without-checks", "TASK_RUNNING", "1", json!(null)),
     ];
     assert_eq!(healthy(apps, &tasks), ["good", "without-checks"]);
+    assert_eq!(apps.catalog().apps[0].draining, ["draining"]);
     // A new leader has no results yet.
     assert_eq!(
         healthy(apps, &[("good", "TASK_RUNNING", "2", json!([]))]),
@@ -88,4 +89,11 @@ fn events_name_their_applications_however_the_stream_is_cut() {
         assert!(lines.read(b"data: {\"appId\":\"/a?x\"}\n", &mut changes));
         assert_eq!(changes, Changes::All);
     }
+}
+
+#[test]
+fn a_large_cluster_is_not_read_whole_for_a_few_applications() {
+    let changed = || Changes::Apps((0..100).map(|number| format!("/{number}")).collect());
+    assert_eq!(changed().few_of(200), None);
+    assert_eq!(changed().few_of(10_000).map(|ids| ids.len()), Some(100));
 }

@@ -158,7 +158,7 @@ impl Cluster {
                 name: entry.name.clone(),
                 labels: entry.labels.clone(),
                 ports: entry.service_ports.clone(),
-                tasks: Vec::new(),
+                ..App::default()
             });
             app.tasks.push(Task {
                 host: agent.host.clone(),

@@ -44,7 +44,7 @@ async fn subscribe(
     cluster: &mut Cluster,
     publish: &mut impl FnMut(Catalog),
 ) -> Result<(), String> {
-    let call = Some(r#"{"type":"SUBSCRIBE"}"#);
+    let call = Some(String::from(r#"{"type":"SUBSCRIBE"}"#));
     let response = client.send(server, "/api/v1", "application/x-protobuf", call);
     let mut stream = successful(response.await?)?;
     let mut decoder = recordio::Decoder::new(ANSWER_BYTES_MAX);

@@ -1,0 +1,61 @@
+//! Reports to `tepui service` which tasks a load balancer has removed. Their kills wait for that.
+
+use crate::catalog::Catalog;
+use crate::source::Confirmations;
+use crate::source::client::{Client, Server, promptly};
+use hyper::StatusCode;
+use serde::Serialize;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// A registration ends after 30 seconds without a report.
+const RENEW: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// The body of `POST /v2/balancers`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Confirmation {
+    name: String,
+    /// All tasks and not only the latest, because a new leader needs them again.
+    removed: Vec<String>,
+}
+
+impl Confirmation {
+    /// `loaded` is the catalog from which the load balancer's present configuration was made.
+    pub fn new(name: &str, loaded: &Catalog) -> Confirmation {
+        let removed = loaded.apps.iter().flat_map(|app| &app.draining);
+        Confirmation {
+            name: name.to_owned(),
+            removed: removed.cloned().collect(),
+        }
+    }
+}
+
+/// Sends the current confirmation at once, after each change, and to renew the registration.
+pub async fn send_all(client: &Client, server: &Server, all: &mut Confirmations) -> Infallible {
+    let mut was_refused = false;
+    loop {
+        let current = all.borrow_and_update().clone();
+        let mut pause = RENEW;
+        if let Some(body) = current.and_then(|current| serde_json::to_string(&current).ok()) {
+            let sent = client.send(server, "/v2/balancers", "application/json", Some(body));
+            match promptly(sent).await.map(|response| response.status) {
+                Ok(status) if status.is_success() => was_refused = false,
+                Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => pause = RETRY,
+                Ok(_) if was_refused => {}
+                // Marathon does not have this path.
+                Ok(status) => {
+                    was_refused = true;
+                    tracing::warn!(
+                        "{server} answers POST /v2/balancers with {status}: it may kill tasks \
+                         before they are removed from HAProxy"
+                    );
+                }
+            }
+        }
+        if let Ok(Err(_closed)) = timeout(pause, all.changed()).await {
+            sleep(pause).await;
+        }
+    }
+}
