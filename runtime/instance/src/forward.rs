@@ -26,8 +26,11 @@ use tokio::time::{Instant, timeout_at};
 /// The largest body of a request.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// How much memory the bodies of all requests may use.
+/// How much memory all large bodies may use, and how much all small ones.
 const BODIES_BYTES_MAX: usize = 256 << 20;
+
+/// Bodies up to this size have a budget of their own, which a few large ones cannot exhaust.
+const SMALL_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -64,6 +67,7 @@ impl<L: Hosted> Instance<L> {
             statuses: self.statuses(),
             via: via.unwrap_or(HeaderValue::from_static("1.1 follower")),
             bodies: bodies(),
+            small_bodies: Bodies::new(SMALL_BYTES_MAX, BODIES_BYTES_MAX),
             refuse,
         };
         let answer = move |request: Request, next: Next| forwarder.clone().answer(request, next);
@@ -78,13 +82,18 @@ struct Forwarder {
     statuses: watch::Receiver<Status>,
     via: HeaderValue,
     bodies: Bodies,
+    small_bodies: Bodies,
     refuse: Refuse,
 }
 
 impl Forwarder {
     async fn answer(self, request: Request, next: Next) -> Response {
         let (head, body) = request.into_parts();
-        let body = match self.bodies.read(body, BODY_TIMEOUT).await {
+        let bodies = match hyper::body::Body::size_hint(&body).upper() {
+            Some(bytes) if bytes <= SMALL_BYTES_MAX as u64 => &self.small_bodies,
+            _ => &self.bodies,
+        };
+        let body = match bodies.read(body, BODY_TIMEOUT).await {
             Ok(body) => body,
             Err(refusal) => {
                 let status = refusal.status();

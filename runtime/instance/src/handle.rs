@@ -48,7 +48,7 @@ pub enum Unavailable {
          something first."
     )]
     Full {
-        /// The size of all keys and values.
+        /// What the stored entries count against the limit.
         bytes: u64,
         /// From this size on, requests that add to the state are rejected.
         limit: u64,

@@ -125,6 +125,20 @@ async fn a_change_waits_for_a_leader_that_can_handle_it() {
 }
 
 #[tokio::test]
+async fn large_bodies_leave_room_for_small_ones() {
+    let kept = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let keep = move |body: Bytes| async move { kept.lock().unwrap().push(body) };
+    let leader = Served::start(Router::new().route("/", any(keep))).await;
+    leader.lead();
+    let large: &str = " ".repeat(BODY_BYTES_MAX).leak();
+    while send(leader.router.clone(), "POST", large).await.status() == 200 {}
+    assert_eq!(
+        send(leader.router.clone(), "POST", "{}").await.status(),
+        200
+    );
+}
+
+#[tokio::test]
 async fn after_a_silent_leader_only_reads_are_sent_again() {
     for (method, status) in [("GET", 200), ("POST", 503)] {
         let received = Arc::new(AtomicU32::new(0));

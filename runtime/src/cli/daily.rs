@@ -89,13 +89,16 @@ impl World for Outside {
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
         let start = request.timeout.unwrap_or(START_TIMEOUT);
         let json = request.body.map(str::as_bytes);
+        // The master passes it on to a scheduler that requires it.
+        let login = std::env::var("TEPUI_HTTP_CREDENTIALS").ok();
         let asking = async {
             let mut failures = Vec::new();
             for address in masters.addresses() {
                 let found = masters.target(address.clone()).find().await;
                 let asked = async {
                     let found = found.map_err(|error| error.to_string())?;
-                    client::follow(&format!("http://{found}{}", request.path), json).await
+                    let url = format!("http://{found}{}", request.path);
+                    client::follow_as(&url, json, login.as_deref()).await
                 };
                 match tokio::time::timeout(start, asked).await {
                     Ok(Ok(answer)) => return Ok(answer),

@@ -123,7 +123,7 @@ async fn live(flags: &Flags, ports: &Ports, folder: &Path, cluster: &mut Cluster
     if let Err(failure) = cluster.start(flags, ports, folder) {
         return failure;
     }
-    match tokio::time::timeout(READY_TIMEOUT, cluster.ready(ports)).await {
+    match tokio::time::timeout(READY_TIMEOUT, cluster.ready(flags, ports, folder)).await {
         Ok(Ok(())) => {}
         Ok(Err(failure)) => return failure,
         Err(_) => {

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
+use tepui_page::encoded;
 use tokio::sync::{Notify, watch};
 
 /// The pause before a file that has not grown is read again.
@@ -166,8 +167,8 @@ async fn round(
         let offset = shown.offset;
         let path = format!(
             "/files/download?offset={offset}&path=/frameworks/{}/executors/{}/runs/latest/{name}",
-            encode(source.framework_id.as_str()),
-            encode(source.task_id.as_str()),
+            encoded(source.framework_id.as_str()),
+            encoded(source.task_id.as_str()),
         );
         let answer = client::get_start(&agent, &path, READ_BYTES).await?;
         // A task that never started has no files.
@@ -202,19 +203,6 @@ pub(super) fn show(name: &str, bytes: &[u8]) -> io::Result<()> {
         }
         _ => io::stderr().lock().write_all(bytes),
     })
-}
-
-/// Encodes an id for a URL. Ids may contain any character except slashes.
-pub(super) fn encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! A small HTTP client, which opens a connection for each request.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{HeaderName, HeaderValue};
@@ -67,7 +69,7 @@ pub async fn status(
     patience: Duration,
 ) -> Result<u16, String> {
     let url = format!("http://{address}{path}");
-    let answer = tokio::time::timeout(patience, follow_from(network, &url, None)).await;
+    let answer = tokio::time::timeout(patience, follow_from(network, &url, None, None)).await;
     let answer = answer.unwrap_or_else(|_| Err(format!("{address} does not answer")));
     Ok(answer?.status().as_u16())
 }
@@ -124,17 +126,30 @@ async fn ask(
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn follow(url: &str, json: Option<&[u8]>) -> Result<Response<Incoming>, String> {
-    follow_from(None, url, json).await
+    follow_from(None, url, json, None).await
+}
+
+/// Like [`follow`], with Basic authentication if there is a `login` of the form `USER:PASSWORD`.
+///
+/// # Errors
+/// If the request fails. The text names the address.
+pub async fn follow_as(
+    url: &str,
+    json: Option<&[u8]>,
+    login: Option<&str>,
+) -> Result<Response<Incoming>, String> {
+    follow_from(None, url, json, login).await
 }
 
 async fn follow_from(
     network: Option<&Path>,
     url: &str,
     json: Option<&[u8]>,
+    login: Option<&str>,
 ) -> Result<Response<Incoming>, String> {
     let mut url = url.to_owned();
     for _ in 0..REDIRECTS_MAX {
-        let response = send_to(network, &url, json).await?;
+        let response = send_to(network, &url, json, login).await?;
         match location(&response).and_then(|location| resolve(&url, location)) {
             Some(next) => url = next,
             None => return Ok(response),
@@ -176,6 +191,7 @@ async fn send_to(
     network: Option<&Path>,
     url: &str,
     json: Option<&[u8]>,
+    login: Option<&str>,
 ) -> Result<Response<Incoming>, String> {
     let (host, path) = split(url);
     let mut request = match json {
@@ -184,6 +200,9 @@ async fn send_to(
     };
     if let Some(user) = json.and(user()) {
         request = request.header(USER, user);
+    }
+    if let Some(login) = login {
+        request = request.header("Authorization", format!("Basic {}", STANDARD.encode(login)));
     }
     let body = Bytes::copy_from_slice(json.unwrap_or_default());
     let request = request

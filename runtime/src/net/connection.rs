@@ -119,7 +119,9 @@ async fn speak<Out: Serialize>(
             batch.push(message);
         }
         for message in batch {
-            encode_frame(&message, &mut bytes)?;
+            // The peer only sees that the connection ends, so the cause must be logged here.
+            let log = |error: &FrameError| tracing::error!(%error, "cannot send a message");
+            encode_frame(&message, &mut bytes).inspect_err(log)?;
         }
         // Once the node has closed the connection, only a time limit can end a write to a peer that
         // does not read.

@@ -1,6 +1,7 @@
 //! The agent's ports.
 
 mod host;
+mod report;
 
 pub use host::Host;
 
@@ -64,7 +65,8 @@ impl Ports<AgentNode> for AgentPorts {
                 peer: peer @ Peer::Outbound(_),
             } => self.masters.close(peer),
             Effect::ToMaster { peer, message } => {
-                self.masters.send(peer, secrets::opened(message));
+                let message = report::fitted(secrets::opened(message));
+                self.masters.send(peer, message);
             }
             Effect::Close { .. }
             | Effect::ToExecutor { .. }

@@ -130,3 +130,40 @@ fn the_scheduler_of_jobs_runs_as_an_application() {
         job["successCount"] == 1
     });
 }
+
+#[test]
+fn a_local_cluster_restarts_with_other_resources_and_runs_its_apps_again() {
+    let (folder, port) = (Folder::new(), free_stretch(3));
+    let service = Api(format!("127.0.0.1:{}", port + 2));
+    let mut tasks = Vec::new();
+    for resources in ["cpus:1;mem:512;disk:512", "cpus:2;mem:256;disk:512"] {
+        let mut command = tepui();
+        command.args([
+            "local",
+            "--masters=1",
+            "--agents=1",
+            "--resources",
+            resources,
+        ]);
+        command.args([
+            format!("--port={port}"),
+            format!("--service_port={}", port + 2),
+        ]);
+        command.arg("--work_dir").arg(folder.path().join("cluster"));
+        let log = folder.path().join("local.log");
+        let mut local = Running::start(command.stdout(Stdio::piped()), &log);
+        let mut lines = BufReader::new(local.child.stdout.take().unwrap()).lines();
+        assert!(lines.next().is_some(), "{}", local.log_text());
+        if tasks.is_empty() {
+            let app = json!({ "id": "web", "cmd": "sleep 600", "cpus": 0.1, "mem": 32 });
+            service.post("/v2/apps", &app).expect(201);
+        }
+        let mut list = service.until("/v2/tasks", "a new task runs", |list| {
+            let task = &list["tasks"][0];
+            task["state"] == "TASK_RUNNING" && !tasks.contains(&task["id"])
+        });
+        tasks.push(list["tasks"][0]["id"].take());
+        local.signal(Signal::SIGTERM);
+        assert_eq!(local.wait(), 0);
+    }
+}

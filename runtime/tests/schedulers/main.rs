@@ -10,5 +10,6 @@ mod discovery;
 mod failover;
 mod jepsen;
 mod marathon;
+mod masters;
 mod pages;
 mod site;

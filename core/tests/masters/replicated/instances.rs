@@ -151,6 +151,21 @@ fn at_the_limits_requests_are_rejected_and_deletions_still_work() {
 }
 
 #[test]
+fn what_other_schedulers_store_lowers_the_limit() {
+    let mut bench = Bench::start(1, 1, |config| config.total_bytes_max = 2_500);
+    bench.add(Config::new("other", "there"));
+    bench.run_until(|bench| bench.instances[1].node.logic().is_some());
+    assert_eq!(bench.ask(1, entries("a", 1, 2_000)), Ok(1));
+    assert_eq!(bench.ask(0, entries("a", 1, 1_000)), Ok(1));
+    // The answer to a barrier follows the answer to a ping.
+    bench.input(0, Input::Barrier { id: 1 });
+    bench.run_until(|bench| bench.instances[0].barriers.contains_key(&1));
+    let (bytes, limit) = (1_131, 2_500 - 2_131);
+    let answer = bench.ask(0, entries("b", 1, 1));
+    assert_eq!(answer, Err(Failure::Full { bytes, limit }));
+}
+
+#[test]
 fn a_step_that_the_registry_rejects_ends_the_term_and_not_the_scheduler() {
     let mut bench = Bench::start(1, 1, |_| {});
     let answer = bench.ask(0, entries(&"k".repeat(KEY_BYTES_MAX), 1, 1));

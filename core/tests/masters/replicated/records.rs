@@ -2,7 +2,10 @@
 
 use tepui_core::ids::{FrameworkId, MasterId};
 use tepui_core::log::Ballot;
-use tepui_core::message::replicated::{Part, Transaction, Value};
+use tepui_core::message::replicated::{
+    ENTRY_BYTES, PART_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, Transaction,
+    VALUE_BYTES_MAX, Value, WRITES_MAX,
+};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::{
     Batch, Operation, Registry, Reject, SchedulerChange, SchedulerReject, Term, snapshot,
@@ -140,4 +143,95 @@ fn the_former_release_reads_a_snapshot_only_while_there_is_no_replicated_schedul
     };
     assert!(reads(&Registry::default()));
     assert!(!reads(&registry()));
+}
+
+/// Stores a transaction of the scheduler `name` in term 1, in parts of this size.
+fn store(
+    registry: &mut Registry,
+    name: &str,
+    writes: Vec<(String, Option<Value>)>,
+    part_bytes: usize,
+) -> Result<(), Reject> {
+    let bytes = wire::encode(&Transaction { writes });
+    let mut pieces = bytes.chunks(part_bytes).peekable();
+    while let Some(piece) = pieces.next() {
+        let change = SchedulerChange::Write(Part {
+            term: 1,
+            number: registry.schedulers()[name].stored() + 1,
+            bytes: piece.into(),
+            is_last: pieces.peek().is_none(),
+        });
+        let name = name.into();
+        Operation::ChangeScheduler { name, change }.apply(registry)?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "it needs 1 GiB of memory: run it with --ignored"]
+fn all_schedulers_share_one_budget_and_a_full_store_can_be_emptied() {
+    let mut registry = registry();
+    let mut other = elect(1, "f2");
+    if let Operation::ChangeScheduler { name, .. } = &mut other {
+        *name = "other".into();
+    }
+    other.apply(&mut registry).unwrap();
+    let value = Value(vec![0; VALUE_BYTES_MAX - 2 - ENTRY_BYTES as usize].into());
+    let mut fill = |name: &str| {
+        let write = |key: u32| vec![(key.to_string(), Some(value.clone()))];
+        let why = (10..).find_map(|key| store(&mut registry, name, write(key), usize::MAX).err());
+        assert!(matches!(
+            why,
+            Some(Reject::Scheduler(SchedulerReject::Full { .. }))
+        ));
+        registry.schedulers()[name].bytes()
+    };
+    assert_eq!(fill("table"), STATE_BYTES_MAX);
+    assert_eq!(fill("other"), TOTAL_BYTES_MAX - STATE_BYTES_MAX);
+
+    let large = vec![("10".into(), Some(value))];
+    assert!(store(&mut registry, "table", large, PART_BYTES_MAX).is_err());
+    let deletions = (10..200_000).map(|key| (key.to_string(), None));
+    let deletions: std::collections::BTreeMap<_, _> = deletions.collect();
+    let deletions = deletions.into_iter().collect();
+    store(&mut registry, "other", deletions, PART_BYTES_MAX).unwrap();
+    assert_eq!(registry.schedulers()["other"].bytes(), 0);
+}
+
+#[test]
+fn a_transaction_with_too_many_writes_is_not_decoded() {
+    let writes = vec![(String::new(), None); WRITES_MAX as usize + 1];
+    let why = store(&mut registry(), "table", writes, PART_BYTES_MAX).unwrap_err();
+    assert!(why.to_string().contains("1048577 writes"), "{why}");
+}
+
+#[test]
+fn a_transaction_with_a_field_of_a_later_release_is_rejected() {
+    #[derive(serde::Serialize)]
+    struct Later {
+        writes: Vec<u8>,
+        field: u8,
+    }
+    for (field, is_accepted) in [(0, true), (1, false)] {
+        let writes = Vec::new();
+        let write = change(SchedulerChange::Write(Part {
+            term: 1,
+            number: 1,
+            bytes: wire::encode(&Later { writes, field }).into(),
+            is_last: true,
+        }));
+        assert_eq!(write.apply(&mut registry()).is_ok(), is_accepted);
+    }
+}
+
+#[test]
+fn a_record_is_removed_only_in_the_term_that_the_operator_saw() {
+    let mut registry = registry();
+    elect(2, "f1").apply(&mut registry).unwrap();
+    let remove = |term| change(SchedulerChange::Remove(term));
+    let (term, current) = (1, 2);
+    let why = rejected(&mut registry, &remove(1));
+    assert_eq!(why, SchedulerReject::Term { term, current });
+    remove(2).apply(&mut registry).unwrap();
+    assert!(registry.schedulers().is_empty());
 }

@@ -1,11 +1,11 @@
 //! Finds the task that the user means, and its container.
 
 use super::super::leader_page;
-use super::super::output::encode;
 use crate::net::find::Masters;
 use serde::Deserialize;
 use tepui_core::ids::AgentId;
 use tepui_mesos::v1::ContainerId;
+use tepui_page::encoded;
 
 /// How many tasks are listed when several fit.
 const LISTED_MAX: usize = 10;
@@ -97,9 +97,9 @@ pub(super) async fn find(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<Target, String> {
-    let framework = framework.map(|id| format!("&framework_id={}", encode(id)));
+    let framework = framework.map(|id| format!("&framework_id={}", encoded(id)));
     let framework = framework.unwrap_or_default();
-    let exact = format!("/tasks?limit=-1&task_id={}{framework}", encode(wanted));
+    let exact = format!("/tasks?limit=-1&task_id={}{framework}", encoded(wanted));
     let mut tasks = ask(masters, &exact).await?;
     if tasks.is_empty() {
         // The list of all tasks may be long, so it is requested only if it is needed.

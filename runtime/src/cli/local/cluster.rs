@@ -27,6 +27,10 @@ const LIFE_LEAST: Duration = Duration::from_secs(5);
 /// in a row.
 const DEATHS_MAX: u32 = 3;
 
+/// Makes an agent report the end of its former tasks, leave the cluster, and exit. An agent with
+/// records of tasks rejects other resources.
+const CLEAN_UP: &str = "--recover=cleanup";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Group {
     Masters,
@@ -46,6 +50,10 @@ struct Node {
 }
 
 impl Node {
+    fn cleans_up(&self) -> bool {
+        self.arguments.last().is_some_and(|last| last == CLEAN_UP)
+    }
+
     async fn kill(&mut self) {
         report(format_args!("{} does not end; killed", self.name));
         // An error means that the process has ended already.
@@ -111,24 +119,22 @@ impl Cluster {
             self.spawn(flags, ports, folder, name, &arguments)?;
         }
         for (n, port) in ports.agents.iter().enumerate() {
-            let arguments = [
+            let name = format!("agent-{}", n + 1);
+            let mut arguments = vec![
                 String::from("agent"),
                 format!("--master={masters}"),
                 format!("--port={port}"),
-                format!("--resources={}", flags.resources(n as u16)),
-                String::from("--kill_on_exit"),
-                // The user who runs a cluster for a try may run anything on this host anyway.
-                String::from("--task_users=root"),
-                String::from("--host_path_volumes=/"),
-                // If an agent ends and is not started again, its tasks must end soon too.
-                String::from("--recovery_timeout=30secs"),
             ];
-            let name = format!("agent-{}", n + 1);
+            arguments.extend(agent_flags(folder, &name, &flags.resources(n as u16)));
             self.spawn(flags, ports, folder, name, &arguments)?;
         }
         for api in &ports.apis {
             let command = api.kind.command;
             let mut arguments = vec![String::from(command), format!("--master={masters}")];
+            if api.kind != CRON && std::env::var_os("TEPUI_MESOS_ROLE").is_none() {
+                // Persistent volumes need a role.
+                arguments.push(String::from("--mesos_role=services"));
+            }
             let cron = ports.apis.iter().find(|other| other.kind == CRON);
             if let Some(cron) = cron.filter(|_| api.kind != CRON) {
                 arguments.push(format!("--cron={}:{}", self.host, cron.port));
@@ -203,17 +209,33 @@ impl Cluster {
 
     /// Returns once tasks can be launched: there is a leader, every agent is registered, and the
     /// schedulers lead.
-    pub(super) async fn ready(&mut self, ports: &Ports) -> Result<(), Failure> {
+    pub(super) async fn ready(
+        &mut self,
+        flags: &Flags,
+        ports: &Ports,
+        folder: &Path,
+    ) -> Result<(), Failure> {
         loop {
             if let Some(node) = self.ended_node() {
+                if node.cleans_up() {
+                    let (name, mut arguments) = (node.name.clone(), node.arguments.clone());
+                    arguments.pop();
+                    self.nodes.retain(|node| node.name != name);
+                    self.spawn(flags, ports, folder, name, &arguments)?;
+                    continue;
+                }
                 return Err(Failure::run(format!(
                     "{} ended: {}",
                     node.name,
                     folder::why_ended(&node.log)
                 )));
             }
-            if self.answers(ports).await {
-                return Ok(());
+            if !self.nodes.iter().any(Node::cleans_up) && self.answers(ports).await {
+                let mut agents = 0..flags.agents;
+                return agents.try_for_each(|n| {
+                    let name = format!("agent-{}", n + 1);
+                    folder::note_resources(folder, &name, &flags.resources(n))
+                });
             }
             tokio::time::sleep(READY_PAUSE).await;
         }
@@ -323,4 +345,24 @@ impl Cluster {
             node.kill().await;
         }
     }
+}
+
+/// The last flags of the agent `name`.
+fn agent_flags(folder: &Path, name: &str, resources: &str) -> Vec<String> {
+    let mut arguments = vec![
+        format!("--resources={resources}"),
+        String::from("--kill_on_exit"),
+        // The user who runs a cluster for a try may run anything on this host anyway.
+        String::from("--task_users=root"),
+        String::from("--host_path_volumes=/"),
+        // If an agent ends and is not started again, its tasks must end soon too.
+        String::from("--recovery_timeout=30secs"),
+    ];
+    if folder::has_other_resources(folder, name, resources) {
+        report(format_args!(
+            "{name} has other resources now: it becomes a new agent"
+        ));
+        arguments.push(String::from(CLEAN_UP));
+    }
+    arguments
 }

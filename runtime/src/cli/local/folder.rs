@@ -43,6 +43,19 @@ pub(super) fn prepare(folder: &Path, masters: u16) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether the agent `name` had other resources when the cluster was last ready.
+pub(super) fn has_other_resources(folder: &Path, name: &str, resources: &str) -> bool {
+    let former = fs::read_to_string(folder.join(format!("{name}.resources")));
+    former.is_ok_and(|former| former != resources)
+}
+
+/// Stores the resources with which the agent `name` has registered.
+pub(super) fn note_resources(folder: &Path, name: &str, resources: &str) -> Result<(), Failure> {
+    let path = folder.join(format!("{name}.resources"));
+    let failed = |error| Failure::run(format!("cannot write {}: {error}", path.display()));
+    fs::write(&path, resources).map_err(failed)
+}
+
 /// Explains why a node has ended: the end of its log, and whether the disk is full. The node itself
 /// could not log the latter, because its log is on the same disk.
 pub(super) fn why_ended(log: &Path) -> String {

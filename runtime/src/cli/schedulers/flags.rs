@@ -12,9 +12,6 @@ use tepui_core::model::FrameworkInfo;
 use tepui_instance::Credentials;
 use tepui_mesos::convert::framework;
 
-/// The label of a framework that names the REST API at its `webui_url`.
-const API_LABEL: &str = "tepui.api";
-
 /// What distinguishes the two schedulers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
@@ -171,7 +168,6 @@ impl InstanceFlags {
             "hostname": self.host(),
             "webui_url": format!("http://{address}"),
             "capabilities": capabilities.map(|name| json!({ "type": name })),
-            "labels": { "labels": [{ "key": API_LABEL, "value": kind.api }] },
         });
         let invalid = |why: String| {
             Failure::usage(format!(

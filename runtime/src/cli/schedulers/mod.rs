@@ -62,7 +62,8 @@ fn run<L: Hosted>(
     let listener = api::listen(flags, kind)?;
     let address = flags.advertised(listener.local_addr().map_err(failed)?.port());
     let info = flags.framework(kind, &address)?;
-    // With the command in the name, the two schedulers never read each other's entries.
+    // With the command in the name, the two schedulers never read each other's entries. Pages find
+    // them by this name too.
     let node = Config::new(&format!("{}/{}", kind.command, info.name), &address);
     node.validate()
         .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;

@@ -26,6 +26,7 @@ const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Result<String, String> {
     let requests = match act {
         Act::Rescind { offers } => rescind(master, offers)?,
+        Act::ForgetScheduler { name } => vec![remove_scheduler(master, name).await?],
         Act::Quota { role, .. } => {
             let mut requests = requests(act)?;
             keep_others(master, role, &mut requests).await;
@@ -49,6 +50,16 @@ pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Resul
     audit::record(&master.mirror, caller, &outcome);
     master.mirror.catch_up().await;
     Ok(outcome)
+}
+
+async fn remove_scheduler(master: &MasterHttp, name: &str) -> Result<Request, String> {
+    let name = name.to_owned();
+    let request = master.node.inspect(move |node| {
+        let term = node.registry().schedulers().get(&name)?.term().number;
+        Some(Request::RemoveScheduler { name, term })
+    });
+    let missing = || String::from("This scheduler is forgotten already.");
+    request.await.flatten().ok_or_else(missing)
 }
 
 /// Pages know four resources. Guarantees and limits of others stay, unless the quota is removed.

@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use tepui_page::time::Moment;
-use tepui_page::{Entry, Part, Place, Text};
+use tepui_page::{Entry, Part, Place, Text, encoded};
 use tokio::sync::Semaphore;
 
 /// How many agents are asked at the same time.
@@ -152,29 +152,5 @@ pub async fn download(mirror: &Mirror, place: &Place) -> Response {
             }
             response
         }
-    }
-}
-
-/// A text as a value in a query.
-fn encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'/' | b'-' | b'_' | b'.' => {
-                encoded.push(char::from(byte));
-            }
-            _ => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_cannot_add_parameters() {
-        assert_eq!(encoded("/a b&offset=1%"), "/a%20b%26offset%3D1%25");
     }
 }

@@ -18,8 +18,9 @@ use tepui_core::model::MasterInfo;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The headers that the leader needs.
-const KEPT: [HeaderName; 4] = [
+const KEPT: [HeaderName; 5] = [
     header::ACCEPT,
+    header::AUTHORIZATION,
     header::CONTENT_TYPE,
     header::RANGE,
     client::USER,

@@ -269,7 +269,7 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
             Need::Calls(calls) => {
                 // A slow scheduler must not hold up changes of the cluster.
                 drop(turn.take());
-                replies.extend(schedulers::call(&master.mirror, &asked.caller, calls).await);
+                replies.extend(schedulers::call(&master.mirror, asked, calls).await);
                 Given::Replies(replies.clone())
             }
             Need::Why(question) => Given::Why(questions::why(master, &question).await),

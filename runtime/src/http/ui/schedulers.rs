@@ -1,21 +1,26 @@
 //! Sends the requests of pages to the REST APIs of `tepui service` and `tepui cron`.
 //!
-//! Any framework can name any address. So redirects are not followed, no header of the client is
-//! passed on, and the time, the size and the number of answers are bounded.
+//! A scheduler can name any address. So redirects are not followed, and the time, the size and the
+//! number of answers are bounded.
+//!
+//! Masters have no accounts. If they had a scheduler's password, all their clients could use it. So
+//! a scheduler that requires one receives the client's own `Authorization`, and no other header.
 
-use super::{Mirror, audit};
+use super::{Asked, Mirror, audit};
 use crate::http::client;
 use axum::body::Bytes;
-use axum::http::{Request, header};
+use axum::http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
-use tepui_page::rights::Caller;
 use tepui_page::schedulers::{Call, Calls, Reply};
 use tokio::sync::Semaphore;
 
 /// How long all calls of one need may take. A page has up to three needs, and a master that has
 /// passed the request on waits for 30 s.
 const TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The same for calls that a page can do without. The overview matters most when something is down.
+const TIMEOUT_OPTIONAL: Duration = Duration::from_secs(1);
 
 /// The longest answer.
 const BYTES_MAX: usize = 8 << 20;
@@ -26,14 +31,20 @@ const REQUESTS_MAX: usize = 16;
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
 /// Sends one call after another, and adds those that changed something to the timeline.
-pub async fn call(mirror: &Mirror, caller: &Caller, calls: Calls) -> Vec<Result<Reply, String>> {
-    let (mirror, caller, count) = (mirror.clone(), caller.clone(), calls.calls.len());
+pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
+    let (mirror, caller, count) = (mirror.clone(), asked.caller.clone(), calls.calls.len());
+    let login = asked.head.headers.get(header::AUTHORIZATION).cloned();
     // It goes on if the client leaves, so that the timeline does not miss a change.
     let calling = tokio::spawn(async move {
-        let end = tokio::time::Instant::now() + TIMEOUT;
+        let timeout = match calls.is_optional {
+            true => TIMEOUT_OPTIONAL,
+            false => TIMEOUT,
+        };
+        let end = tokio::time::Instant::now() + timeout;
         let mut replies = Vec::new();
         for call in &calls.calls {
-            let reply = tokio::time::timeout_at(end, send(&calls.address, call)).await;
+            let reply =
+                tokio::time::timeout_at(end, exchange(&calls.address, call, login.as_ref())).await;
             let reply = reply.unwrap_or_else(|_| Err(format!("{} is silent", calls.address)));
             let succeeded = matches!(
                 reply,
@@ -53,9 +64,25 @@ pub async fn call(mirror: &Mirror, caller: &Caller, calls: Calls) -> Vec<Result<
     calling.await.unwrap_or_else(ended)
 }
 
-async fn send(address: &str, call: &Call) -> Result<Reply, String> {
+/// `login` is sent only on request: it may be meant for a proxy in front of the masters.
+async fn exchange(
+    address: &str,
+    call: &Call,
+    login: Option<&HeaderValue>,
+) -> Result<Reply, String> {
+    match send(address, call, None).await? {
+        Reply { status: 401, .. } if login.is_some() => send(address, call, login).await,
+        reply => Ok(reply),
+    }
+}
+
+async fn send(address: &str, call: &Call, login: Option<&HeaderValue>) -> Result<Reply, String> {
     let _turn = REQUESTS.acquire().await;
-    let request = Request::builder()
+    let mut request = Request::builder();
+    if let Some(login) = login {
+        request = request.header(header::AUTHORIZATION, login);
+    }
+    let request = request
         .method(call.method)
         .uri(&call.path)
         .header(header::HOST, address)

@@ -3,7 +3,7 @@
 
 use super::changes::Changed;
 use crate::http::masters::Masters;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, TaskId};
 use tepui_core::master::MasterNode;
@@ -45,6 +45,8 @@ pub struct Settings {
     pub frameworks: BTreeSet<FrameworkId>,
     /// Those that ended, as far as they are kept.
     pub ended: BTreeSet<FrameworkId>,
+    /// The names of replicated schedulers, by their frameworks.
+    pub schedulers: BTreeMap<FrameworkId, String>,
 }
 
 /// An agent, as far as it is known.
@@ -67,8 +69,8 @@ pub enum AgentFact {
 /// A framework, as far as it is known.
 #[derive(Debug)]
 pub enum FrameworkFact {
-    /// It has not ended.
-    Known(Box<FrameworkPart>, Option<Box<OfferMemory>>),
+    /// It has not ended. The text is its name as a replicated scheduler.
+    Known(Box<FrameworkPart>, Option<Box<OfferMemory>>, Option<String>),
     /// It has ended.
     Ended(Arc<FrameworkInfo>),
 }
@@ -99,8 +101,15 @@ impl Settings {
                 .map(|(id, _)| id.clone())
                 .collect(),
             ended: leading.ended_frameworks().cloned().collect(),
+            schedulers: schedulers(node),
         })
     }
+}
+
+fn schedulers(node: &MasterNode) -> BTreeMap<FrameworkId, String> {
+    let records = node.registry().schedulers().iter();
+    let named = records.map(|(name, record)| (record.term().framework_id.clone(), name.clone()));
+    named.collect()
 }
 
 /// How far each master has read the log, as far as this one has learned.
@@ -136,7 +145,7 @@ impl Facts {
         let mut facts = Facts::default();
         while facts.agents.len() + facts.frameworks.len() + facts.tasks.len() < READ_MAX {
             if let Some(id) = changed.frameworks.pop_first() {
-                facts.frameworks.extend(framework(leading, &id));
+                facts.frameworks.extend(framework(node, leading, &id));
             } else if let Some((framework_id, task_id)) = changed.tasks.pop_first() {
                 let known = leading.known_task(&framework_id, &task_id);
                 facts.tasks.push((framework_id, task_id, known));
@@ -150,11 +159,15 @@ impl Facts {
     }
 }
 
-fn framework(leading: &Leading, id: &FrameworkId) -> Option<FrameworkFact> {
+fn framework(node: &MasterNode, leading: &Leading, id: &FrameworkId) -> Option<FrameworkFact> {
     match leading.known_framework(id) {
         Some(part) => {
             let offers = leading.offer_memory(id).cloned().map(Box::new);
-            Some(FrameworkFact::Known(Box::new(part), offers))
+            Some(FrameworkFact::Known(
+                Box::new(part),
+                offers,
+                schedulers(node).remove(id),
+            ))
         }
         None => leading.framework_info(id).map(FrameworkFact::Ended),
     }

@@ -194,7 +194,12 @@ impl Keeper {
             }
         }
         for part in &snapshot.frameworks {
-            cluster.put_framework(copy::framework(part, texts));
+            let stored = part
+                .info
+                .id
+                .as_ref()
+                .and_then(|id| settings.schedulers.get(id));
+            cluster.put_framework(copy::framework(part, stored.map(String::as_str), texts));
             let id = part.info.id.as_ref().map_or("", |id| id.as_str());
             for task in &part.tasks_ended {
                 let task = copy::task(id, &KnownTask::from(task), texts);
@@ -351,8 +356,8 @@ impl Keeper {
 
     fn put_framework(&mut self, framework: FrameworkFact, cluster: &mut Cluster) {
         match framework {
-            FrameworkFact::Known(part, offers) => {
-                let framework = copy::framework(&part, &mut self.texts);
+            FrameworkFact::Known(part, offers, stored) => {
+                let framework = copy::framework(&part, stored.as_deref(), &mut self.texts);
                 let offers = offers.map(|offers| copy::offers(&offers, cluster, &mut self.texts));
                 let framework = model::Framework {
                     offers: offers.unwrap_or_default(),
@@ -445,7 +450,9 @@ impl Keeper {
             maintenance,
             roles,
             forgotten,
+            schedulers,
         } = settled;
+        cluster.schedulers = schedulers;
         self.disks.describe(&mut masters);
         self.update.agents += self.usage.update(cluster);
         let is_new = cluster.masters != masters || cluster.maintenance != maintenance;
@@ -470,6 +477,7 @@ struct Settled {
     roles: Vec<model::Role>,
     /// Ended frameworks that the leader no longer keeps.
     forgotten: Vec<Arc<str>>,
+    schedulers: Vec<String>,
 }
 
 impl Settled {
@@ -483,6 +491,7 @@ impl Settled {
             maintenance: copy::maintenance(settings, cluster),
             roles: roles(cluster, &settings.operator),
             forgotten: forgotten.map(|framework| framework.id.clone()).collect(),
+            schedulers: settings.schedulers.values().cloned().collect(),
         }
     }
 }

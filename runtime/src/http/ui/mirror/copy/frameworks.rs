@@ -13,8 +13,8 @@ use tepui_page::model::{
 use tepui_page::schedulers::Api;
 use tepui_page::time::{Moment, SECOND, span};
 
-/// A framework, without its offers.
-pub fn framework(part: &FrameworkPart, texts: &mut Texts) -> Framework {
+/// A framework, without its offers. `stored` is its name as a replicated scheduler, if it is one.
+pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) -> Framework {
     let (state, since) = match part.disconnected_at {
         _ if part.recovered => (FrameworkState::Recovered, part.registered_at),
         Some(at) if !part.connected => (FrameworkState::Away, at),
@@ -27,6 +27,7 @@ pub fn framework(part: &FrameworkPart, texts: &mut Texts) -> Framework {
         .map(|role| texts.share(role.as_str()));
     let suppressed = suppressed.collect();
     Framework {
+        api: stored.and_then(|stored| Api::of_stored(stored, &part.info.name)),
         suppressed,
         state,
         since: moment(since),
@@ -102,7 +103,7 @@ fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
         hostname: texts.share(short(&info.hostname)),
         webui_url: texts.share(short(info.webui_url.as_deref().unwrap_or_default())),
         asks_for: texts.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
-        api: label(info, Api::LABEL).and_then(|name| Api::named(&name)),
+        api: None,
         roles,
         suppressed: Arc::default(),
         capabilities,
