@@ -17,7 +17,8 @@
 //! 8. Zones: due times follow the bundled zone rules, not the host's.
 //!
 //! They rest on one rule: a due time is spent, its run is opened, and each launch is recorded in
-//! the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4.
+//! the job's stored state before the launch is sent. [`OnLost::Retry`] gives up 3 and 4. A
+//! teardown of the framework gives up 4 for tasks on agents that are cut off at that time.
 //!
 //! # Map
 //! - `api`: definitions, requests, and what can be read.

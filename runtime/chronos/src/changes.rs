@@ -81,6 +81,15 @@ fn parse(body: &[u8]) -> Result<Value, String> {
     serde_json::from_slice(body).map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 
+/// For [`aside`]: a short body takes long to read if its constraints have patterns.
+fn effort(body: &[u8]) -> usize {
+    const SEARCHED_MAX: usize = 1 << 20;
+    match body.len() > SEARCHED_MAX || body.windows(4).any(|word| word == b"LIKE") {
+        true => usize::MAX,
+        false => body.len(),
+    }
+}
+
 fn task_id(text: &str) -> Result<TaskId, String> {
     TaskId::new(text).map_err(|error| format!("the task id is invalid: {error}"))
 }
@@ -99,7 +108,7 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
 
 async fn post(api: &Api, needs_parents: bool, body: Bytes) -> Result<Request, Refusal> {
     let settings = Arc::clone(&api.settings);
-    let bytes = body.len();
+    let bytes = effort(&body);
     let read = move || Ok(read::post(&parse(&body)?, &settings.defaults, now())?);
     let post: Post = aside(bytes, read).await?;
     let name = &post.job.name;
@@ -116,7 +125,7 @@ async fn post(api: &Api, needs_parents: bool, body: Bytes) -> Result<Request, Re
 
 async fn post_many(api: &Api, body: Bytes) -> Result<Request, Refusal> {
     let settings = Arc::clone(&api.settings);
-    aside(body.len(), move || {
+    aside(effort(&body), move || {
         let list = parse(&body)?;
         let list = list.as_array().filter(|list| list.len() <= POSTS_MAX);
         let list = list.ok_or(format!(

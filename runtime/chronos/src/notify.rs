@@ -207,7 +207,7 @@ impl Note<'_> {
 }
 
 fn failure(record: &Record) -> String {
-    let run = format!("The run of {} has no retries left", format_utc(record.due));
+    let run = format!("The run of {} is not tried again", format_utc(record.due));
     let last = record.attempts.last();
     match last.and_then(|last| Some((last, last.end.as_ref()?))) {
         Some((last, end)) => {

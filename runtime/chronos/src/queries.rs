@@ -9,6 +9,7 @@ use crate::{Api, changes};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::time::{Now, Wall};
 use tepui_instance::Parameters;
@@ -43,7 +44,10 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
             .await?
         }
         Query::Dot => graph::dot(all(api).await?),
-        Query::Csv => graph::csv(all(api).await?),
+        Query::Csv => graph::csv(
+            all(api).await?,
+            asked.get("tepui").is_some_and(|on| on == "true"),
+        ),
         Query::Metrics => {
             let read = |jobs: &Jobs, _| (jobs.metrics(), jobs.jobs().cloned().collect::<Vec<_>>());
             let (totals, jobs) = api.instance.read(read).await?;
@@ -106,18 +110,28 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let part = asked.get("name").unwrap_or_default().to_owned();
     let last = asked.get("status").unwrap_or_default().to_owned();
     let read = move |jobs: &Jobs, now: Now| {
-        let is_chosen = |one: &&Arc<JobStatus>| {
-            let has_status = last.is_empty() || status::last_result(one) == last;
-            has_status && one.job().name.as_str().contains(&part)
-        };
-        let chosen: Vec<_> = jobs.jobs().filter(is_chosen).collect();
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut chosen = Vec::new();
+        let is_named = |one: &&Arc<JobStatus>| one.job().name.as_str().contains(&part);
+        for one in jobs.jobs().filter(is_named) {
+            let outcome = status::last_outcome(one);
+            *counts.entry(outcome).or_default() += 1;
+            if last.is_empty() || last.split(',').take(4).any(|word| word == outcome) {
+                chosen.push(one);
+            }
+        }
         let page = chosen.iter().skip(offset).take(limit);
         let page = page.map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
-        (now.wall, chosen.len(), page.collect::<Vec<_>>())
+        (
+            now.wall,
+            chosen.len(),
+            json!(counts),
+            page.collect::<Vec<_>>(),
+        )
     };
-    let (now, total, page) = api.instance.read(read).await?;
+    let (now, total, counts, page) = api.instance.read(read).await?;
     let open = format!(
-        "{{\"now\":\"{}\",\"total\":{total},\"jobs\":[",
+        "{{\"now\":\"{}\",\"total\":{total},\"counts\":{counts},\"jobs\":[",
         format_utc(now)
     );
     Ok(list::json(&open, page, "]}", |(one, waiting)| {

@@ -131,6 +131,7 @@ async fn an_invalid_job_is_rejected_with_the_reason_and_changes_nothing() {
         ("scheduleTimeZone", json!("Mars/Base"), "time zone"),
         ("parents", json!(["a"]), "only one of"),
         ("catchUp", json!("some"), "one of none, one, all"),
+        ("constraints", json!(vec![[""; 2]; 65]), "at most 64"),
         (
             "constraints",
             json!([["a", "IS NOT", "b"]]),
@@ -272,4 +273,11 @@ async fn long_lists_are_complete_and_can_be_searched() {
         let found = client.get(&format!("jobs/search?{query}")).await;
         assert_eq!(found.as_array().unwrap().len(), count, "{query}");
     }
+}
+
+#[test]
+fn a_job_without_a_schedule_must_have_a_known_zone() {
+    let job = |zone: &str| json!({ "name": "a", "command": "true", "scheduleTimeZone": zone });
+    assert_eq!(check(&job("Asia/Tokyo")), Ok(()));
+    assert!(check(&job("Mars/Base")).unwrap_err().contains("time zone"));
 }

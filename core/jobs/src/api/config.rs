@@ -14,6 +14,9 @@ pub struct Config {
     /// How many results are kept for all jobs together. With many jobs, each keeps its share of
     /// these, but at least 3.
     pub history_total: usize,
+    /// While the results of all jobs take more of the masters' store than this, a job that gets a
+    /// new result keeps only that one. Results cannot be rejected as requests can.
+    pub history_bytes_max: u64,
     /// How many open runs one job may have: concurrent ones, and manual ones that wait.
     pub open_runs_max: usize,
     /// How many jobs may exist.
@@ -27,6 +30,7 @@ impl Default for Config {
             disable_after_failures: 0,
             history: 100,
             history_total: 300_000,
+            history_bytes_max: 128 << 20,
             open_runs_max: 100,
             jobs_max: 250_000,
         }
@@ -34,8 +38,11 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How many results each of so many jobs keeps.
-    pub(crate) fn history_of_each(&self, jobs: usize) -> usize {
+    /// How many results each of so many jobs keeps, if all results have `bytes` now.
+    pub(crate) fn history_of_each(&self, jobs: usize, bytes: u64) -> usize {
+        if bytes > self.history_bytes_max {
+            return 1;
+        }
         let share = (self.history_total / jobs.max(1)).max(3);
         self.history.clamp(1, share)
     }

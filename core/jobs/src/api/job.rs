@@ -18,7 +18,6 @@ use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Opera
 /// A name of this length leaves room for the other parts of a task's id.
 const NAME_BYTES_MAX: usize = 160;
 const PARENTS_MAX: usize = 1_000;
-const CONSTRAINTS_MAX: usize = 64;
 const DEFINITION_BYTES_MAX: usize = 512 * 1024;
 /// Linux rejects longer arguments and variables.
 const ARGUMENT_BYTES_MAX: usize = 127 * 1024;
@@ -76,6 +75,16 @@ impl fmt::Display for JobName {
     }
 }
 
+/// Names for a message. Of a long list, only the first ones are shown.
+pub(super) fn listed(names: &[JobName], separator: &str) -> String {
+    const SHOWN_MAX: usize = 12;
+    let shown: Vec<&str> = names.iter().take(SHOWN_MAX).map(JobName::as_str).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(separator),
+        more => format!("{} and {more} more", shown.join(separator)),
+    }
+}
+
 /// What starts a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
@@ -104,6 +113,10 @@ impl Trigger {
             Trigger::Schedule(_) | Trigger::Manual => None,
         };
         parents.into_iter().flatten()
+    }
+
+    pub(crate) fn has_parent(&self, name: &JobName) -> bool {
+        matches!(self, Trigger::Parents(parents) if parents.contains(name))
     }
 }
 
@@ -216,6 +229,9 @@ pub struct Job {
 }
 
 impl Job {
+    /// How many constraints a job may have.
+    pub const CONSTRAINTS_MAX: usize = 64;
+
     /// A job with Chronos' defaults.
     #[must_use]
     pub fn new(name: JobName, trigger: Trigger, command: &str) -> Job {
@@ -257,7 +273,9 @@ impl Job {
         }
     }
 
-    /// Checks everything that does not depend on other jobs.
+    /// Checks everything that does not depend on other jobs, except for the patterns of
+    /// constraints. They take too long to compile in the scheduler's loop, so create them with
+    /// [`Constraint::parse`]. No agent satisfies an invalid pattern.
     ///
     /// # Errors
     /// [`Error::Invalid`], with the first problem found.
@@ -282,10 +300,11 @@ impl Job {
         if wire::encoded_len(self) > DEFINITION_BYTES_MAX {
             return Some(("size", format!("at most {DEFINITION_BYTES_MAX} bytes")));
         }
-        if self.constraints.len() > CONSTRAINTS_MAX {
-            return Some(("list of constraints", format!("at most {CONSTRAINTS_MAX}")));
+        if self.constraints.len() > Job::CONSTRAINTS_MAX {
+            let why = format!("at most {}", Job::CONSTRAINTS_MAX);
+            return Some(("list of constraints", why));
         }
-        let mut constraints = self.constraints.iter();
+        let mut constraints = self.constraints.iter().filter(|one| !is_pattern(one));
         if let Some(error) = constraints.find_map(|one| one.validate().err()) {
             return Some(("constraint", error.to_string()));
         }
@@ -366,6 +385,10 @@ impl Job {
         let counts = |one: &Constraint| matches!(one.operator, Unique | Cluster | GroupBy | MaxPer);
         self.constraints.iter().any(counts)
     }
+}
+
+pub(crate) fn is_pattern(constraint: &Constraint) -> bool {
+    matches!(constraint.operator, Operator::Like | Operator::Unlike)
 }
 
 /// The name of a field, and why it is invalid.

@@ -1,6 +1,6 @@
 //! Requests, their answers, and events.
 
-use super::job::{Job, JobName};
+use super::job::{Job, JobName, listed};
 use super::run::{Attempt, Record};
 use super::status::Counters;
 use alloc::string::String;
@@ -110,8 +110,11 @@ pub enum Error {
     UnknownJob(JobName),
     #[error("the parent '{parent}' of job '{name}' does not exist: create it first")]
     UnknownParent { name: JobName, parent: JobName },
-    #[error("job '{0}' would be its own ancestor: remove one of the parents in the cycle")]
-    Cycle(JobName),
+    #[error(
+        "a job would be its own ancestor ({}): remove one of the parents in the cycle",
+        listed(.0, " -> ")
+    )]
+    Cycle(Vec<JobName>),
     #[error("job '{0}' is in the request twice: send each job once")]
     Duplicate(JobName),
     #[error(

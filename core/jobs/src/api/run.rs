@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
-use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::time::Wall;
 use tepui_workload::Agent;
 
@@ -63,6 +63,8 @@ pub struct Run {
     pub(crate) reported: Option<i32>,
     /// Whether the current task's agent enforces a time limit, and which.
     pub(crate) agent_limit: Option<Duration>,
+    /// The framework that has launched the current task.
+    pub(crate) framework_id: Option<FrameworkId>,
     /// Whether the current task's agent has reported on it.
     pub(crate) reached_agent: bool,
     /// The current task's agent, if the job's constraints count its runs on each agent.

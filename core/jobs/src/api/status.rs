@@ -1,6 +1,6 @@
 //! What can be read about one job.
 
-use super::job::{Job, JobName};
+use super::job::{Job, JobName, listed};
 use super::run::{Outcome, Phase, Record, Round, Run};
 use crate::schedule::{Calendar, Cursor, format_utc};
 use alloc::collections::{BTreeMap, VecDeque};
@@ -294,8 +294,8 @@ pub enum Waiting {
     Master,
     /// No offer fits. The text has the details.
     Offer(String),
-    /// A run waits for its next attempt until this time.
-    Retry(Wall),
+    /// A run waits for its next attempt until `at`. `failure` describes the end of the last one.
+    Retry { at: Wall, failure: Option<String> },
     /// The run or due time of this time waits for an earlier run to end.
     EarlierRun(Wall),
     /// The agent prepares the task, for example by pulling its image.
@@ -314,12 +314,15 @@ impl fmt::Display for Waiting {
             Waiting::Request => f.write_str("the job runs only on request"),
             Waiting::DueTime(at) => write!(f, "the next run is due at {}", format_utc(*at)),
             Waiting::Parents(parents) => {
-                let names: Vec<&str> = parents.iter().map(JobName::as_str).collect();
-                write!(f, "waiting for the parents {}", names.join(", "))
+                write!(f, "the next run comes after {}", listed(parents, ", "))
             }
             Waiting::Master => f.write_str("the scheduler is not connected to a master"),
             Waiting::Offer(details) => f.write_str(details),
-            Waiting::Retry(at) => write!(f, "the next attempt is due at {}", format_utc(*at)),
+            Waiting::Retry { at, failure } => {
+                write!(f, "the next attempt is due at {}", format_utc(*at))?;
+                let mut failure = failure.iter();
+                failure.try_for_each(|failure| write!(f, "; the last one failed: {failure}"))
+            }
             Waiting::EarlierRun(due) => {
                 let due = format_utc(*due);
                 write!(f, "the run of {due} waits for an earlier run to end")

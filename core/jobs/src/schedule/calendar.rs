@@ -183,7 +183,10 @@ impl Calendar {
         let after_last = repeat
             .period
             .occurrence(self.start, &self.zone, cursor.index);
-        let next = cursor.next.unwrap_or(Wall(after_last.unwrap_or(0)));
+        // Times from the year 9999 on cannot be written.
+        let Some(next) = cursor.next.or(after_last.map(Wall)) else {
+            return schedule.text.clone();
+        };
         let period = schedule.text.rsplit('/').next().unwrap_or_default();
         let left = left.unwrap_or_default();
         format!("R{left}/{}/{period}", self.format(next))

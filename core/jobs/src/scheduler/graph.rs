@@ -4,6 +4,7 @@ use super::Table;
 use crate::{Error, Job, JobName, Post};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
+use alloc::vec::Vec;
 use tepui_core::wire;
 
 /// The children of a job are all changed in the step in which its run ends.
@@ -94,17 +95,17 @@ pub(super) fn check(
     // A new cycle contains a posted job, and that job has a child.
     let has_child = |job: &&Job| added.contains_key(&job.name) || children.count(&job.name) > 0;
     match find_cycle(posted.values().copied().filter(has_child), find) {
-        Some(name) => Err(Error::Cycle(name.clone())),
+        Some(cycle) => Err(Error::Cycle(cycle)),
         None => Ok(()),
     }
 }
 
-/// A job that is its own ancestor, among `starts` and their ancestors. A chain may have any length,
-/// so the search does not recurse.
+/// A cycle among `starts` and their ancestors: each job is followed by its parent, and the last one
+/// is the first one again. A chain may have any length, so the search does not recurse.
 pub(super) fn find_cycle<'a>(
     starts: impl Iterator<Item = &'a Job>,
     find: impl Fn(&JobName) -> Option<&'a Job>,
-) -> Option<&'a JobName> {
+) -> Option<Vec<JobName>> {
     // A job is `false` while it is on the path, and `true` once all its ancestors were visited.
     let mut is_done = BTreeMap::new();
     for start in starts {
@@ -120,7 +121,11 @@ pub(super) fn find_cycle<'a>(
                 continue;
             };
             match (is_done.get(parent), find(parent)) {
-                (Some(false), _) => return Some(parent),
+                (Some(false), _) => {
+                    let names = path.iter().map(|(name, _)| *name);
+                    let cycle = names.skip_while(|name| *name != parent).chain([parent]);
+                    return Some(cycle.cloned().collect());
+                }
                 (None, Some(job)) => {
                     is_done.insert(parent, false);
                     path.push((parent, job.trigger.parents()));

@@ -2,9 +2,9 @@
 
 use super::graph::{Children, find_cycle};
 use super::{Jobs, edit};
-use crate::{CatchUp, Cause, JobName, JobStatus, Run};
+use crate::{CatchUp, Cause, Error, JobName, JobStatus, Run};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use tepui_core::invariant::{Cost, Invariant};
 
 pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
@@ -140,7 +140,7 @@ fn graph(jobs: &Jobs) -> Result<(), String> {
         return Err(String::from("the children differ from the parents"));
     }
     match find_cycle(all(), find) {
-        Some(name) => Err(format!("{name} is its own ancestor")),
+        Some(cycle) => Err(Error::Cycle(cycle).to_string()),
         None => Ok(()),
     }
 }

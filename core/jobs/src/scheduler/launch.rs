@@ -1,6 +1,6 @@
 //! Launches waiting runs on the offers of one step.
 
-use super::queue::{ClassKey, Ticket};
+use super::queue::{Class, ClassKey, Ticket};
 use super::{Jobs, Step, edit};
 use alloc::vec::Vec;
 use tepui_workload::{Agent, Demand, Placement, Reason};
@@ -10,12 +10,15 @@ const BATCH_MAX: usize = 256;
 /// How many batches one step places. This bounds its time, but not the throughput: the offers that
 /// are left are requested again.
 const BATCHES_PER_STEP_MAX: usize = 100_000;
+/// How many patterns of constraints one step compiles. A large one takes milliseconds, and a leader
+/// that is silent for seconds is replaced.
+const PATTERNS_PER_STEP_MAX: usize = 64;
 
 impl Jobs {
     /// Goes through the queue in its order, across all classes.
     pub(super) fn place(&mut self, step: &mut Step) {
         let mut heads = self.queue.heads();
-        let mut batches = 0;
+        let (mut batches, mut patterns) = (0, 0);
         while let Some((_, key)) = heads.pop_first() {
             if batches == BATCHES_PER_STEP_MAX {
                 return self.pool.wake();
@@ -23,6 +26,12 @@ impl Jobs {
             let Some(class) = self.queue.class_mut(&key) else {
                 continue;
             };
+            if class.census.is_none() {
+                if patterns >= PATTERNS_PER_STEP_MAX {
+                    return self.pool.wake();
+                }
+                patterns += class.compile(&key);
+            }
             let other = heads.first_key_value().map(|(ticket, _)| ticket);
             let tickets = class.tickets.iter().take(BATCH_MAX).enumerate();
             let is_ahead = |ticket: &Ticket| other.is_none_or(|other| ticket < other);
@@ -32,6 +41,9 @@ impl Jobs {
             let placements = self.find_room(&key, tickets.len());
             for (ticket, placement) in tickets.iter().zip(&placements) {
                 self.launch(ticket, placement, step);
+                if self.pool.is_spent() {
+                    return;
+                }
             }
             if placements.len() < tickets.len() {
                 continue;
@@ -45,26 +57,31 @@ impl Jobs {
     }
 
     fn find_room(&mut self, key: &ClassKey, count: usize) -> Vec<Placement> {
-        let Some(class) = self.queue.class_mut(key) else {
+        let Some(Class {
+            needs,
+            census: Some(census),
+            waiting,
+            ..
+        }) = self.queue.class_mut(key)
+        else {
             return Vec::new();
         };
         let owner = key.owner.as_ref().and_then(|name| self.table.get(name));
         let runs = owner.into_iter().flat_map(|status| status.runs());
         let counted: Vec<&Agent> = runs.filter_map(|run| run.counted_agent.as_ref()).collect();
-        counted.iter().for_each(|agent| class.census.add(agent));
+        counted.iter().for_each(|agent| census.add(agent));
 
         // An agent that was cut off is offered until the master notices, and a launch there holds
         // up its job. So agents that are slow to start a task are used last.
         let tasks = &self.tasks;
         let is_slow = |agent: &Agent| tasks.is_slow(&agent.id);
-        let mut demand = Demand::new(&class.needs, count);
+        let mut demand = Demand::new(needs, count);
         let exclude = |agent: &Agent| is_slow(agent).then_some(Reason::UnfulfilledConstraint);
         demand.exclude = &exclude;
-        let (census, waiting) = (&mut class.census, &mut class.waiting);
         let mut placed = self.pool.place(self.now, &demand, census, waiting);
         if placed.len() < count && tasks.has_slow_agents() {
             placed.iter().for_each(|one| census.add(&one.agent));
-            let demand = Demand::new(&class.needs, count - placed.len());
+            let demand = Demand::new(needs, count - placed.len());
             let more = self.pool.place(self.now, &demand, census, waiting);
             placed.iter().for_each(|one| census.remove(&one.agent));
             placed.extend(more);

@@ -34,7 +34,7 @@ use graph::Children;
 use leftovers::Leftovers;
 use queue::Queue;
 use tasks::Tasks;
-use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
@@ -57,7 +57,11 @@ pub struct Jobs {
     now: Now,
     /// When the current subscription began.
     subscribed: Option<Wall>,
+    /// The framework of the latest subscription.
+    framework_id: Option<FrameworkId>,
     table: Table,
+    /// What all histories count against the limit of the store.
+    history_bytes: u64,
     children: Children,
     zones: Zones,
     agenda: Agenda,
@@ -90,7 +94,9 @@ impl Replicated for Jobs {
             config: config.clone(),
             now,
             subscribed: None,
+            framework_id: None,
             table: Table::new(),
+            history_bytes: 0,
             children: Children::default(),
             zones: Zones::default(),
             agenda: Agenda::default(),
@@ -112,7 +118,10 @@ impl Replicated for Jobs {
         self.pool.on_event(now, event);
         self.kills.on_event(event);
         match event {
-            Event::Subscribed { .. } => self.subscribed = Some(now.wall),
+            Event::Subscribed { framework_id, .. } => {
+                self.subscribed = Some(now.wall);
+                self.framework_id = Some(framework_id.clone());
+            }
             Event::Disconnected => self.subscribed = None,
             Event::Offers(_) => self.place(step),
             Event::Update { status } => self.on_update(status, step),
@@ -212,7 +221,9 @@ impl Jobs {
         step: &mut Step,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Option<T> {
-        let history = self.config.history_of_each(self.table.len());
+        let history = self
+            .config
+            .history_of_each(self.table.len(), self.history_bytes);
         let shared = self.table.get_mut(name)?;
         let (job_before, before) = (Arc::clone(&shared.job), shared.state.clone());
         let (queue, pool, now) = (&self.queue, &self.pool, self.now);
@@ -222,6 +233,7 @@ impl Jobs {
                 config: &self.config,
                 now: now.wall,
                 subscribed: self.subscribed,
+                framework_id: self.framework_id.as_ref(),
                 is_blocked: self.leftovers.blocks(name),
                 history,
                 why_no_offer: &|| queue.explain(name, pool, now),
@@ -229,6 +241,7 @@ impl Jobs {
             step,
             metrics: &mut self.metrics,
             results: &mut self.results,
+            history_bytes: &mut self.history_bytes,
         };
         edit.advance();
         let value = change(&mut edit);

@@ -4,6 +4,7 @@
 //! not tried. So handling offers takes time in proportion to the classes and the launches, and a
 //! run that fits nowhere holds up no other class.
 
+use crate::api::job::is_pattern;
 use crate::{Job, JobName, Run};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -36,7 +37,8 @@ pub(super) struct ClassKey {
 #[derive(Clone, Debug)]
 pub(super) struct Class {
     pub(super) needs: Needs,
-    pub(super) census: Census,
+    /// `None` until the patterns of the constraints are compiled.
+    pub(super) census: Option<Census>,
     pub(super) waiting: Waiting,
     pub(super) tickets: BTreeSet<Ticket>,
 }
@@ -139,17 +141,19 @@ impl Queue {
     /// Why the job's waiting runs have found no offer, in one sentence.
     pub(super) fn explain(&self, name: &JobName, pool: &Pool, now: Now) -> String {
         let entry = self.by_job.get(name);
-        let Some(class) = entry.and_then(|(key, _)| self.classes.get(key)) else {
+        let class = entry.and_then(|(key, _)| self.classes.get(key));
+        let Some((class, census)) = class.zip(class.and_then(|one| one.census.as_ref())) else {
             return String::from("no offer was received in time");
         };
         let demand = Demand::new(&class.needs, 1);
-        let (census, waiting) = (&class.census, &class.waiting);
+        let waiting = &class.waiting;
         (pool.explain(now, &demand, census, waiting, EXPLAINED_AGENTS_MAX)).sentence
     }
 }
 
 impl Class {
     fn new(job: &Job, now: Now) -> Class {
+        let has_patterns = job.constraints.iter().any(is_pattern);
         Class {
             needs: Needs {
                 cpus: job.cpus,
@@ -157,9 +161,15 @@ impl Class {
                 disk: job.disk,
                 ..Needs::default()
             },
-            census: Census::new(&job.constraints),
+            census: (!has_patterns).then(|| Census::new(&job.constraints)),
             waiting: Waiting::new(now),
             tickets: BTreeSet::new(),
         }
+    }
+
+    /// Compiles the patterns, and returns their number.
+    pub(super) fn compile(&mut self, key: &ClassKey) -> usize {
+        self.census = Some(Census::new(&key.constraints));
+        key.constraints.iter().filter(|one| is_pattern(one)).count()
     }
 }

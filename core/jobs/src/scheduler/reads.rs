@@ -95,7 +95,12 @@ impl Jobs {
         let task = task.map(|attempt| (attempt.task_id.clone(), attempt.hostname.clone()));
         Some(match (run.phase, task) {
             (Phase::Queued { not_before }, _) if not_before > self.now.wall => {
-                Waiting::Retry(not_before)
+                let end = run.attempts.last().and_then(|last| last.end.as_ref());
+                let failure = end.map(|end| end.message.clone());
+                Waiting::Retry {
+                    at: not_before,
+                    failure: failure.filter(|message| !message.is_empty()),
+                }
             }
             (Phase::Queued { .. }, _) if !self.queue.contains(name, run.id) => {
                 Waiting::EarlierRun(run.due)

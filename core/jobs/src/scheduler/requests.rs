@@ -180,6 +180,7 @@ impl Jobs {
             return;
         };
         storage::delete_job(&status, step);
+        self.history_bytes -= storage::cost_of_history(&status);
         step.emit(Output::Deleted(Arc::clone(&status.job)));
         self.children.unlink(&status.job);
         self.agenda.set(name, None);

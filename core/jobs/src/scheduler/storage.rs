@@ -22,6 +22,7 @@ use alloc::sync::Arc;
 use core::ops::Bound;
 use serde::Serialize;
 use tepui_core::ids::TaskId;
+use tepui_core::message::replicated::cost;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
 
@@ -36,6 +37,16 @@ pub(super) fn put_state(status: &JobStatus, step: &mut Step) {
 
 pub(super) fn put_record(name: &JobName, number: u64, record: &Record, step: &mut Step) {
     put(record_key(name, number), Some(record), step);
+}
+
+/// About what a record counts against the limit of the store.
+pub(super) fn cost_of(name: &JobName, record: &Record) -> u64 {
+    cost(name.as_str(), &[]) + wire::encoded_len(record) as u64
+}
+
+pub(super) fn cost_of_history(status: &JobStatus) -> u64 {
+    let records = status.history();
+    records.map(|one| cost_of(&status.job.name, one)).sum()
 }
 
 pub(super) fn delete_record(name: &JobName, number: u64, step: &mut Step) {
@@ -136,6 +147,7 @@ impl Jobs {
         if has_moved {
             put_state(&status, &mut self.restored);
         }
+        self.history_bytes += cost_of_history(&status);
         self.children.link(&status.job);
         self.index(&status);
         let now = self.now.wall;

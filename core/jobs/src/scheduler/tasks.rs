@@ -10,8 +10,9 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_core::timers::Timers;
 
-/// An agent that has not reported on a task this long after the launch is used last.
-const SLOW_AFTER: Duration = Duration::from_secs(2);
+/// An agent that has not reported on a task this long after the launch is used last. The time is
+/// short because a false alarm costs nothing, and each launch on a silent agent holds up a job.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// The agent enforces the time limit. The scheduler sends a kill this much later, for executors
 /// that do not.
 const KILL_MARGIN: Duration = Duration::from_secs(2);

@@ -28,6 +28,7 @@ impl Jobs {
                 S::Starting | S::Killing => edit.on_alive(task_id, true, None),
                 S::Running => edit.on_alive(task_id, true, Some(status.timestamp)),
                 S::Unreachable => return edit.on_unreachable(task_id),
+                _ if edit.is_of_removed_framework(task_id) => edit.on_framework_removed(task_id),
                 _ if is_undelivered(status) => edit.on_not_delivered(task_id, &message(status)),
                 _ => edit.on_task_end(task_id, end_of(status, task.is_overdue)),
             }
@@ -129,9 +130,11 @@ fn end_of(status: &TaskStatus, is_overdue: bool) -> AttemptEnd {
         S::Failed | S::Error => Ending::Failed,
         _ => Ending::Lost,
     };
-    let has_exit = status.state == S::Finished
-        || status.message.contains("with status ")
-        || status.message.contains("with signal ");
+    let message_has_exit =
+        status.message.contains("with status ") || status.message.contains("with signal ");
+    // If the executor has died, the message has its status, and the command's is unknown.
+    let is_of_command = status.reason != Some(Reason::ExecutorTerminated);
+    let has_exit = status.state == S::Finished || (message_has_exit && is_of_command);
     AttemptEnd {
         at: status.timestamp,
         how,

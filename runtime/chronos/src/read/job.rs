@@ -64,7 +64,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         fetch: fields.objects("fetch", fetch)?,
         container,
         network,
-        constraints: fields.list("constraints", constraint)?,
+        constraints: constraints(fields)?,
         cpus: resource(fields, "cpus", defaults.cpus)?,
         mem: resource(fields, "mem", defaults.mem)?,
         disk: resource(fields, "disk", defaults.disk)?,
@@ -104,7 +104,12 @@ fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
         (None, false, false) => Ok(Trigger::Parents(parents)),
         (None, true, true) => Ok(Trigger::Manual),
         // The time is written out: a schedule with the same text as before would not run again.
-        (None, true, false) => scheduled(&format!("R1/{}/PT24H", format_utc(now)), ""),
+        (None, true, false) => {
+            let text = format!("R1/{}/PT24H", format_utc(now));
+            // The zone must exist, but must not move this time.
+            scheduled(&text, &fields.text("scheduleTimeZone")?)?;
+            scheduled(&text, "")
+        }
         _ => Err("use only one of 'schedule', 'parents' and 'manual'".into()),
     }
 }
@@ -131,6 +136,15 @@ fn fetch(fields: Fields) -> Result<Fetch, String> {
         cache: fields.flag("cache", false)?,
         output_file: fields.optional_text("output_file")?,
     })
+}
+
+/// They are counted first, because a pattern takes long to compile.
+fn constraints(fields: Fields) -> Result<Vec<Constraint>, String> {
+    let most = Job::CONSTRAINTS_MAX;
+    if fields.list("constraints", Ok)?.len() > most {
+        return Err(format!("'constraints' must have at most {most} entries"));
+    }
+    fields.list("constraints", constraint)
 }
 
 fn constraint(value: &Value) -> Result<Constraint, String> {

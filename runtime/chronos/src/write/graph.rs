@@ -19,21 +19,23 @@ fn links(
     })
 }
 
-pub fn csv(jobs: Vec<Arc<JobStatus>>) -> Response {
+/// `is_extended` adds what Chronos lacks: the result `missed`, and lines `on,NAME,failure`.
+pub fn csv(jobs: Vec<Arc<JobStatus>>, is_extended: bool) -> Response {
     let links = links(jobs.clone(), |parent, child| {
         format!("link,{parent},{child}\n")
     });
-    let nodes = jobs.into_iter().map(|one| {
+    let nodes = jobs.into_iter().map(move |one| {
         let state = match one.activity() {
             Activity::Idle => "idle",
             Activity::Queued => "queued",
             Activity::Running(_) => "running",
         };
-        format!(
-            "node,{},{},{state}\n",
-            one.job().name,
-            status::last_result(&one)
-        )
+        let name = &one.job().name;
+        if !is_extended {
+            return format!("node,{name},{},{state}\n", status::last_result(&one));
+        }
+        let (outcome, on) = (status::last_outcome(&one), status::on(&one));
+        format!("node,{name},{outcome},{state}\non,{name},{on}\n")
     });
     list::joined(TEXT, nodes.chain(links))
 }

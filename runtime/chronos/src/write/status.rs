@@ -16,6 +16,21 @@ pub fn last_result(status: &JobStatus) -> &'static str {
     }
 }
 
+/// As [`last_result`], but `missed` if the last due time was missed. Chronos ignores those.
+pub fn last_outcome(status: &JobStatus) -> &'static str {
+    match status.history().next().map(|last| &last.outcome) {
+        Some(Outcome::Missed(_)) => "missed",
+        _ => last_result(status),
+    }
+}
+
+/// Which results of its parents start the job.
+pub fn on(status: &JobStatus) -> &'static str {
+    let mut names = super::AFTER.iter();
+    let found = names.find(|(_, after)| *after == status.job().after);
+    found.map_or("", |(name, _)| name)
+}
+
 /// The next due times, with the offset of the job's zone.
 pub fn next_runs(status: &JobStatus) -> impl Iterator<Item = String> {
     let calendar = status.calendar().into_iter();
@@ -45,6 +60,7 @@ pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
     let (job, totals) = (status.job(), status.totals());
     let mut row = summary(status);
     row["description"] = json!(job.description);
+    row["on"] = json!(on(status));
     row["owner"] = json!(job.owner);
     row["scheduleTimeZone"] = json!(job.trigger.schedule().map_or("", |one| one.zone()));
     row["nextRun"] = json!(next_runs(status).next());
@@ -102,7 +118,7 @@ fn wait(waiting: &Waiting) -> Value {
         Waiting::Parents(_) => "parents",
         Waiting::Master => "master",
         Waiting::Offer(_) => "offer",
-        Waiting::Retry(_) => "retry",
+        Waiting::Retry { .. } => "retry",
         Waiting::EarlierRun(_) => "earlierRun",
         Waiting::Start { .. } => "start",
         Waiting::Agent { .. } => "agent",

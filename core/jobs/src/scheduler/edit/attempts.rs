@@ -60,6 +60,7 @@ impl Edit<'_> {
         run.phase = Phase::Launched;
         run.reported = None;
         run.reached_agent = false;
+        run.framework_id = self.around.framework_id.cloned();
         run.agent_limit = job.time_limit.filter(|_| job.executor.is_empty());
         run.counted_agent = job.counts_agents().then(|| Agent::clone(&placement.agent));
         self.metrics.launches += 1;
@@ -137,6 +138,29 @@ impl Edit<'_> {
         let not_before = later(now, wait).max(earliest);
         run.phase = Phase::Queued { not_before };
         self.metrics.dropped_launches += 1;
+    }
+
+    /// Whether the task was launched by a framework that has been removed since.
+    pub(in crate::scheduler) fn is_of_removed_framework(&mut self, task_id: &TaskId) -> bool {
+        let current = self.around.framework_id;
+        let launcher = self
+            .run_of(task_id)
+            .and_then(|run| run.framework_id.as_ref());
+        launcher
+            .zip(current)
+            .is_some_and(|(one, other)| one != other)
+    }
+
+    /// The masters keep nothing about the tasks of a removed framework. The command may have run to
+    /// its end, or may still run on an agent that is cut off. So the run ends as if a user had
+    /// killed it, without a retry.
+    pub(in crate::scheduler) fn on_framework_removed(&mut self, task_id: &TaskId) {
+        let may_double = self.status.job.on_lost == OnLost::Retry;
+        if let Some(run) = self.run_of(task_id) {
+            run.is_killed |= !may_double;
+        }
+        let end = self.end_now(Ending::Lost, "The task's framework was removed");
+        self.end_attempt(task_id, end);
     }
 
     /// The task has ended. An asynchronous job's attempt goes on until it has a report.

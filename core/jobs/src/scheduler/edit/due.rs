@@ -27,10 +27,22 @@ fn epsilon(job: &Job) -> Duration {
 }
 
 /// The last time at which the run may be launched; `None` if it waits without a limit.
-fn launch_deadline(job: &Job, run: &Run) -> Option<Wall> {
-    let is_first = run.cause == Cause::Schedule && run.failures == 0;
-    let window = job.epsilon.saturating_add(LAUNCH_MARGIN);
-    (is_first && job.catch_up == CatchUp::Never).then(|| later(run.due, window))
+fn launch_deadline(status: &JobStatus, run: &Run) -> Option<Wall> {
+    if !run.cause.is_scheduled() || run.failures > 0 {
+        return None;
+    }
+    let job = &status.job;
+    let due = match job.catch_up {
+        CatchUp::Never if run.cause == Cause::Schedule => run.due,
+        // Only the latest missed due time runs late. Once the next one is missed too, it takes the
+        // place of this one.
+        CatchUp::One => {
+            let from = Wall(run.due.0.saturating_add(1));
+            status.calendar()?.due_times(from).next()?
+        }
+        CatchUp::Never | CatchUp::All => return None,
+    };
+    Some(later(due, job.epsilon.saturating_add(LAUNCH_MARGIN)))
 }
 
 /// The runs that only wait for an offer.
@@ -46,7 +58,7 @@ pub(in crate::scheduler) fn ready_runs(
     };
     runs.iter().take(allowed).filter(move |run| {
         let is_time = matches!(run.phase, Phase::Queued { not_before } if not_before <= now);
-        is_time && launch_deadline(&status.job, run).is_none_or(|last| now <= last)
+        is_time && launch_deadline(status, run).is_none_or(|last| now <= last)
     })
 }
 
@@ -61,7 +73,7 @@ pub(in crate::scheduler) fn next_wake(
     let of_runs = status.runs().iter().flat_map(|run| match run.phase {
         Phase::Queued { not_before } => [
             Some(not_before).filter(|at| *at > now),
-            launch_deadline(job, run).map(after),
+            launch_deadline(status, run).map(after),
         ],
         _ => [None, None],
     });
@@ -130,10 +142,10 @@ impl Edit<'_> {
 
     /// Ends the queued runs that can no longer be launched. Returns whether there were any.
     pub(super) fn close_queued_runs(&mut self) -> bool {
-        let (job, now) = (&self.status.job, self.around.now);
+        let (status, now) = (&*self.status, self.around.now);
         let is_over = |run: &&Run| {
-            let is_late = launch_deadline(job, run).is_some_and(|last| last < now);
-            run.is_queued() && (job.disabled || run.is_killed || is_late)
+            let is_late = || launch_deadline(status, run).is_some_and(|last| last < now);
+            run.is_queued() && (status.job.disabled || run.is_killed || is_late())
         };
         let over = self.status.runs().iter().filter(is_over);
         let over: Vec<_> = over

@@ -12,12 +12,13 @@ pub(super) use rounds::ParentResult;
 use super::{Metrics, Step};
 use crate::api::run::Round;
 use crate::schedule::{Calendar, Zones};
-use crate::{Cause, Config, Job, JobStatus, Output, Phase, Run, Trigger};
+use crate::{After, Cause, Config, Job, JobStatus, Output, Phase, Run, Trigger};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use tepui_core::ids::FrameworkId;
 use tepui_core::time::Wall;
 
 /// How many milliseconds are tried as the due time of a run that the schedule did not cause.
@@ -29,6 +30,7 @@ pub(super) struct Surroundings<'a> {
     pub(super) now: Wall,
     /// When the current subscription began.
     pub(super) subscribed: Option<Wall>,
+    pub(super) framework_id: Option<&'a FrameworkId>,
     /// Whether a task of this name still runs that belongs to no open run.
     pub(super) is_blocked: bool,
     /// How many results the job keeps.
@@ -43,6 +45,7 @@ pub(super) struct Edit<'a> {
     pub(super) step: &'a mut Step,
     pub(super) metrics: &'a mut Metrics,
     pub(super) results: &'a mut VecDeque<ParentResult>,
+    pub(super) history_bytes: &'a mut u64,
 }
 
 impl Edit<'_> {
@@ -91,8 +94,10 @@ impl Edit<'_> {
     }
 
     fn set_job(&mut self, job: Arc<Job>) {
+        // A parent's success must not start a job that now waits for failures, nor the reverse.
+        let is_still_required = job.after == self.status.job.after || job.after == After::Any;
         let marks = &mut self.status.state.marks;
-        marks.retain(|parent, _| job.trigger.parents().any(|one| one == parent));
+        marks.retain(|parent, _| is_still_required && job.trigger.has_parent(parent));
         self.step.emit(Output::Posted(Arc::clone(&job)));
         self.status.job = job;
     }
@@ -146,6 +151,7 @@ impl Edit<'_> {
             drops: 0,
             reported: None,
             agent_limit: None,
+            framework_id: None,
             reached_agent: false,
             counted_agent: None,
             round,

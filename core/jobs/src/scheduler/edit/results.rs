@@ -121,22 +121,26 @@ impl Edit<'_> {
         if let Some(last) = status.history.back_mut()
             && continues(last, record)
         {
+            *self.history_bytes -= storage::cost_of(name, last);
             *last = Arc::new(Record {
                 id: last.id,
                 due: last.due,
                 count: last.count + record.count,
                 ..Record::clone(record)
             });
+            *self.history_bytes += storage::cost_of(name, last);
             storage::put_record(name, status.state.records - 1, last, self.step);
             return;
         }
         storage::put_record(name, status.state.records, record, self.step);
+        *self.history_bytes += storage::cost_of(name, record);
         status.state.records += 1;
         status.history.push_back(Arc::clone(record));
         while status.history.len() > self.around.history {
             let oldest = status.state.records - status.history.len() as u64;
             storage::delete_record(name, oldest, self.step);
-            status.history.pop_front();
+            let removed = status.history.pop_front();
+            *self.history_bytes -= removed.map_or(0, |one| storage::cost_of(name, &one));
         }
     }
 }

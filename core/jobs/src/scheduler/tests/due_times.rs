@@ -74,6 +74,20 @@ fn an_outage_is_recorded_or_caught_up() {
 }
 
 #[test]
+fn after_a_shortage_of_offers_only_the_latest_missed_time_is_caught_up() {
+    for concurrent in [false, true] {
+        let mut bench = Bench::new();
+        let mut job = scheduled("a", "R//PT5M");
+        (job.catch_up, job.concurrent) = (CatchUp::One, concurrent);
+        bench.post(job);
+        bench.wait(1000);
+        assert_eq!(bench.complete(Finished), id(900, 0, "a"));
+        assert_eq!(bench.offer(), []);
+        assert_eq!(bench.status("a").totals().missed, 3);
+    }
+}
+
+#[test]
 fn a_start_in_the_past_runs_only_within_epsilon() {
     let mut bench = Bench::new();
     bench.post(scheduled("recent", "R1/2025-12-31T23:59:01Z/PT24H"));
@@ -161,4 +175,27 @@ fn the_history_is_bounded_in_memory_and_in_the_store() {
     let statistics = bench.status("a").statistics();
     assert_eq!((statistics.count, statistics.median), (12, seconds(2)));
     assert_eq!(statistics.p99, seconds(4));
+}
+
+#[test]
+fn large_results_do_not_fill_the_store() {
+    let mut bench = Bench::with(Config {
+        history_bytes_max: 1_000,
+        ..Config::default()
+    });
+    bench.post(scheduled("a", "R//PT10S"));
+    for _ in 0..30 {
+        bench.complete(Finished);
+        bench.wait(10);
+        assert!(bench.entries.len() < 10, "{:?}", bench.entries.keys());
+    }
+    bench.fail_over(0);
+}
+
+#[test]
+fn a_next_run_beyond_the_calendar_is_not_shown_as_a_time() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R//P9999Y"));
+    bench.complete(Finished);
+    assert_eq!(bench.status("a").schedule_text().unwrap(), "R//P9999Y");
 }

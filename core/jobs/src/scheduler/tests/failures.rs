@@ -153,3 +153,44 @@ fn failures_in_a_row_disable_a_job() {
     bench.fail_over(0);
     assert_eq!(bench.jobs.why_waiting("a"), [Waiting::Disabled]);
 }
+
+#[test]
+fn a_run_between_two_attempts_shows_why_the_first_one_failed() {
+    let mut bench = Bench::new();
+    bench.post(scheduled("a", "R1//P1D"));
+    bench.complete(Failed);
+    assert_eq!(
+        bench.jobs.why_waiting("a")[0].to_string(),
+        "the next attempt is due at 2026-01-01T00:01:00.000Z; the last one failed: Command exited \
+         with status 3"
+    );
+}
+
+#[test]
+fn a_run_of_a_removed_framework_is_not_started_again() {
+    for was_reported in [false, true] {
+        let mut bench = once(|job| job.retry_delay = Some(Duration::ZERO));
+        let task_id = bench.offer().remove(0);
+        if was_reported {
+            bench.update(&task_id, Running);
+        }
+        bench.fail_over(1);
+        bench.subscribe("G");
+        bench.update(&task_id, Gone);
+        assert_eq!(bench.offer(), []);
+        assert_eq!(bench.results("a"), [(Outcome::Failed, 1)]);
+    }
+}
+
+#[test]
+fn the_status_of_a_dead_executor_is_not_taken_for_that_of_the_command() {
+    let mut bench = once(|job| job.retries = 0);
+    let task_id = bench.start();
+    let status = Arc::new(TaskStatus {
+        reason: Some(Reason::ExecutorTerminated),
+        message: String::from("the executor ended with status 137"),
+        ..bench.task_status(&task_id, Failed)
+    });
+    bench.event(&Event::Update { status });
+    assert_eq!(endings(&bench), [(Ending::Failed, None)]);
+}

@@ -89,16 +89,21 @@ impl Bench {
     /// Replaces the leader by one that starts so many seconds later.
     fn fail_over(&mut self, outage: u64) {
         self.move_clock(self.now.mono + seconds(outage));
-        let old = self.jobs.table.clone();
+        let (old, old_bytes) = (self.jobs.table.clone(), self.jobs.history_bytes);
         self.jobs = restore(&self.config, self.now, &self.entries);
         assert_eq!(self.jobs.table.len(), old.len());
+        assert_eq!(self.jobs.history_bytes, old_bytes);
         for (old, new) in old.values().zip(self.jobs.jobs()) {
             assert_eq!((&old.job, &old.state), (&new.job, &new.state));
             assert_eq!(old.history, new.history);
         }
+        self.subscribe("F");
+    }
+
+    fn subscribe(&mut self, framework_id: &str) {
         let (id, address) = (MasterId(1), String::new());
         self.event(&Event::Subscribed {
-            framework_id: FrameworkId::new("F").unwrap(),
+            framework_id: FrameworkId::new(framework_id).unwrap(),
             master: MasterInfo { id, address },
         });
         self.wait(0);
@@ -198,12 +203,17 @@ impl Bench {
     }
 
     fn update(&mut self, task_id: &TaskId, state: TaskState) {
+        let status = Arc::new(self.task_status(task_id, state));
+        self.event(&Event::Update { status });
+    }
+
+    fn task_status(&self, task_id: &TaskId, state: TaskState) -> TaskStatus {
         let message = match state {
             TaskState::Failed => "Command exited with status 3",
             TaskState::Gone => "Reconciliation: Task is unknown to the agent",
             _ => "",
         };
-        let status = Arc::new(TaskStatus {
+        TaskStatus {
             task_id: task_id.clone(),
             state,
             source: Source::Executor,
@@ -217,8 +227,7 @@ impl Bench {
             data: Arc::default(),
             unreachable_at: None,
             verbatim: Arc::default(),
-        });
-        self.event(&Event::Update { status });
+        }
     }
 
     fn status(&self, job: &str) -> &JobStatus {

@@ -140,3 +140,25 @@ fn a_child_is_orphaned_only_on_request_and_then_inherits() {
     let shown = bench.status("only").schedule_text();
     assert_eq!(shown.unwrap(), "R2/2026-01-01T01:00:00.000Z/PT1H");
 }
+
+#[test]
+fn a_success_does_not_start_a_child_that_now_waits_for_failures() {
+    let mut bench = Bench::new();
+    for parent in ["a", "b"] {
+        bench.post(Job {
+            retries: 0,
+            ..manual(parent)
+        });
+    }
+    let job = child("alarm", &["a", "b"]);
+    bench.post(job.clone());
+    bench.run_now("a");
+    bench.complete(Finished);
+    let after = After::Failure;
+    bench.post(Job { after, ..job });
+    bench.run_now("b");
+    bench.complete(Failed);
+    assert_eq!(bench.offer(), []);
+    let missing = Waiting::Parents(vec![name("a")]);
+    assert_eq!(bench.jobs.why_waiting("alarm"), [missing]);
+}

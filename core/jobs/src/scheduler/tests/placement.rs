@@ -66,7 +66,7 @@ fn an_agent_that_does_not_answer_a_launch_is_used_last() {
     for (job, offered) in [("a", 2), ("b", 2), ("c", 1)] {
         bench.post(scheduled(job, "R1//P1D"));
         bench.offer_agents(&agents[..offered]);
-        bench.wait(3);
+        bench.wait(1);
     }
     assert_eq!(bench.launched.len(), 3);
     assert_ne!(bench.launched[0].agent_id, bench.launched[1].agent_id);
@@ -81,6 +81,21 @@ fn thousands_of_jobs_start_with_one_round_of_offers() {
     bench.wait(1);
     let launched = bench.offer_agents(&["cpus:10;mem:20000;disk:30000"; 20]);
     assert_eq!(launched.len(), 2_000);
+}
+
+#[test]
+fn one_step_compiles_a_limited_number_of_patterns() {
+    let mut bench = Bench::new();
+    let job = |number| {
+        let constraint = Constraint::parse(&["rack", "UNLIKE", &format!("x{number}")]);
+        Post::from(Job {
+            constraints: vec![constraint.unwrap()],
+            ..scheduled(&format!("job {number}"), "R1//P1D")
+        })
+    };
+    let posts = (0..100).map(job).collect();
+    bench.request(Request::Post(posts)).unwrap();
+    assert_eq!((bench.offer().len(), bench.offer().len()), (64, 36));
 }
 
 #[test]

@@ -50,8 +50,8 @@ fn a_batch_with_one_bad_job_changes_nothing() {
     let mut empty = manual("c");
     empty.command.clear();
     let cases = [
-        (vec![child("a", &["b"])], "its own ancestor"),
-        (vec![child("c", &["c"])], "its own ancestor"),
+        (vec![child("a", &["b"])], "its own ancestor (a -> b -> a)"),
+        (vec![child("c", &["c"])], "its own ancestor (c -> c)"),
         (vec![child("c", &["d"]), child("d", &["c"])], "own ancestor"),
         (vec![child("c", &["x"])], "does not exist"),
         (vec![child("c", &[])], "list of parents"),
