@@ -7,7 +7,7 @@ use std::path::Path;
 use tepui_faults::network::Network;
 
 pub const HOSTS: usize = 5;
-const MASTERS: usize = 3;
+pub const MASTERS: usize = 3;
 
 /// A process of a host.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +58,11 @@ impl Hosts {
         self.folder.path()
     }
 
+    /// The name under which the host's agent is offered.
+    pub fn hostname(&self, host: usize) -> &str {
+        self.addresses[host][0].split(':').next().unwrap()
+    }
+
     pub fn api(&self, host: usize, program: Program) -> Api {
         Api(self.addresses[host][program as usize].clone())
     }
@@ -92,7 +97,10 @@ impl Hosts {
                 let (id, members) = (host + 1, members.join(","));
                 format!("master --id={id} --masters={members} {node}")
             }
-            Program::Node => format!("agent {master} --resources=cpus:8;mem:8192;disk:8192 {node}"),
+            Program::Node => {
+                let resources = "--resources=cpus:8;mem:8192;disk:8192";
+                format!("agent {master} {resources} --hostname={ip} {node}")
+            }
         };
         let mut arguments: Vec<String> = line.split(' ').map(String::from).collect();
         if matches!(program, Program::Node) {

@@ -13,6 +13,7 @@ const TRUE: &str = "jobs.results-are-true";
 /// When an audit takes place.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
+    /// By the leader's clock.
     pub(super) now: i64,
     /// Whether all clocks of leaders have been right so far.
     pub(super) are_clocks_right: bool,
@@ -57,11 +58,15 @@ impl Model {
         let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
         let mut covered: Vec<_> = open.map(|run| (run.due.0, None)).collect();
         for record in status.history().filter(|one| one.cause.is_scheduled()) {
-            let times = (0..record.count.cast_signed()).map(|n| record.due.0 + n * series.period);
+            let first = series.index_of(record.due.0).into_iter();
+            let indices = first.flat_map(|first| first..first + record.count);
+            let times = indices.map_while(|index| series.nth(index));
+            let end = covered.len() as u64 + record.count;
             covered.extend(times.map(|due| (due, Some(&record.outcome))));
             let last = covered.last().map(|(due, _)| *due);
-            require(last == Some(record.last_due.0), RESULTS, || {
-                format!("{record:?}")
+            let is_right = last == Some(record.last_due.0) && covered.len() as u64 == end;
+            require(is_right, RESULTS, || {
+                format!("{name} has {record:?}, which is no part of {series:?}")
             })?;
         }
         covered.sort_by_key(|(due, _)| *due);
@@ -85,9 +90,10 @@ impl Model {
             || format!("{name} shows {shown:?} after {spent} due times of {series:?}"),
         )?;
         // A job that catches up may be behind while it is busy.
-        let may_wait = self.job.catch_up != CatchUp::Never && !status.runs().is_empty();
+        let is_busy = !status.runs().is_empty() || self.is_in_doubt;
+        let may_wait = self.job.catch_up != CatchUp::Never && is_busy;
         let is_overdue = shown.0.is_some_and(|due| self.window_end(due) < at.now);
-        let must_be_current = at.is_quiet && at.are_clocks_right && !may_wait;
+        let must_be_current = at.is_quiet && !may_wait;
         require(!(is_overdue && must_be_current), RESULTS, || {
             format!("due time {spent} of {name} has no result at {}", at.now)
         })
@@ -144,7 +150,7 @@ impl Model {
         let status = start.and_then(|start| start.end?.1);
         match end.how {
             Ending::Succeeded => status == Some(0),
-            Ending::TimedOut => self.job.time_limit.is_some(),
+            Ending::TimedOut => self.had_time_limit,
             Ending::Lost if self.job.on_lost == OnLost::Retry => true,
             Ending::Failed if end.exit.is_some() && status.is_some() => end.exit == status,
             Ending::Failed | Ending::Killed | Ending::Lost => true,

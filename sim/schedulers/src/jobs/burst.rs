@@ -1,6 +1,7 @@
 //! Many jobs, of which many are due in the same second.
 
-use super::model::{Series, read_id};
+use super::model::read_id;
+use super::series::{HOUR, KOLKATA, Period, Series};
 use super::{Context, draw, millis};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -12,7 +13,6 @@ use tepui_sim::replicated::{Process, Users};
 
 const BATCH: usize = 10_000;
 const RETRY: Duration = Duration::from_millis(200);
-const HOUR: i64 = 3_600_000;
 
 /// What a scenario may set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,16 +50,12 @@ impl Burst {
         let later = (number >= self.settings.due).then(|| HOUR + (number as i64) * 500);
         let series = Series {
             start: due + later.unwrap_or(0),
-            period: 24 * HOUR,
+            period: Period::Real(24 * HOUR),
+            zone: KOLKATA,
             count: None,
         };
         let name = JobName::new(&format!("job-{number}")).expect("it is a name");
-        Job::new(
-            name,
-            draw::trigger(series, ("Asia/Kolkata", 330)),
-            "sleep 8",
-        )
-        .into()
+        Job::new(name, draw::trigger(series), "sleep 8").into()
     }
 }
 
@@ -113,6 +109,10 @@ impl Users for Burst {
         }
         if self.started.len() == self.settings.due {
             cx.note(|| format!("the last job of the burst starts {late:?} late"));
+            // Probes are the only figures of users that reach the JSON, and they count by one.
+            for _ in 0..late.unwrap_or_default().as_millis() {
+                cx.probe("jobs.burst-late-ms");
+            }
         }
     }
 

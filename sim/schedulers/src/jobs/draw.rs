@@ -1,7 +1,8 @@
 //! Random jobs.
 
 use super::millis;
-use super::model::{Model, Series};
+use super::model::Model;
+use super::series::{DAY, HOUR, MINUTE, NEW_YEAR, Period, Series, UTC, ZONES};
 use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
@@ -9,32 +10,68 @@ use tepui_core::time::Wall;
 use tepui_jobs::{After, CatchUp, Job, JobName, OnLost, Schedule, Trigger, format_utc};
 use tepui_workload::Constraint;
 
-/// Zones with their offsets in minutes. Runs take place in January.
-const ZONES: [(&str, i64); 4] = [
-    ("", 0),
-    ("America/New_York", -300),
-    ("Asia/Kolkata", 330),
-    ("Australia/Lord_Howe", 660),
-];
-
 fn seconds(rng: &mut Rng, least: u64, below: u64) -> Duration {
     Duration::from_secs(least + rng.below(below - least))
 }
 
-fn pick<'a, T>(rng: &mut Rng, items: &'a [T]) -> &'a T {
+pub(super) fn pick<'a, T>(rng: &mut Rng, items: &'a [T]) -> &'a T {
     &items[rng.below(items.len() as u64) as usize]
 }
 
 /// The schedule of a series. The start is written as a local time in the zone.
-pub(super) fn trigger(series: Series, (zone, minutes): (&str, i64)) -> Trigger {
-    let start = format_utc(Wall(series.start + minutes * 60_000));
+pub(super) fn trigger(series: Series) -> Trigger {
+    let start = format_utc(Wall(series.local_start()));
     let count = series.count.map(|count| count.to_string());
-    let (whole, fraction) = (series.period / 1000, series.period % 1000);
-    let text = format!(
-        "R{}/{start}/PT{whole}.{fraction:03}S",
-        count.unwrap_or_default()
-    );
-    Trigger::Schedule(Schedule::parse(&text, zone).expect("this is a schedule"))
+    let period = match series.period {
+        Period::Real(millis) => format!("PT{}.{:03}S", millis / 1000, millis % 1000),
+        Period::Days(days) => format!("P{days}D"),
+        Period::Month => String::from("P1M"),
+    };
+    let text = format!("R{}/{start}/{period}", count.unwrap_or_default());
+    parse(&text, series)
+}
+
+fn parse(text: &str, series: Series) -> Trigger {
+    Trigger::Schedule(Schedule::parse(text, series.zone.name).expect("this is a schedule"))
+}
+
+/// A job that follows the clock of a zone, mostly at a time of day at which clocks are changed.
+/// `now` is in the first minutes of the run.
+pub(super) fn zoned(rng: &mut Rng, name: JobName, now: i64) -> Model {
+    let zone = *pick(rng, &ZONES);
+    let (hour, minute) = *pick(rng, &[(1, 15), (1, 45), (2, 15), (2, 45), (9, 0)]);
+    let today = (now + zone.january) / DAY * DAY + hour * HOUR + minute * MINUTE;
+    let first = today + if today > now + zone.january { 0 } else { DAY };
+    let weekly = first + rng.below(7).cast_signed() * DAY;
+    // Day 0 was a Thursday.
+    let weekday = (weekly / DAY + 4) % 7;
+    let (local, period, line) = match rng.below(8) {
+        0 | 1 => (first, Period::Days(1), Some(String::from("* * *"))),
+        2 => (weekly, Period::Days(7), Some(format!("* * {weekday}"))),
+        3 | 4 => (weekly, Period::Days(1), None),
+        5 => (weekly, Period::Days(7), None),
+        6 => (weekly, Period::Real(*pick(rng, &[6, 24]) * HOUR), None),
+        _ => {
+            let day = 27 + rng.below(4).cast_signed();
+            (NEW_YEAR + day * DAY + first % DAY, Period::Month, None)
+        }
+    };
+    let series = Series {
+        zone,
+        start: local - zone.january,
+        period,
+        count: None,
+    };
+    let trigger = match line {
+        Some(days) => parse(&format!("{minute} {hour} {days}"), series),
+        None => trigger(series),
+    };
+    let job = Job {
+        epsilon: Duration::from_secs(3 * 3600),
+        catch_up: *pick(rng, &[CatchUp::Never, CatchUp::Never, CatchUp::One]),
+        ..Job::new(name, trigger, "true")
+    };
+    Model::new(job, Some(series))
 }
 
 /// A job as Jepsen's test of Chronos creates them.
@@ -42,12 +79,13 @@ pub(super) fn jepsen(rng: &mut Rng, name: JobName, now: i64) -> Model {
     let duration = seconds(rng, 0, 10);
     let epsilon = seconds(rng, 10, 30);
     let series = Series {
+        zone: UTC,
         start: now + 10_000,
-        period: millis(duration + epsilon + seconds(rng, 6, 36)),
+        period: Period::Real(millis(duration + epsilon + seconds(rng, 6, 36))),
         count: Some(1 + rng.below(99)),
     };
     let command = format!("sleep {}", duration.as_secs());
-    let job = Job::new(name, trigger(series, ZONES[0]), &command);
+    let job = Job::new(name, trigger(series), &command);
     Model::new(Job { epsilon, ..job }, Some(series))
 }
 
@@ -67,18 +105,14 @@ pub(super) fn any(
         }
         _ => {
             let series = series(rng, now);
-            (trigger(series, *pick(rng, &ZONES)), Some(series))
+            (trigger(series), Some(series))
         }
     };
-    let longest = *pick(rng, &[1, 1, 5, 25]);
-    let lasts = rng.between(Duration::ZERO, Duration::from_secs(longest));
-    let exit = if rng.chance(1, 5) { "; exit 3" } else { "" };
-    let command = format!("sleep {:.3}{exit}", lasts.as_secs_f64());
     let job = Job {
         epsilon: seconds(rng, 5, 30),
         retries: *pick(rng, &[0, 0, 1, 2]),
         retry_delay: Some(seconds(rng, 0, 8)),
-        time_limit: rng.chance(1, 4).then(|| seconds(rng, 2, 12)),
+        time_limit: time_limit(rng, 4),
         catch_up: *pick(
             rng,
             &[CatchUp::Never, CatchUp::Never, CatchUp::One, CatchUp::All],
@@ -95,11 +129,29 @@ pub(super) fn any(
         concurrent: rng.chance(1, 6),
         soft_error: rng.chance(1, 6),
         high_priority: rng.chance(1, 6),
-        ..Job::new(name, trigger, &command)
+        ..Job::new(name, trigger, &command(rng))
     };
     let mut model = Model::new(job, series);
     restrict(rng, &mut model, hosts);
     model
+}
+
+fn command(rng: &mut Rng) -> String {
+    let longest = *pick(rng, &[1, 1, 5, 25, 60]);
+    let lasts = rng.between(Duration::ZERO, Duration::from_secs(longest));
+    let exit = if rng.chance(1, 4) { "; exit 3" } else { "" };
+    format!("sleep {:.3}{exit}", lasts.as_secs_f64())
+}
+
+fn time_limit(rng: &mut Rng, one_in: u64) -> Option<Duration> {
+    rng.chance(1, one_in).then(|| seconds(rng, 2, 12))
+}
+
+/// Changes what the job's next tasks do. Tasks that run keep what they were launched with.
+pub(super) fn revise(rng: &mut Rng, job: &mut Job) {
+    job.command = command(rng);
+    job.time_limit = time_limit(rng, 2);
+    job.high_priority = rng.chance(1, 6);
 }
 
 fn series(rng: &mut Rng, now: i64) -> Series {
@@ -109,8 +161,9 @@ fn series(rng: &mut Rng, now: i64) -> Series {
         false => millis(seconds(rng, 0, 10)),
     };
     Series {
+        zone: *pick(rng, &ZONES),
         start: now + offset,
-        period: millis(period),
+        period: Period::Real(millis(period)),
         count: rng.chance(1, 2).then(|| 1 + rng.below(6)),
     }
 }

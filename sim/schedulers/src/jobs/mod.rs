@@ -5,9 +5,11 @@
 //!
 //! | invariant | promise |
 //! |---|---|
-//! | `jobs.starts-when-due` | a task is launched only for a due time that has come, in any zone |
-//! | `jobs.launches-in-window` | without catch-up, a first attempt is launched within the window |
+//! | `jobs.starts-when-due` | tasks are launched in order, for due times that have come |
+//! | `jobs.launches-in-window` | a first attempt is late only as the rule for catching up allows |
 //! | `jobs.no-run-is-missed` | a due time with 10 calm seconds in its window starts in the window |
+//! | `jobs.no-run-is-stuck` | without faults, a run that has no window is launched and ends |
+//! | `jobs.silent-agent-is-avoided` | after one unanswered launch, other agents are preferred |
 //! | `jobs.no-run-is-doubled` | a run starts again only after it ended, `retries` times at most |
 //! | `jobs.no-runs-overlap` | unless a job is concurrent, one of its processes runs at a time |
 //! | `jobs.one-result-each` | each due time has exactly one stored result, which never changes |
@@ -20,11 +22,14 @@
 mod audit;
 mod burst;
 mod calm;
+mod cluster;
 mod draw;
+mod launches;
 mod model;
 mod owners;
 mod processes;
 mod rounds;
+mod series;
 
 pub(crate) use burst::Burst;
 pub(crate) use owners::Owners;

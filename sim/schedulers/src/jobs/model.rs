@@ -1,33 +1,17 @@
 //! What the users have recorded about one job. Times are milliseconds since 1970.
 
+use super::cluster::Periods;
+use super::launches::Launch;
 use super::millis;
+use super::series::Series;
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use tepui_core::ids::TaskId;
+use tepui_core::model::TaskInfo;
 use tepui_jobs::{Job, Outcome, Schedule};
 
 /// A start may be this much later than epsilon.
 pub(super) const WINDOW_MARGIN: i64 = 5_000;
-
-/// The due times of a schedule, computed without the scheduler's code.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Series {
-    pub(super) start: i64,
-    pub(super) period: i64,
-    /// `None` for no limit.
-    pub(super) count: Option<u64>,
-}
-
-impl Series {
-    pub(super) fn nth(self, index: u64) -> Option<i64> {
-        let is_left = self.count.is_none_or(|count| index < count);
-        is_left.then(|| self.start + self.period * index.cast_signed())
-    }
-
-    pub(super) fn index_of(self, due: i64) -> Option<u64> {
-        let index = u64::try_from((due - self.start) / self.period).ok()?;
-        (self.nth(index) == Some(due)).then_some(index)
-    }
-}
 
 /// A process that really ran.
 #[derive(Clone, Debug)]
@@ -41,15 +25,20 @@ pub(super) struct Start {
 /// A change that is repeated until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// Posts the model's definition, with this schedule in place of its own.
+    /// Creates, disables or enables the job.
+    Switch,
+    /// Posts the model's definition, with this schedule in place of its own. No due time may be
+    /// lost by this.
     Post(Option<Schedule>),
     Delete,
 }
 
 #[derive(Debug)]
 pub(super) struct Model {
-    /// The definition as it was last sent. Only `disabled` changes.
+    /// The definition as it was last sent. Its trigger and its rules for runs never change.
     pub(super) job: Job,
+    /// How many deleted jobs had the same name.
+    pub(super) generation: u32,
     pub(super) series: Option<Series>,
     /// Whether the job needs more than any agent has.
     pub(super) fits_nowhere: bool,
@@ -60,7 +49,8 @@ pub(super) struct Model {
     pub(super) created: Option<i64>,
     pub(super) is_deleted: bool,
     pub(super) was_disabled: bool,
-    /// Due times up to this one need not start: the job was changed, disabled or killed.
+    pub(super) had_time_limit: bool,
+    /// Due times up to this one need not start: the job was new, disabled or killed.
     pub(super) excused_until: i64,
     /// How many manual runs were sent, and how many of them were acknowledged.
     pub(super) manual: (usize, usize),
@@ -71,9 +61,15 @@ pub(super) struct Model {
     pub(super) running: usize,
     /// The results that leaders have announced, by the index of the due time.
     pub(super) announced: BTreeMap<u64, Outcome>,
-    /// The calm periods that can still matter, oldest first.
-    pub(super) calm: Vec<(i64, i64)>,
-    pub(super) is_calm: bool,
+    /// The unsettled launches of this job, and of deleted ones with its name.
+    pub(super) launches: BTreeMap<TaskId, Launch>,
+    /// Whether one of them held up the job at the latest sample.
+    pub(super) is_in_doubt: bool,
+    /// [`Launch::is_blind`] of the latest launch that held up the job.
+    pub(super) was_blind: bool,
+    /// The time of the latest launch, or of the latest end of a process.
+    pub(super) last_activity: i64,
+    pub(super) calm: Periods,
     /// The index of the first due time whose window was not judged yet.
     pub(super) judged: u64,
 }
@@ -81,8 +77,10 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn new(job: Job, series: Option<Series>) -> Model {
         Model {
-            pending: Some(Change::Post(None)),
+            pending: Some(Change::Switch),
+            had_time_limit: job.time_limit.is_some(),
             job,
+            generation: 0,
             series,
             fits_nowhere: false,
             host: None,
@@ -95,10 +93,25 @@ impl Model {
             starts: BTreeMap::new(),
             running: 0,
             announced: BTreeMap::new(),
-            calm: Vec::new(),
-            is_calm: false,
+            launches: BTreeMap::new(),
+            is_in_doubt: false,
+            was_blind: false,
+            last_activity: 0,
+            calm: Periods::default(),
             judged: 0,
         }
+    }
+
+    /// Records the generation and the time limit in variables, so that each task shows the
+    /// definition that it was launched with.
+    pub(super) fn label(&mut self) {
+        let limit = self.job.time_limit.map(|limit| (TIME_LIMIT, millis(limit)));
+        let all = limit
+            .into_iter()
+            .chain([(GENERATION, self.generation.into())]);
+        let all = all.map(|(name, value)| (name.to_owned(), value.to_string()));
+        self.job.environment = all.collect();
+        self.had_time_limit |= limit.is_some();
     }
 
     /// Whether the job must exist.
@@ -126,6 +139,27 @@ pub(super) fn read_id(task_id: &TaskId) -> Option<(i64, &str)> {
         ["ct", due, _, name, _] => Some((due.parse().ok()?, name)),
         _ => None,
     }
+}
+
+const GENERATION: &str = "GENERATION";
+const TIME_LIMIT: &str = "TIME_LIMIT";
+
+fn variable<T: FromStr>(variables: &[(String, String)], name: &str) -> Option<T> {
+    let (_, value) = variables.iter().find(|(other, _)| other == name)?;
+    value.parse().ok()
+}
+
+pub(super) fn generation_of_job(job: &Job) -> u32 {
+    variable(&job.environment, GENERATION).expect("all jobs are labelled")
+}
+
+pub(super) fn generation_of(task: &TaskInfo) -> u32 {
+    let command = task.command.as_ref().expect("jobs have commands");
+    variable(&command.environment, GENERATION).expect("all jobs are labelled")
+}
+
+pub(super) fn time_limit_of(task: &TaskInfo) -> Option<i64> {
+    variable(&task.command.as_ref()?.environment, TIME_LIMIT)
 }
 
 /// Manual runs have this argument, so that their task ids show it.

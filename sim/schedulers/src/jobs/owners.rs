@@ -1,20 +1,22 @@
 //! The owners of jobs: they post, change, run, kill and delete them at random.
 
+mod actions;
+
 use super::audit::Moment;
-use super::calm::Sample;
-use super::model::{BY_HAND, Change, Model, read_id};
-use super::processes::CLOCK_ERROR;
-use super::{Context, draw, millis, report, rounds};
+use super::calm::Demand;
+use super::cluster::Cluster;
+use super::launches::{Launch, check_blind};
+use super::model::{Change, Model, generation_of, generation_of_job, read_id, time_limit_of};
+use super::processes::{self, CLOCK_ERROR};
+use super::{Context, millis, report, rounds};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::OfferOperation;
+use tepui_core::model::{OfferOperation, TaskInfo};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
-use tepui_jobs::{
-    Answer, Config, Error, Job, JobName, Jobs, Orphans, Outcome, Output, Request, Schedule, Trigger,
-};
+use tepui_jobs::{Answer, Config, Error, JobName, Jobs, Outcome, Output};
 use tepui_sim::replicated::{Process, Users};
 
 /// How often the cluster is examined, and unacknowledged changes are sent again.
@@ -27,8 +29,12 @@ const LIMIT_MARGIN: i64 = 4_000;
 /// What a scenario may set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// Whether the jobs are those of Jepsen's test of Chronos. They are never changed then.
+    /// Whether the jobs are those of Jepsen's test of Chronos. They are never changed then, and
+    /// slow elections and registrations excuse no missed run.
     jepsen: bool,
+    /// Whether the jobs follow the clocks of zones. They are all created with the first action, so
+    /// the scenario may let the clocks jump through the year after that.
+    zoned: bool,
     /// The mean time between two actions.
     every: Duration,
     /// When the last action happens at the latest; at the healing if absent.
@@ -39,17 +45,21 @@ pub(crate) struct Settings {
     quiet: Duration,
     /// Whether every due time must start in its window, calm or not, and run once and to its end.
     flawless: bool,
+    /// The masters mark no agent as unreachable that was away for a shorter time.
+    agent_timeout: Duration,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
             jepsen: false,
+            zoned: false,
             every: Duration::from_secs(2),
             until: None,
             jobs: 16,
             quiet: Duration::from_secs(40),
             flawless: false,
+            agent_timeout: Duration::from_secs(3),
         }
     }
 }
@@ -67,6 +77,7 @@ pub(crate) struct Owners {
     settings: Settings,
     rng: Rng,
     models: BTreeMap<JobName, Model>,
+    cluster: Cluster,
     open: BTreeMap<u64, (JobName, Asked)>,
     next_action: Duration,
     next_audit: Duration,
@@ -79,109 +90,19 @@ pub(crate) struct Owners {
 }
 
 impl Owners {
-    fn act(&mut self, cx: &mut Context<'_>) {
-        let idle = self
-            .models
-            .values()
-            .filter(|one| one.exists() && one.pending.is_none());
-        let idle: Vec<JobName> = idle.map(|model| model.job.name.clone()).collect();
-        let may_create = self.models.len() < self.settings.jobs;
-        if may_create && (self.settings.jepsen || idle.is_empty() || self.rng.chance(2, 3)) {
-            let name = JobName::new(&format!("job-{}", self.models.len())).expect("it is a name");
-            let (rng, now) = (&mut self.rng, cx.wall().0);
-            let hosts: Vec<&str> = cx.usable_agents().into_values().collect();
-            let model = match self.settings.jepsen {
-                true => draw::jepsen(rng, name.clone(), now),
-                false => draw::any(rng, name.clone(), now, &idle, &hosts),
-            };
-            cx.note(|| format!("create {:?}", model.job));
-            self.models.insert(name, model);
-        } else if !self.settings.jepsen && !idle.is_empty() {
-            let name = &idle[self.rng.below(idle.len() as u64) as usize];
-            self.change(cx, name);
-        }
-    }
-
-    fn change(&mut self, cx: &mut Context<'_>, name: &JobName) {
-        let is_child = |model: &Model| model.job.trigger.parents().any(|one| one == name);
-        let is_parent = self.models.values().any(is_child);
-        let model = self.models.get_mut(name).expect("the job was created");
-        match self.rng.below(10) {
-            choice if model.job.disabled || choice == 0 => {
-                cx.note(|| format!("set disabled of {name} to {}", !model.job.disabled));
-                model.job.disabled = !model.job.disabled;
-                model.was_disabled = true;
-                model.pending = Some(Change::Post(None));
-            }
-            1 if !is_parent => {
-                cx.note(|| format!("delete {name}"));
-                model.pending = Some(Change::Delete);
-            }
-            2 => {
-                cx.note(|| format!("kill {name}"));
-                model.kills = (model.kills.0 + 1, model.kills.1 + 1);
-                let id = cx.request(Request::Kill { name: name.clone() });
-                self.open.insert(id, (name.clone(), Asked::Kill));
-            }
-            3..=5 => {
-                cx.note(|| format!("run {name} by hand"));
-                model.manual.0 += 1;
-                let (job, arguments) = (name.clone(), BY_HAND.to_owned());
-                let id = cx.request(Request::Run {
-                    name: job,
-                    arguments,
-                });
-                self.open.insert(id, (name.clone(), Asked::Run));
-            }
-            _ => {
-                // Clients read a job and post it back.
-                let status = cx.leader().filter(|_| cx.is_stored());
-                let status = status.and_then(|jobs| jobs.job(name.as_str()));
-                let shown = status.and_then(|status| status.schedule_text());
-                let zone = model.job.trigger.schedule().map_or("", Schedule::zone);
-                let shown = shown.map(|text| Schedule::parse(&text, zone).expect("it was shown"));
-                model.pending = Some(Change::Post(shown));
-            }
-        }
-    }
-
-    /// Sends the changes that are neither acknowledged nor on their way.
-    fn send_changes(&mut self, cx: &mut Context<'_>) {
-        for (name, model) in &self.models {
-            let is_open = |(job, asked): &(JobName, Asked)| job == name && *asked == Asked::Change;
-            let request = match &model.pending {
-                None => continue,
-                Some(_) if self.open.values().any(is_open) => continue,
-                Some(Change::Post(shown)) => {
-                    let job = model.job.clone();
-                    let trigger = shown.clone().map_or(job.trigger.clone(), Trigger::Schedule);
-                    Request::post(Job { trigger, ..job })
-                }
-                Some(Change::Delete) => Request::Delete {
-                    name: name.clone(),
-                    orphans: Orphans::Refuse,
-                },
-            };
-            self.open
-                .insert(cx.request(request), (name.clone(), Asked::Change));
-        }
-    }
-
     fn sample(&mut self, cx: &mut Context<'_>) {
-        let sample = Sample {
-            now: cx.wall().0,
-            agents: cx.usable_agents(),
+        self.cluster.sample(cx, millis(self.settings.agent_timeout));
+        let demand = Demand {
+            is_strict: self.settings.jepsen,
             wrong_clock_until: self.wrong_clock_until,
         };
         for model in self.models.values_mut() {
-            let result = model.sample(cx, &sample);
+            let result = model.sample(cx, &self.cluster, demand);
             report(cx, result);
         }
         for (task_id, process) in cx.processes() {
-            let model = read_id(task_id).and_then(|(_, name)| self.models.get(name));
-            let limit = model.and_then(|model| model.job.time_limit);
             let age = millis(cx.now() - process.started);
-            if limit.is_some_and(|limit| age > millis(limit) + LIMIT_MARGIN) {
+            if time_limit_of(&process.task).is_some_and(|limit| age > limit + LIMIT_MARGIN) {
                 cx.end_process(task_id, 137);
             }
         }
@@ -189,11 +110,11 @@ impl Owners {
 
     /// Call this only while the leader shows nothing that is not stored.
     fn audit(&self, cx: &mut Context<'_>, is_quiet: bool) {
-        let Some(jobs) = cx.leader() else {
+        let (Some(jobs), Some(now)) = (cx.leader(), cx.leader_wall()) else {
             return;
         };
         let at = Moment {
-            now: cx.wall().0,
+            now: now.0,
             are_clocks_right: self.wrong_clock_until == 0,
             is_quiet,
         };
@@ -203,16 +124,44 @@ impl Owners {
             if at.are_clocks_right && !self.is_closing {
                 report(cx, rounds::audit(model, jobs));
             }
-            if self.settings.flawless {
-                report(cx, model.check_flawless());
+            if at.are_clocks_right && is_quiet {
+                let result = model.check_progress(cx);
+                report(cx, result);
+            }
+            if self.settings.jepsen {
+                report(cx, model.check_once(self.settings.flawless));
             }
         }
     }
 
-    fn model_of(&mut self, process: &Process) -> (&mut Model, i64) {
-        let (due, name) = read_id(&process.task.task_id).expect("ids have Chronos' form");
-        (self.models.get_mut(name).expect("the job was created"), due)
+    fn on_launch(&mut self, cx: &mut Context<'_>, term: u64, task: &TaskInfo) {
+        let now = cx.wall().0;
+        let launch = Launch {
+            agent_id: task.agent_id.clone(),
+            at: now,
+            term,
+            generation: generation_of(task),
+            is_blind: self.cluster.is_cut_off(cx, &task.agent_id),
+            open_until: now,
+        };
+        if launch.is_blind && self.settings.jepsen {
+            let earlier = self.models.values().flat_map(|one| one.launches.values());
+            report(cx, check_blind(&launch, earlier, &self.cluster));
+        }
+        let (model, due) = model_of(&mut self.models, task);
+        // The masters reject the calls of earlier terms.
+        if cx.term() == Some(term) && launch.generation == model.generation {
+            report(cx, model.on_launch(task, due, self.latest_clock));
+        }
+        model.last_activity = now;
+        model.launches.insert(task.task_id.clone(), launch);
     }
+}
+
+/// The latest job with the name in the task's id, and the due time there.
+fn model_of<'a>(models: &'a mut BTreeMap<JobName, Model>, task: &TaskInfo) -> (&'a mut Model, i64) {
+    let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
+    (models.get_mut(name).expect("the job was created"), due)
 }
 
 impl Users for Owners {
@@ -224,6 +173,7 @@ impl Users for Owners {
             settings: settings.clone(),
             rng,
             models: BTreeMap::new(),
+            cluster: Cluster::default(),
             open: BTreeMap::new(),
             next_action: Duration::from_secs(1),
             next_audit: AUDIT_EVERY,
@@ -281,10 +231,15 @@ impl Users for Owners {
             // The children are deleted in the same round.
             (Asked::Change, Err(_) | Ok(Err(Error::HasChildren { .. }))) => {}
             (Asked::Change, Ok(Ok(_) | Err(Error::UnknownJob(_)))) => {
-                model.pending = None;
+                if !matches!(model.pending.take(), Some(Change::Post(_))) {
+                    model.excused_until = model.excused_until.max(cx.wall().0);
+                }
                 model.is_deleted = is_delete;
                 model.created.get_or_insert(cx.wall().0);
-                model.excused_until = model.excused_until.max(cx.wall().0);
+                // The next leader must find everything that the change has left to do.
+                if !self.settings.jepsen && self.healed.is_none() && self.rng.chance(1, 8) {
+                    cx.abdicate();
+                }
             }
             (Asked::Change, Ok(Err(error))) => {
                 cx.violate(
@@ -296,6 +251,8 @@ impl Users for Owners {
     }
 
     fn on_output(&mut self, cx: &mut Context<'_>, _: u64, output: Output) {
+        let result = processes::check_ended(cx, &output);
+        report(cx, result);
         let Output::Ended { job, record } = output else {
             return;
         };
@@ -313,6 +270,9 @@ impl Users for Owners {
             (Outcome::Succeeded, false) => "jobs.succeeded-without-schedule",
         });
         let model = self.models.get_mut(&job.name).expect("the job was created");
+        if generation_of_job(&job) != model.generation {
+            return;
+        }
         let first = model
             .index_of(record.due.0)
             .filter(|_| record.cause.is_scheduled());
@@ -331,17 +291,9 @@ impl Users for Owners {
         let Call::Accept { operations, .. } = call else {
             return;
         };
-        // The masters reject the calls of earlier terms.
-        if cx.term() != Some(term) {
-            return;
-        }
         self.on_handled(cx);
         for task in operations.iter().flat_map(OfferOperation::tasks) {
-            let (due, name) = read_id(&task.task_id).expect("ids have Chronos' form");
-            report(
-                cx,
-                self.models[name].on_launch(task, due, self.latest_clock),
-            );
+            self.on_launch(cx, term, task);
         }
     }
 
@@ -361,13 +313,17 @@ impl Users for Owners {
     }
 
     fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
-        let (model, due) = self.model_of(process);
-        let result = model.on_start(process, due, cx.wall().0);
-        report(cx, result);
+        let (model, due) = model_of(&mut self.models, &process.task);
+        if generation_of(&process.task) == model.generation {
+            let result = model.on_start(process, due, cx.wall().0);
+            let result = result.and(model.check_former(cx, &self.cluster));
+            report(cx, result);
+        }
     }
 
     fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
-        let (model, due) = self.model_of(process);
+        let (model, due) = model_of(&mut self.models, &process.task);
+        model.last_activity = cx.wall().0;
         model.on_end(&process.task.task_id, due, cx.wall().0, status);
     }
 

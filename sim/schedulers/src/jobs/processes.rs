@@ -1,14 +1,29 @@
 //! Checks each launch, and each start of a process.
 
 use super::model::{Model, Start, is_manual};
-use super::{Broken, millis, require};
+use super::{Broken, Context, millis, require};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
-use tepui_jobs::{CatchUp, OnLost};
+use tepui_jobs::{CatchUp, OnLost, Output};
 use tepui_sim::replicated::Process;
 
 /// How far the clocks of leaders may be wrong without a fault.
 pub(super) const CLOCK_ERROR: i64 = 500;
+
+/// An attempt is announced as ended only after its process has ended, whether or not another one
+/// follows.
+pub(super) fn check_ended(cx: &Context<'_>, output: &Output) -> Result<(), Broken> {
+    let (job, attempt) = match output {
+        Output::Retrying { job, attempt, .. } => (job, Some(attempt)),
+        Output::Ended { job, record } => (job, record.attempts.last()),
+        _ => return Ok(()),
+    };
+    let is_running = attempt.is_some_and(|one| cx.processes().contains_key(&one.task_id));
+    let is_true = !is_running || job.on_lost == OnLost::Retry;
+    require(is_true, "jobs.results-are-true", || {
+        format!("the process of {attempt:?} still runs")
+    })
+}
 
 impl Model {
     /// Whether the task stands for a due time of the schedule.
@@ -41,7 +56,9 @@ impl Model {
         let id = &process.task.task_id;
         let result = self.check_start(process, due, now);
         self.running += 1;
-        self.is_calm &= self.job.concurrent;
+        if !self.job.concurrent {
+            self.calm.interrupt();
+        }
         self.starts.entry(due).or_default().push(Start {
             task_id: id.clone(),
             at: now,
@@ -73,6 +90,12 @@ impl Model {
         require(!is_going, "jobs.no-run-is-doubled", || {
             format!("{id} starts beside {earlier:?}")
         })?;
+        let mut later = self.starts.range(due + 1..).flat_map(|(_, starts)| starts);
+        let later = later.find(|start| self.is_scheduled(&start.task_id));
+        let is_in_order = job.concurrent || !self.is_scheduled(id) || later.is_none();
+        require(is_in_order, "jobs.starts-when-due", || {
+            format!("{id} starts after {later:?}")
+        })?;
         require(
             job.concurrent || self.running == 0,
             "jobs.no-runs-overlap",
@@ -102,12 +125,17 @@ impl Model {
         let first = attempts
             .first()
             .filter(|one| self.is_scheduled(&one.task_id));
-        let is_late = first.is_some_and(|first| first.launched.0 > self.window_end(due));
-        require(
-            !is_late || job.catch_up != CatchUp::Never,
-            "jobs.launches-in-window",
-            || format!("{first:?} has an epsilon of {:?}", job.epsilon),
-        )?;
+        let next = || self.series?.nth(self.index_of(due)? + 1);
+        let limit = match job.catch_up {
+            CatchUp::Never => Some(self.window_end(due)),
+            // Only the latest missed due time runs late.
+            CatchUp::One => next().map(|next| self.window_end(next)),
+            CatchUp::All => None,
+        };
+        let is_late = (first.zip(limit)).is_some_and(|(first, limit)| first.launched.0 > limit);
+        require(!is_late, "jobs.launches-in-window", || {
+            format!("{first:?} is after {limit:?}, with {:?}", job.catch_up)
+        })?;
         let delay = job.retry_delay.filter(|_| job.on_lost == OnLost::Wait);
         let is_hasty = |pair: &&[tepui_jobs::Attempt]| {
             pair[1].launched.0 - pair[0].launched.0 < delay.map_or(0, millis) - CLOCK_ERROR

@@ -1,0 +1,116 @@
+//! What the cluster has really allowed a scheduler to do: which agents it could use, and when.
+
+use super::Context;
+use std::collections::BTreeMap;
+use tepui_core::ids::AgentId;
+
+/// How long a window must be calm.
+const CALM: i64 = 10_000;
+/// An agent that is usable for a shorter time may have answered no ping in it.
+const RETURN_MIN: i64 = 5_000;
+
+/// The periods in which a condition has held in all samples, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Periods {
+    all: Vec<(i64, i64)>,
+    is_open: bool,
+}
+
+impl Periods {
+    pub(super) fn sample(&mut self, now: i64, holds: bool) {
+        match self.all.last_mut() {
+            Some((_, end)) if holds && self.is_open => *end = now,
+            _ if holds => self.all.push((now, now)),
+            _ => {}
+        }
+        self.is_open = holds;
+    }
+
+    /// The condition was false between two samples.
+    pub(super) fn interrupt(&mut self) {
+        self.is_open = false;
+    }
+
+    /// A period that covers 10 s of the window.
+    pub(super) fn calm_in(&self, from: i64, to: i64) -> Option<(i64, i64)> {
+        let mut all = self.all.iter().copied();
+        all.find(|(start, end)| to.min(*end) - from.max(*start) >= CALM)
+    }
+}
+
+#[derive(Debug)]
+struct Agent {
+    hostname: String,
+    /// Since when it has been usable, if it is.
+    usable_since: Option<i64>,
+    /// Since when it has not been usable for long enough to answer a ping.
+    away_since: Option<i64>,
+    /// The latest time at which a master may have marked it as unreachable.
+    maybe_unreachable: i64,
+}
+
+/// The state of the cluster at the latest sample.
+#[derive(Debug, Default)]
+pub(super) struct Cluster {
+    pub(super) now: i64,
+    agents: BTreeMap<AgentId, Agent>,
+    /// Whether there is an agent that no fault separates from a majority of the masters and an
+    /// instance. It need not have found the leader yet.
+    pub(super) has_agent: bool,
+    /// When there was such an agent.
+    pub(super) had_agent: Periods,
+}
+
+impl Cluster {
+    /// No master marks an agent as unreachable before it was away for `agent_timeout`.
+    pub(super) fn sample(&mut self, cx: &Context<'_>, agent_timeout: i64) {
+        let (now, usable) = (cx.wall().0, cx.usable_agents());
+        self.now = now;
+        for (agent_id, hostname) in &usable {
+            let entry = self.agents.entry(AgentId::clone(agent_id));
+            entry.or_insert_with(|| Agent {
+                hostname: String::from(*hostname),
+                usable_since: None,
+                away_since: None,
+                maybe_unreachable: 0,
+            });
+        }
+        for (agent_id, agent) in &mut self.agents {
+            if !usable.contains_key(agent_id) {
+                agent.usable_since = None;
+                if now - *agent.away_since.get_or_insert(now) >= agent_timeout {
+                    agent.maybe_unreachable = now;
+                }
+            } else if now - *agent.usable_since.get_or_insert(now) >= RETURN_MIN {
+                agent.away_since = None;
+            }
+        }
+        self.has_agent = !cx.connected_agents().is_empty();
+        self.had_agent.sample(now, self.has_agent);
+    }
+
+    /// Whether a fault separates the agent from the majority of the masters at this moment.
+    pub(super) fn is_cut_off(&self, cx: &Context<'_>, agent_id: &AgentId) -> bool {
+        let agent = self.agents.get(agent_id);
+        agent.is_some_and(|agent| !cx.connected_agents().contains(&agent.hostname.as_str()))
+    }
+
+    /// For how long the agent has been registered with the leader; `None` if it is not.
+    pub(super) fn usable_for(&self, agent_id: &AgentId) -> Option<i64> {
+        Some(self.now - self.agents.get(agent_id)?.usable_since?)
+    }
+
+    /// The hosts whose agents have been usable for at least this long.
+    pub(super) fn usable_hosts(&self, least: i64) -> impl Iterator<Item = &str> {
+        let is_usable = move |at: i64| self.now - at >= least;
+        let agents = self.agents.values();
+        let usable = agents.filter(move |agent| agent.usable_since.is_some_and(is_usable));
+        usable.map(|agent| agent.hostname.as_str())
+    }
+
+    /// Whether a master may have reported the agent as unreachable at `since` or later.
+    pub(super) fn was_maybe_unreachable(&self, agent_id: &AgentId, since: i64) -> bool {
+        let agent = self.agents.get(agent_id);
+        agent.is_none_or(|agent| agent.maybe_unreachable >= since)
+    }
+}

@@ -1,0 +1,102 @@
+//! The launches that leaders have sent, for as long as the scheduler cannot be sure of their ends.
+
+use super::cluster::Cluster;
+use super::model::Model;
+use super::{Broken, Context, require};
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_jobs::OnLost;
+
+/// After this time with a usable agent and a leader, a task without a process counts as settled.
+/// It covers the repetition of one lost update.
+const SETTLED_AFTER: i64 = 15_000;
+/// After this time without an answer to a launch, the scheduler must prefer other agents.
+const SILENCE_MAX: i64 = 1_000;
+/// After this time, a usable agent is among the offers.
+const OFFERED_AFTER: i64 = 2_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Launch {
+    pub(super) agent_id: AgentId,
+    pub(super) at: i64,
+    pub(super) term: u64,
+    /// The [`Model::generation`] of its job.
+    pub(super) generation: u32,
+    /// Whether the agent was already cut off, which the master had not noticed yet.
+    pub(super) is_blind: bool,
+    /// The latest time at which the scheduler may rightly have taken the task to be running.
+    pub(super) open_until: i64,
+}
+
+impl Model {
+    pub(super) fn settle_launches(&mut self, cx: &Context<'_>, cluster: &Cluster) {
+        let (now, has_leader) = (cluster.now, cx.is_subscribed());
+        self.launches.retain(|task_id, launch| {
+            let is_usable = cluster.usable_for(&launch.agent_id).is_some();
+            if !is_usable || !has_leader || cx.processes().contains_key(task_id) {
+                launch.open_until = now;
+            }
+            now - launch.open_until < SETTLED_AFTER
+        });
+    }
+
+    /// A launch for which the job must wait, because the task may run on an agent that cannot be
+    /// asked. The promise not to overlap leaves no scheduler a choice then.
+    pub(super) fn launch_in_doubt(&self, cx: &Context<'_>, cluster: &Cluster) -> Option<&Launch> {
+        // An end that the scheduler has received before the agent was lost is no excuse.
+        let is_awaited = |task_id: &TaskId| {
+            let status = cx.leader().map(|jobs| jobs.job_of_task(task_id));
+            status.is_none_or(|status| status.is_some())
+        };
+        let mut launches = self.launches.iter();
+        let found = launches.find(|(task_id, launch)| {
+            let is_former = launch.generation != self.generation;
+            cluster.usable_for(&launch.agent_id).is_none() && (is_former || is_awaited(task_id))
+        });
+        found.map(|(_, launch)| launch)
+    }
+
+    /// The running tasks of deleted jobs that had this name.
+    pub(super) fn former_processes<'a>(
+        &'a self,
+        cx: &'a Context<'_>,
+    ) -> impl Iterator<Item = (&'a TaskId, &'a Launch)> {
+        self.launches.iter().filter(|(task_id, launch)| {
+            launch.generation != self.generation && cx.processes().contains_key(*task_id)
+        })
+    }
+
+    /// A job that was deleted and posted again waits for its former tasks, unless their agent was
+    /// reported as unreachable.
+    pub(super) fn check_former(&self, cx: &Context<'_>, cluster: &Cluster) -> Result<(), Broken> {
+        let may_overlap = self.job.concurrent || self.job.on_lost == OnLost::Retry;
+        let beside = self
+            .former_processes(cx)
+            .find(|(_, launch)| !cluster.was_maybe_unreachable(&launch.agent_id, launch.at));
+        require(
+            may_overlap || beside.is_none(),
+            "jobs.no-runs-overlap",
+            || {
+                let name = &self.job.name;
+                format!("{name} starts beside the task of a deleted job of its name: {beside:?}")
+            },
+        )
+    }
+}
+
+/// The first launch on an agent that was cut off holds up its job. It must be a warning for the
+/// launches that follow.
+pub(super) fn check_blind<'a>(
+    launch: &Launch,
+    mut earlier: impl Iterator<Item = &'a Launch>,
+    cluster: &Cluster,
+) -> Result<(), Broken> {
+    let has_choice = cluster.usable_hosts(OFFERED_AFTER).next().is_some();
+    let warning = earlier.find(|one| {
+        let is_same = one.agent_id == launch.agent_id && one.term == launch.term;
+        is_same && one.is_blind && launch.at - one.at > SILENCE_MAX
+    });
+    let is_careless = launch.is_blind && has_choice && warning.is_some();
+    require(!is_careless, "jobs.silent-agent-is-avoided", || {
+        format!("{launch:?} follows the unanswered {warning:?}")
+    })
+}

@@ -1,0 +1,127 @@
+//! The random actions of the owners.
+
+use super::{Asked, Owners};
+use crate::jobs::model::{BY_HAND, Change, Model};
+use crate::jobs::{Context, draw};
+use tepui_jobs::{Job, JobName, Orphans, Request, Schedule, Trigger};
+
+impl Owners {
+    pub(super) fn act(&mut self, cx: &mut Context<'_>) {
+        let idle = self.names(|one| one.exists() && one.pending.is_none());
+        let is_unused = |name: &JobName| self.open.values().all(|(other, _)| other != name);
+        let deleted = self.names(|one| one.is_deleted && is_unused(&one.job.name));
+        let missing = self.settings.jobs - self.models.len();
+        let is_eager = self.settings.jepsen || self.settings.zoned || idle.is_empty();
+        if missing > 0 && (is_eager || self.rng.chance(2, 3)) {
+            for _ in 0..if self.settings.zoned { missing } else { 1 } {
+                let name = JobName::new(&format!("job-{}", self.models.len()));
+                self.create(cx, name.expect("it is a name"), &idle);
+            }
+        } else if !deleted.is_empty() && self.rng.chance(2, 3) {
+            let name = draw::pick(&mut self.rng, &deleted).clone();
+            self.create(cx, name, &idle);
+        } else if !self.settings.jepsen && !idle.is_empty() {
+            // Changes are most dangerous while a task runs.
+            let busy = self.names(|one| one.running > 0 && idle.contains(&one.job.name));
+            let is_busy = !busy.is_empty() && self.rng.chance(1, 2);
+            let name = draw::pick(&mut self.rng, if is_busy { &busy } else { &idle });
+            self.change(cx, name);
+        }
+    }
+
+    fn names(&self, is_chosen: impl Fn(&Model) -> bool) -> Vec<JobName> {
+        let chosen = self.models.values().filter(|model| is_chosen(model));
+        chosen.map(|model| model.job.name.clone()).collect()
+    }
+
+    /// `name` is new, or that of a deleted job.
+    fn create(&mut self, cx: &mut Context<'_>, name: JobName, parents: &[JobName]) {
+        let (rng, now) = (&mut self.rng, cx.wall().0);
+        let hosts: Vec<&str> = cx.usable_agents().into_values().collect();
+        let mut model = match (self.settings.jepsen, self.settings.zoned) {
+            (true, _) => draw::jepsen(rng, name.clone(), now),
+            (false, true) => draw::zoned(rng, name.clone(), now),
+            (false, false) => draw::any(rng, name.clone(), now, parents, &hosts),
+        };
+        if let Some(former) = self.models.remove(&name) {
+            cx.probe("jobs.posted-again");
+            model.generation = former.generation + 1;
+            model.launches = former.launches;
+        }
+        model.label();
+        cx.note(|| format!("create {:?}", model.job));
+        self.models.insert(name, model);
+    }
+
+    fn change(&mut self, cx: &mut Context<'_>, name: &JobName) {
+        let is_child = |model: &Model| model.job.trigger.parents().any(|one| one == name);
+        // A zoned job can only be created while the clocks are right.
+        let is_kept = self.settings.zoned || self.models.values().any(is_child);
+        let model = self.models.get_mut(name).expect("the job was created");
+        match self.rng.below(12) {
+            choice if model.job.disabled || choice == 0 => {
+                cx.note(|| format!("set disabled of {name} to {}", !model.job.disabled));
+                model.job.disabled = !model.job.disabled;
+                model.was_disabled = true;
+                model.pending = Some(Change::Switch);
+            }
+            1 | 2 if !is_kept => {
+                cx.note(|| format!("delete {name}"));
+                model.pending = Some(Change::Delete);
+            }
+            3 => {
+                cx.note(|| format!("kill {name}"));
+                model.kills = (model.kills.0 + 1, model.kills.1 + 1);
+                let id = cx.request(Request::Kill { name: name.clone() });
+                self.open.insert(id, (name.clone(), Asked::Kill));
+            }
+            4..=6 => {
+                cx.note(|| format!("run {name} by hand"));
+                model.manual.0 += 1;
+                let (job, arguments) = (name.clone(), BY_HAND.to_owned());
+                let id = cx.request(Request::Run {
+                    name: job,
+                    arguments,
+                });
+                self.open.insert(id, (name.clone(), Asked::Run));
+            }
+            choice => {
+                // Clients read a job and post it back, with or without changes.
+                if choice > 8 {
+                    draw::revise(&mut self.rng, &mut model.job);
+                    model.label();
+                    cx.note(|| format!("change {name} to {:?}", model.job));
+                }
+                let status = cx.leader().filter(|_| cx.is_stored());
+                let status = status.and_then(|jobs| jobs.job(name.as_str()));
+                let shown = status.and_then(|status| status.schedule_text());
+                let zone = model.job.trigger.schedule().map_or("", Schedule::zone);
+                let shown = shown.map(|text| Schedule::parse(&text, zone).expect("it was shown"));
+                model.pending = Some(Change::Post(shown));
+            }
+        }
+    }
+
+    /// Sends the changes that are neither acknowledged nor on their way.
+    pub(super) fn send_changes(&mut self, cx: &mut Context<'_>) {
+        for (name, model) in &self.models {
+            let is_open = |(job, asked): &(JobName, Asked)| job == name && *asked == Asked::Change;
+            let request = match &model.pending {
+                None => continue,
+                Some(_) if self.open.values().any(is_open) => continue,
+                Some(Change::Switch) => Request::post(model.job.clone()),
+                Some(Change::Post(shown)) => {
+                    let job = model.job.clone();
+                    let trigger = shown.clone().map_or(job.trigger.clone(), Trigger::Schedule);
+                    Request::post(Job { trigger, ..job })
+                }
+                Some(Change::Delete) => Request::Delete {
+                    name: name.clone(),
+                    orphans: Orphans::Refuse,
+                },
+            };
+            self.open
+                .insert(cx.request(request), (name.clone(), Asked::Change));
+        }
+    }
+}
