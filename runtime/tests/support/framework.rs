@@ -139,6 +139,12 @@ impl Framework {
         let needed: f64 = users.iter().map(|user| memory(&user["resources"])).sum();
         loop {
             let offer = self.offer();
+            // An offer that arrived before its agent was restarted is no longer valid.
+            self.kept.extend(self.events.try_iter());
+            let rescinds = |event: &Value| event["rescind"]["offer_id"] == offer["id"];
+            if self.kept.iter().any(rescinds) {
+                continue;
+            }
             if memory(&offer["resources"]) >= needed {
                 return offer;
             }
