@@ -321,9 +321,9 @@ fn build(source: &Path) -> Result<PathBuf, Error> {
             "--profile",
             "mutants",
             "-p",
-            "tepui-sim",
+            "tepui-sim-schedulers",
             "--example",
-            "sim",
+            "schedulers",
         ])
         .env("CARGO_TARGET_DIR", "../target")
         .env("CARGO_INCREMENTAL", "1")
@@ -336,7 +336,7 @@ fn build(source: &Path) -> Result<PathBuf, Error> {
         ));
     }
     Ok(fs::canonicalize(
-        source.join("../target/mutants/examples/sim"),
+        source.join("../target/mutants/examples/schedulers"),
     )?)
 }
 

@@ -1,11 +1,28 @@
 //! Runs the scenarios of replicated schedulers with a few seeds each.
 
 use tepui_sim::check;
+use tepui_sim::run::{Options, Plan, Run, Verdict};
 use tepui_sim_schedulers::schedulers;
 
 /// Runs `scenarios/NAME.yaml` with this many seeds.
 fn run(name: &str, seeds: u64) {
     check(format!("scenarios/{name}.yaml"), &schedulers(), 1..=seeds);
+}
+
+/// Like [`run`], and requires that the seeds together reach the cases with these probes.
+fn reach(name: &str, seeds: u64, probes: &[&str]) {
+    let path = format!("scenarios/{name}.yaml");
+    let plan = Plan::load_with(path.as_ref(), &schedulers()).unwrap_or_else(|bad| panic!("{bad}"));
+    let mut missed = probes.to_vec();
+    for seed in 1..=seeds {
+        let (outcome, _) = Run::new(&plan, seed, Options::default()).finish();
+        if outcome.verdict != Verdict::Passed {
+            // Reports the cause, and the command that shows the timeline.
+            check(&path, &schedulers(), seed..=seed);
+        }
+        missed.retain(|probe| !outcome.probes.contains_key(probe));
+    }
+    assert!(missed.is_empty(), "{name} never reaches {missed:?}");
 }
 
 #[test]
@@ -33,7 +50,8 @@ fn the_store_keeps_its_promises_under_random_faults() {
 
 #[test]
 fn jobs_pass_jepsens_test() {
-    run("jobs/jepsen_short", 4);
+    run("jobs/jepsen", 1);
+    run("jobs/jepsen_short", 10);
 }
 
 #[test]
@@ -44,7 +62,13 @@ fn no_job_is_missed_while_an_agent_can_be_reached() {
 
 #[test]
 fn jobs_keep_their_promises_under_random_faults() {
-    run("jobs/swarm", 16);
+    run("jobs/swarm", 12);
+    run("jobs/changes", 4);
+}
+
+#[test]
+fn due_times_follow_their_zones_through_a_year() {
+    run("jobs/year", 4);
 }
 
 #[test]
@@ -54,12 +78,30 @@ fn many_jobs_start_at_once() {
 
 #[test]
 fn services_keep_their_promises_while_users_change_them() {
-    run("services/calm", 6);
+    let probes = [
+        "services.task-replaced",
+        "services.locked",
+        "services.delay-grown",
+    ];
+    reach("services/calm", 8, &probes);
+}
+
+#[test]
+fn unreachable_tasks_are_replaced_in_time() {
+    let probes = [
+        "services.task-returned",
+        "services.unreachable-task-replaced",
+    ];
+    reach("services/outages", 6, &probes);
 }
 
 #[test]
 fn deployments_continue_across_failovers() {
-    run("services/failovers", 4);
+    reach(
+        "services/failovers",
+        4,
+        &["services.failover-in-deployment"],
+    );
 }
 
 #[test]

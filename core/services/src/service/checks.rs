@@ -69,6 +69,15 @@ impl Service {
         self.active.as_ref()?.app.readiness_checks.first()
     }
 
+    /// An outdated task keeps its own check. It stays after a cancelled deployment, and would
+    /// otherwise never be ready.
+    fn readiness_check_of<'a>(&'a self, task: &'a Task) -> Option<&'a ReadinessCheck> {
+        match task.is_outdated {
+            true => task.definition.app.readiness_checks.first(),
+            false => self.readiness_check(),
+        }
+    }
+
     /// Call this when a version is activated.
     pub(super) fn renew_readiness(&mut self, task: &Task, cx: &mut Context<'_>) {
         if task.is_ready || task.is_outdated {
@@ -105,7 +114,7 @@ impl Service {
                 let check = &task.definition.app.health_checks[index];
                 (health_probe(id.clone(), task, check), check.interval)
             }
-            CheckId::Readiness => match self.readiness_check().filter(|_| !task.is_outdated) {
+            CheckId::Readiness => match self.readiness_check_of(task) {
                 Some(check) => (readiness_probe(id.clone(), task, check), check.interval),
                 None => return cancel(task_id, check, cx.shared),
             },
@@ -260,7 +269,7 @@ impl Service {
         outcome: ProbeOutcome,
         cx: &mut Context<'_>,
     ) -> Option<Duration> {
-        let check = self.readiness_check()?;
+        let check = self.readiness_check_of(self.tasks.get(task_id)?)?;
         let response = match outcome {
             ProbeOutcome::Response(response) => Some(response),
             ProbeOutcome::Connected | ProbeOutcome::Failed(_) => None,

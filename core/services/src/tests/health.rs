@@ -119,3 +119,20 @@ fn an_old_task_stays_until_the_new_one_is_ready() {
     bench.answer_probes(200);
     assert_eq!(bench.reap(), 1);
 }
+
+#[test]
+fn a_task_that_stays_after_a_cancelled_upgrade_still_becomes_ready() {
+    let mut bench = Bench::new();
+    let mut one = app("/web", 1);
+    one.ports[0].name = Some("http-api".into());
+    one.readiness_checks = vec![ReadinessCheck::default()];
+    bench.change(put(&one));
+    bench.start();
+    bench.answer_probes(503);
+    let upgrade = bench.try_change(put(&with_cmd(&one, "two")), true);
+    let cancel = Request::Cancel(upgrade.expect("forced").deployment.id.clone());
+    assert!(bench.request(cancel).is_ok());
+    bench.wait(30 * SECOND);
+    bench.answer_probes(200);
+    assert_eq!(bench.count("/web", Task::is_serving), 1);
+}

@@ -4,18 +4,22 @@ use super::Context;
 use super::apps::build_of;
 use super::placement::broken_constraint;
 use std::collections::BTreeSet;
+use std::time::Duration;
+use tepui_core::time::{Now, Time};
 use tepui_services::{AppView, PathId, Services};
 use tepui_workload::Agent;
 
 /// What differs between the definitions and the processes that really run.
-pub(super) fn difference(cx: &Context<'_>, leader: &Services, agents: usize) -> Option<String> {
+pub(super) fn difference(cx: &Context<'_>, leader: &Services) -> Option<String> {
+    let agents = cx.connected_agents().len();
     let mut owned = BTreeSet::new();
     for view in leader.apps(&PathId::root()) {
         if let Some(found) = app_difference(cx, &view, agents) {
             let id = &view.definition.app.id;
-            let now = tepui_core::time::Now {
+            // The leader's monotonic clock is not visible here. At its end, no back-off is left.
+            let now = Now {
+                mono: Time::ZERO + Duration::MAX,
                 wall: cx.wall(),
-                ..Default::default()
             };
             let why = leader.why(now, id).unwrap_or_default();
             return Some(format!("{id}: {found}. {why}"));

@@ -4,8 +4,8 @@ use super::apps::{self, Behaviour, IDS, instances_max, path, pick};
 use std::sync::Arc;
 use tepui_core::rng::Rng;
 use tepui_services::{
-    App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request, Selection, Services,
-    UPGRADE_TIMEOUT_LABEL,
+    Action, ActionKind, App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request,
+    Selection, Services, UPGRADE_TIMEOUT_LABEL,
 };
 
 #[derive(Debug)]
@@ -139,12 +139,17 @@ impl Requests {
 
     /// Deploys a good build of every app whose definition, or one of whose tasks, does not work.
     pub fn repair(&mut self, leader: &Services) -> Option<Request> {
-        let mut repaired = Vec::new();
+        let (mut repaired, deployments) = (Vec::new(), leader.deployments());
         for view in leader.apps(&PathId::root()) {
             let app = &view.definition.app;
             let works = |app: &App| Behaviour::of(app).works();
             // Outdated tasks stay after a cancelled deployment.
-            let is_left = view.deployment.is_none();
+            let replaces =
+                |action: &Action| action.app == app.id && action.kind == ActionKind::Restart;
+            let mut actions = deployments
+                .iter()
+                .flat_map(|one| one.deployment.steps.iter().flatten());
+            let is_left = !actions.any(replaces);
             let are_good = !is_left || view.tasks.values().all(|task| works(&task.definition.app));
             if !works(app) || !are_good {
                 let mut app = as_written(app);

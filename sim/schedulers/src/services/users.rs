@@ -106,9 +106,17 @@ impl Deployers {
         if let Some(repair) = self.requests.repair(leader) {
             return Some(repair);
         }
-        self.has_converged = goal::difference(cx, leader, self.settings.agents).is_none();
+        self.has_converged = goal::difference(cx, leader).is_none();
         if self.settings.calm || cx.now() < healed_at + PATIENCE {
             return None;
+        }
+        // `/shop/db` waits for ever for an agent that was shut down for good.
+        let mut hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
+        let host = hosts.find(|host| !cx.connected_agents().contains(&host.as_str()));
+        if host.is_some() && self.rng.chance(1, 2) {
+            let id = path("/shop/db");
+            let tasks = Selection::App { id, host };
+            return Some(Request::Kill { tasks, wipe: true });
         }
         // `/solo` waits for ever for an agent that has come back under another id.
         let solo = leader.app(&path("/solo"))?;
@@ -343,7 +351,7 @@ impl Users for Deployers {
         if self.has_converged {
             return goal::remains(cx);
         }
-        let difference = goal::difference(cx, cx.leader()?, self.settings.agents);
+        let difference = goal::difference(cx, cx.leader()?);
         difference.or_else(|| Some("the users have not seen all apps serve".into()))
     }
 }
