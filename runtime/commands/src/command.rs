@@ -70,6 +70,8 @@ pub enum Command {
     Rescind(Box<others::Rescind>),
     /// Offer a framework again what it refused.
     ForgetFilters(Box<others::OfFramework>),
+    /// Delete all apps or jobs of a scheduler that is stopped, and free its name.
+    ForgetScheduler(Box<others::ForgetScheduler>),
     /// End the tasks of agents, and send them no new ones.
     Drain(Box<change::Drain>),
     /// Send agents no new tasks. Those that run go on.
@@ -207,6 +209,9 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
         Command::Rescind(flags) => with(around, &flags.to, |at| others::rescind(at, flags)),
         Command::ForgetFilters(flags) => {
             with(around, &flags.to, |at| others::forget_filters(at, flags))
+        }
+        Command::ForgetScheduler(flags) => {
+            with(around, &flags.to, |at| others::forget_scheduler(at, flags))
         }
         Command::Drain(flags) => with(around, flags.to(), |at| change::drain(at, flags)),
         Command::Deactivate(flags) => with(around, &flags.to, |at| {

@@ -87,7 +87,10 @@ impl<'a> Place<'a> {
         text: &'a str,
         framework: Option<&str>,
     ) -> Result<Place<'a>, Failure> {
-        let (task, file) = text.split_once(':').unwrap_or((text, ""));
+        // The id of a job's task has four colons of its own: `ct:DUE:ATTEMPT:JOB:`.
+        let own = if text.starts_with("ct:") { 4 } else { 0 };
+        let colon = text.match_indices(':').nth(own);
+        let (task, file) = colon.map_or((text, ""), |(at, _)| (&text[..at], &text[at + 1..]));
         let task = one(session, task, framework)?;
         Ok(Place { task, file })
     }

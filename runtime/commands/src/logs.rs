@@ -7,6 +7,7 @@ use crate::find::short;
 use crate::list::{Asked, first, term};
 use crate::session::{Session, encoded};
 use crate::text::{Tone, command, plain, plain_line, toned, width};
+use crate::things::schedulers::{task_of_app, task_of_job};
 use crate::things::tasks::{is_of, newest, one, path};
 use clap::Args;
 use std::collections::HashSet;
@@ -37,7 +38,7 @@ const PAUSES: u64 = 5;
 /// Flags of `tepui logs`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// A task, or an application: all of its instances are shown together.
+    /// A task; an application: all of its instances are shown together; or a job: its last run.
     #[arg(value_name = "TASK")]
     name: String,
     /// Go on with new output as it is written.
@@ -161,6 +162,15 @@ fn end_of(text: &str, bytes: usize) -> &str {
     &text[from..]
 }
 
+/// The name by which the master finds the tasks of an app or a job of a scheduler: the application
+/// of its tasks, or the task of the job's last run. `None` for any other name.
+fn scheduled(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
+    let Some(task) = task_of_app(session, name) else {
+        return task_of_job(session, name);
+    };
+    Some(one(session, &task, None).ok()?.app.to_string())
+}
+
 /// The tasks that a name means.
 struct Meant {
     tasks: Vec<TaskRow>,
@@ -170,6 +180,32 @@ struct Meant {
 }
 
 fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure> {
+    if let Some(meant) = named_exactly(session, flags)? {
+        return Ok(meant);
+    }
+    let name = scheduled(session, &flags.name).unwrap_or_else(|| flags.name.clone());
+    let renamed = Flags {
+        name,
+        ..flags.clone()
+    };
+    if renamed.name != flags.name
+        && let Some(meant) = named_exactly(session, &renamed)?
+    {
+        return Ok(meant);
+    }
+    one(session, &renamed.name, flags.framework.as_deref()).map(only)
+}
+
+fn only(task: TaskRow) -> Meant {
+    Meant {
+        tasks: vec![task],
+        is_app: false,
+        total: 1,
+    }
+}
+
+/// The task with this id, or the recent tasks of this application.
+fn named_exactly(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Option<Meant>, Failure> {
     let framework = flags.framework.as_deref();
     let mut read = |filter: String, sort, limit| {
         let asked = Asked {
@@ -190,14 +226,9 @@ fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure>
         }
         Ok::<_, Failure>((tasks, total))
     };
-    let only = |task| Meant {
-        tasks: vec![task],
-        is_app: false,
-        total: 1,
-    };
     let (exact, _) = read(term("task", '=', &flags.name), "task", 1)?;
     if !exact.is_empty() {
-        return Ok(only(one(session, &flags.name, framework)?));
+        return Ok(Some(only(one(session, &flags.name, framework)?)));
     }
     let app = term("app", '=', &flags.name);
     let since = term("since", ':', &flags.since);
@@ -208,19 +239,19 @@ fn meant(session: &mut Session<'_, '_>, flags: &Flags) -> Result<Meant, Failure>
     tasks.extend(live);
     let total = ended + running;
     if tasks.is_empty() {
-        return Ok(only(one(session, &flags.name, framework)?));
+        return Ok(None);
     }
     // Each `tepui execute` is a framework of its own, with a task of the same id.
     if tasks.len() > 1
         && let Some(task) = newest(session, &tasks, total)?
     {
-        return Ok(only(task));
+        return Ok(Some(only(task)));
     }
-    Ok(Meant {
+    Ok(Some(Meant {
         tasks,
         is_app: true,
         total,
-    })
+    }))
 }
 
 /// What stands before each line of several tasks.

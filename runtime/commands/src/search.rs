@@ -64,7 +64,18 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
             let role = serde_json::to_string(&BTreeMap::from([("role", role)]));
             session.say(format_args!("{}", json_line(&role.unwrap_or_default())))?;
         }
+        for one in &found.scheduled {
+            let json = serde_json::to_string(one).unwrap_or_default();
+            session.say(format_args!("{}", json_line(&json)))?;
+        }
         return Ok(());
+    }
+    if !found.scheduled.is_empty() {
+        title(session, "apps and jobs", found.scheduled.len())?;
+        for one in &found.scheduled {
+            let line = session.shown(&format!("{} {}  {}", one.kind, one.name, one.status));
+            session.say(format_args!("{line}"))?;
+        }
     }
     section(session, tasks::KIND, &found.tasks, &words)?;
     section(session, agents::KIND, &found.agents, &words)?;

@@ -6,10 +6,12 @@ use crate::text::{cut, plain};
 use crate::world::{Reply, Request, Surroundings};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::fmt::{Arguments, Write as _};
+use std::fmt::Arguments;
 use std::io::Read;
 use std::time::Duration;
 use tepui_page::time::Moment;
+
+pub use tepui_page::encoded;
 
 /// Where the API begins.
 pub const API: &str = "/tepui/v1/";
@@ -149,22 +151,4 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
         }
     };
     Failure { message, code }
-}
-
-/// Encodes a text for one part of a path, or for a value of a query.
-pub fn encoded(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    // A part of dots alone would mean the folder above.
-    let is_dots = text.len() <= 2 && text.bytes().all(|byte| byte == b'.');
-    for byte in text.bytes() {
-        match byte {
-            b'.' if !is_dots => out.push('.'),
-            b'-' | b'_' | b'~' | b':' => out.push(byte as char),
-            byte if byte.is_ascii_alphanumeric() => out.push(byte as char),
-            _ => {
-                let _ = write!(out, "%{byte:02X}");
-            }
-        }
-    }
-    out
 }

@@ -2,7 +2,7 @@
 
 use crate::changes::{CLEAR, Changes};
 use crate::contexts::To;
-use crate::failure::Failure;
+use crate::failure::{Failure, code};
 use crate::find::short;
 use crate::leader::{self, State};
 use crate::list::{Asked, first, span};
@@ -13,11 +13,15 @@ use clap::Args;
 use std::time::Duration;
 use tepui_page::faults::{CONDITIONS, Fault, Severity};
 use tepui_page::model::{AgentState, Family, TaskState};
+use tepui_page::schedulers::{App, Job, Rows, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 use tepui_page::time::Moment;
 use tepui_page::view::{Overview, TaskRow};
 
 /// The fault of a cluster without a leader.
 pub const NO_LEADER: &str = "no_leader";
+
+/// How long the status waits for the list of a scheduler.
+const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flags of `tepui status`.
 #[derive(Clone, Debug, Default, Args)]
@@ -98,6 +102,9 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
     let others = view.faults.iter().filter(|fault| fault.id != NO_LEADER);
     let mut found: Vec<Fault> = others.cloned().collect();
     found.extend(failed(session, view)?);
+    if has_leader {
+        found.extend(scheduled(session));
+    }
     if found.is_empty() && agents > 0 && has_leader {
         let conditions = CONDITIONS.len();
         session.say(format_args!(
@@ -130,6 +137,30 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
         page: String::new(),
         command: command.map(str::to_string).to_vec(),
     }))
+}
+
+/// The apps and jobs that need an operator. The rest of the status is shown without them if a
+/// scheduler is absent or slow.
+fn scheduled(session: &mut Session<'_, '_>) -> Vec<Fault> {
+    let usual = std::mem::replace(&mut session.timeout, SCHEDULER_TIMEOUT);
+    let path = |list: &str, status: &str| format!("{list}?status={status}&limit={TROUBLED_MAX}");
+    let apps = session.view::<Rows<App>>(&path("apps", TROUBLED_APPS));
+    let jobs = session.view::<Rows<Job>>(&path("jobs", TROUBLED_JOBS));
+    session.timeout = usual;
+    let mut faults = Vec::new();
+    let now = session.now();
+    let lists = [
+        ("apps", apps.map(|rows| rows.faults(now))),
+        ("jobs", jobs.map(|rows| rows.faults())),
+    ];
+    for (list, found) in lists {
+        match found {
+            Ok(found) => faults.extend(found),
+            Err(failure) if failure.code == code::MISSING => {}
+            Err(_) => session.hint(format_args!("The {list} are left out: see `tepui {list}`.")),
+        }
+    }
+    faults
 }
 
 /// How many agents belong to the cluster.

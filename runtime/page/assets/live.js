@@ -1,6 +1,7 @@
 // @ts-check
 // Keeps a page up to date. The server tells that something changed; then the page is fetched again,
 // and the parts that differ are replaced. Only the server writes HTML.
+import { follow } from "./tail.js";
 import { adjust, show } from "./times.js";
 
 const AGAIN_MS = 1000;
@@ -84,6 +85,14 @@ function swap(page) {
     const found = page.querySelector(`[data-live="${name}"]`);
     if (!found) continue;
     const fresh = document.importNode(found, true);
+    // The script has filled an output. It is replaced only by that of another task.
+    if (old.hasAttribute("data-kept")) {
+      if (old.getAttribute("data-output") === fresh.getAttribute("data-output")) continue;
+      if (isBusy(old)) continue;
+      old.replaceWith(fresh);
+      follow(/** @type {HTMLElement} */ (fresh));
+      continue;
+    }
     // The comparison must not see the times in the reader's zone.
     show(fresh);
     if (old.outerHTML === fresh.outerHTML) continue;

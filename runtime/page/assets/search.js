@@ -9,7 +9,8 @@ const WAIT_MS = 120;
  * @typedef {{ framework_id: string, name: string }} Framework
  * @typedef {{ title: string, path: string }} Page
  * @typedef {{ tasks: { items: Task[] }, agents: { items: Agent[] }, roles: string[],
- *   frameworks: { items: Framework[] }, pages: Page[] }} Found
+ *   frameworks: { items: Framework[] }, pages: Page[],
+ *   scheduled: { kind: string, name: string, path: string }[] }} Found
  */
 
 /** Names and addresses of the first results. @param {Found} found @returns {string[][]} */
@@ -18,6 +19,7 @@ function results(found) {
   const path = (...parts) => `/ui/${parts.map(encodeURIComponent).join("/")}`;
   return [
     ...found.pages.slice(0, 3).map((page) => [page.title, "page", page.path]),
+    ...found.scheduled.slice(0, 6).map((one) => [one.name, one.kind, one.path]),
     ...found.agents.items.slice(0, 4).map((agent) =>
       [agent.hostname, "agent", path("agents", agent.agent_id)]),
     ...found.frameworks.items.slice(0, 4).map((framework) =>

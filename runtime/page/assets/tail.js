@@ -19,7 +19,7 @@ function clean(text) {
 }
 
 /** @param {HTMLElement} panel */
-function follow(panel) {
+export function follow(panel) {
   /** @type {HTMLElement | null} */
   const place = panel.querySelector(".log");
   const tools = panel.querySelector(".tools");
@@ -99,7 +99,7 @@ function follow(panel) {
   }
   filter.addEventListener("input", draw);
   open([...links].find((link) => link.ariaCurrent) ?? links[0]);
-  setInterval(read, EVERY_MS);
+  const timer = setInterval(() => panel.isConnected ? read() : clearInterval(timer), EVERY_MS);
 }
 
 export function start() {

@@ -30,6 +30,7 @@ pub mod faults;
 mod html;
 pub mod model;
 mod pages;
+mod percent;
 pub mod query;
 pub mod rights;
 pub mod routes;
@@ -41,4 +42,4 @@ pub mod view;
 pub use answer::{
     Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Text, answer,
 };
-pub use html::link::encoded;
+pub use percent::encoded;

@@ -19,10 +19,12 @@ use support::{Folder, Running, tepui, until};
 const TUTORIAL: &str = include_str!("../../docs/tutorial.md");
 
 /// All guides with commands that must exist.
-const GUIDES: [&str; 7] = [
+const GUIDES: [&str; 9] = [
     TUTORIAL,
     include_str!("../../docs/coming-from-mesos.md"),
+    include_str!("../../docs/jobs.md"),
     include_str!("../../docs/masters.md"),
+    include_str!("../../docs/services.md"),
     include_str!("../../docs/operating.md"),
     include_str!("../../docs/troubleshooting.md"),
     include_str!("../../README.md"),
@@ -143,7 +145,7 @@ fn scripts(guide: &str) -> Vec<(&str, &str)> {
     scripts
 }
 
-/// The lines in `sh` blocks and the code in the text that begin with `tepui`.
+/// The lines in `sh` and `console` blocks and the code in the text that begin with `tepui`.
 fn commands(guide: &str) -> Vec<String> {
     let mut commands = Vec::new();
     for (place, part) in guide.split("```").enumerate() {
@@ -156,6 +158,10 @@ fn commands(guide: &str) -> Vec<String> {
                 .map(|code| code.replace('\n', " "))
                 .collect(),
             _ if part.starts_with("sh\n") => joined.lines().map(str::to_owned).collect(),
+            _ if part.starts_with("console\n") => {
+                let typed = joined.lines().filter_map(|line| line.strip_prefix("$ "));
+                typed.map(str::to_owned).collect()
+            }
             _ => Vec::new(),
         };
         commands.extend(lines.into_iter().filter(|line| line.starts_with("tepui ")));

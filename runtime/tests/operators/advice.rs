@@ -74,3 +74,16 @@ fn real_use_and_output_are_shown_as_they_are() {
     let shown = cluster.says(0, &["tasks", "--", "-euro"]);
     assert!(shown.contains("tepui logs -- -euro"), "{shown}");
 }
+
+#[test]
+fn missing_ports_are_not_answered_with_more_agents() {
+    let cluster = Cluster::start();
+    let why = until("the cause is the port", || {
+        let why = cluster.says(0, &["why", "--shape", "cpus=0.1,mem=32,ports=80"]);
+        why.contains("(E4)").then_some(why)
+    });
+    assert!(
+        why.contains("add the ports") && !why.contains("Start agents"),
+        "{why}"
+    );
+}

@@ -51,18 +51,24 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
 
     // What the editor shows can be sent back, and then replaces no task.
     let mut app = shown()["definition"].take();
-    let same = says(&site, &["run", &file(&site, &app), "--dry-run"]);
+    let (_, same, warnings) = run(&site, &["run", &file(&site, &app), "--dry-run"]);
     assert!(same.contains("No instance starts or ends"), "{same}");
+    assert_eq!(warnings, "");
+    says(&site, &["logs", "/shop/web"]);
+    assert!(says(&site, &["apps", "/shop/web"]).contains("instances from 1 to 2"));
 
     app["cpus"] = json!(64);
     says(&site, &["run", &file(&site, &app), "--yes", "--no-wait"]);
     master.until("/tepui/v1/apps?status=waiting", "the app waits", |list| {
         list["total"] == 1
     });
-    assert_eq!(
-        master.get("/tepui/v1/apps?status=running").json()["total"],
-        0
-    );
+    let running = master.get("/tepui/v1/apps?status=running,suspended").json();
+    assert_eq!(running["total"], 0);
+    assert_eq!(running["counts"], json!({ "waiting": 1 }));
+    crate::support::until("the status names the app", || {
+        let status = says(&site, &["status"]);
+        status.contains("App /shop/web is waiting").then_some(())
+    });
     let why = shown()["app"]["progress"]["why"].take();
     assert!(why.is_string());
     assert!(says(&site, &["why", "shop/web"]).contains("is waiting"));
@@ -98,6 +104,8 @@ fn jobs_are_created_run_and_shown() {
         json!({ "name": "export", "command": "echo done", "schedule": "R/2100-01-01T02:30:00/P1D",
                 "scheduleTimeZone": "Europe/Berlin" }),
         json!({ "name": "report", "command": "false", "parents": ["export"], "retries": 0 }),
+        json!({ "name": "alarm", "command": "true", "parents": ["export"], "on": "failure" }),
+        json!({ "name": "big", "command": "true", "cpus": 64, "epsilon": "PT1S" }),
     ] {
         says(&site, &["run", &file(&site, &job)]);
     }
@@ -105,12 +113,14 @@ fn jobs_are_created_run_and_shown() {
     let failed = "/tepui/v1/jobs?status=failure";
     let failed = master.until(failed, "the child fails", |list| list["total"] == 1);
     assert_eq!(failed["items"][0]["name"], "report");
-    assert!(
-        master
-            .get("/ui/graph")
-            .body
-            .contains("report Failed, after export")
-    );
+    assert!(says(&site, &["logs", "export"]).contains("done\n"));
+    let troubled = "/tepui/v1/jobs?status=failure,missed";
+    let troubled = master.until(troubled, "a run is missed", |list| list["total"] == 2);
+    let counts = json!({ "failure": 1, "fresh": 1, "missed": 1, "success": 1 });
+    assert_eq!(troubled["counts"], counts);
+    let graph = master.get("/ui/graph").body;
+    assert!(graph.contains("report Failed, after export"));
+    assert!(graph.contains("alarm Not run yet, after a failure of export"));
     let calendar = master
         .get("/tepui/v1/calendar?from=2100-01-01")
         .expect(200)
@@ -122,8 +132,11 @@ fn jobs_are_created_run_and_shown() {
     says(&site, &["disable", "export", "--yes"]);
     before["disabled"] = json!(true);
     assert_eq!(definition(), before);
+    let (_, _, warnings) = run(&site, &["run", &file(&site, &before), "--dry-run"]);
+    assert_eq!(warnings, "");
 
     cron.kill();
+    master.get("/ui/").expect(200);
     let page = master.get("/ui/jobs").expect(502);
     assert!(page.body.contains("chronos does not answer"));
 }

@@ -38,6 +38,18 @@ pub struct OfFramework {
     pub to: To,
 }
 
+/// Flags of `tepui forget-scheduler`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ForgetScheduler {
+    /// service/NAME or cron/NAME, with its --framework_name. Stop its instances and tear down its
+    /// framework first.
+    name: String,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    pub to: To,
+}
+
 /// Flags of `tepui rescind`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rescind {
@@ -75,6 +87,14 @@ pub fn teardown(session: &mut Session<'_, '_>, flags: &OfFramework) -> Result<()
 pub fn forget_filters(session: &mut Session<'_, '_>, flags: &OfFramework) -> Result<(), Failure> {
     let framework = framework(session, flags)?;
     change(session, &Act::ForgetFilters { framework }, flags.consent).map(drop)
+}
+
+pub fn forget_scheduler(
+    session: &mut Session<'_, '_>,
+    flags: &ForgetScheduler,
+) -> Result<(), Failure> {
+    let name = flags.name.clone();
+    change(session, &Act::ForgetScheduler { name }, flags.consent).map(drop)
 }
 
 pub fn rescind(session: &mut Session<'_, '_>, flags: &Rescind) -> Result<(), Failure> {

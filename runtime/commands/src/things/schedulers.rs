@@ -8,8 +8,8 @@ use crate::table::{Cell, Head, Table};
 use crate::text::{Tone, command, cpus, day_clock, json_line, mib};
 use clap::Args;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tepui_page::schedulers::{App, AppDetail, Job, JobDetail, Rows, Run, instant};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use tepui_page::schedulers::{App, AppDetail, Job, JobDetail, Rows, Run, TROUBLED_JOBS, instant};
 use tepui_page::time::Moment;
 
 /// How many rows are read at a time.
@@ -67,7 +67,7 @@ pub struct Apps {
 pub struct Jobs {
     /// A job's name shows everything about it. A part of a name lists the jobs that have it.
     name: Option<String>,
-    /// Only jobs whose last run failed.
+    /// Only jobs whose last run failed or was missed.
     #[arg(long)]
     failed: bool,
     /// Write one JSON object a line, and nothing else.
@@ -108,7 +108,7 @@ pub fn jobs(session: &mut Session<'_, '_>, flags: &Jobs) -> Result<(), Failure> 
     let asked = Asked {
         list: "jobs",
         name: flags.name.as_deref().unwrap_or_default(),
-        filter: format!("status={}", if flags.failed { "failure" } else { "" }),
+        filter: format!("status={}", if flags.failed { TROUBLED_JOBS } else { "" }),
         json: flags.json,
         of: &flags.of,
     };
@@ -126,7 +126,8 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
 ) -> Result<(), Failure> {
     let mut missing = None;
     if !asked.name.is_empty() {
-        match session.get(&asked.of.path(asked.list, asked.name)) {
+        let path = asked.of.path(asked.list, asked.name);
+        match session.get(&format!("{path}&changes=true")) {
             Ok(body) if asked.json => return write_json(session, &body),
             Ok(body) => return facts(session, &session.parsed(&body)?).write(session),
             Err(failure) if failure.code == code::MISSING => missing = Some(failure),
@@ -147,6 +148,7 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
             if missing.is_none() {
                 session.hint(format_args!("There are no such {}.", asked.list));
             }
+            name_others(session, asked, &page.scheduler.others);
             return missing.map_or(Ok(()), Err);
         }
         if asked.json {
@@ -160,16 +162,56 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
             table.write(session.around.out, rows)?;
         }
         if page.next.is_none() {
+            name_others(session, asked, &page.scheduler.others);
             break;
         }
     }
     Ok(())
 }
 
+/// Tells the user that other schedulers have apps or jobs too.
+fn name_others(session: &mut Session<'_, '_>, asked: &Asked<'_>, others: &[(String, String)]) {
+    if asked.of.framework.is_none() && !asked.json {
+        for (_, name) in others {
+            let other = session.shown(&command(&[asked.list, "--framework", name]));
+            session.hint(format_args!("There is another scheduler: `{other}`"));
+        }
+    }
+}
+
+/// The app or job with this name, of the default scheduler or else of another one.
+fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &str) -> Option<D> {
+    let mut of = Scheduler::default();
+    match session.view(&of.path(list, name)) {
+        Err(failure) if failure.code == code::MISSING => {}
+        result => return result.ok(),
+    }
+    let first: Rows<IgnoredAny> = session.view(&format!("{list}?limit=1")).ok()?;
+    first.scheduler.others.into_iter().find_map(|(id, _)| {
+        of.framework = Some(id);
+        session.view(&of.path(list, name)).ok()
+    })
+}
+
+/// The id of a task of the app with this id.
+pub fn task_of_app(session: &mut Session<'_, '_>, id: &str) -> Option<String> {
+    let view: AppDetail = find(session, "apps", id)?;
+    let running = view.instances.into_iter().next().map(|one| one.id);
+    running.or(view.last_failure.map(|last| last.task_id))
+}
+
+/// The id of the task of the latest attempt of the job with this name.
+pub fn task_of_job(session: &mut Session<'_, '_>, name: &str) -> Option<String> {
+    let view: JobDetail = find(session, "jobs", name)?;
+    let mut runs = view.runs.into_iter().rev().chain(view.history);
+    runs.find_map(|mut run| run.attempts.pop())
+        .map(|last| last.task_id)
+}
+
 fn state(word: &str) -> Cell {
     let tone = match word {
         "failed" | "delayed" => Tone::Bad,
-        "waiting" => Tone::Warning,
+        "waiting" | "missed" => Tone::Warning,
         "deploying" | "queued" => Tone::Coming,
         "suspended" | "disabled" | "new" => Tone::Quiet,
         _ => Tone::Plain,
@@ -225,29 +267,17 @@ fn joined(parts: &[&str]) -> String {
 
 fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     let (app, now) = (&view.app, session.now());
-    let title = format!(
-        "{}  {}, {} serve",
-        app.id,
-        app.progress.status,
-        app.serving()
-    );
+    let title = format!("{}  {}, {}", app.id, app.progress.status, app.summary());
     let mut facts = Facts::new(session.shown(&title));
     facts.add("why", app.progress.why.clone().unwrap_or_default());
-    for (name, pointer) in [("command", "/cmd"), ("image", "/container/docker/image")] {
-        let text = view
-            .definition
-            .pointer(pointer)
-            .and_then(|text| text.as_str());
-        facts.add(name, text.unwrap_or_default());
+    for (name, text) in view.settings() {
+        facts.add(name, text);
     }
     let (cpus, mem) = (cpus(milli(app.cpus)), mib(milli(app.mem)));
     facts.add("each", format!("{cpus} CPUs, {mem}"));
     if let Some(one) = &view.deployment {
-        let (step, count, since) = (one.step, one.step_count, time(&one.version, now));
-        facts.add(
-            "deployment",
-            format!("step {step} of {count}, since {since}"),
-        );
+        let since = time(&one.version, now);
+        facts.add("deployment", format!("{}, since {since}", one.title()));
     }
     let instances = view.instances.iter().map(|one| {
         let endpoints = one.service.endpoints.join(" ");
@@ -267,7 +297,10 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         facts.add("last failure", joined(&[&at, &last.host, &last.message]));
         facts.add("", command(&["logs", "--stderr", &last.task_id]));
     }
-    facts.add("versions", lines(view.versions.iter().cloned()));
+    let versions = view
+        .history()
+        .map(|(version, changes)| joined(&[version, changes]));
+    facts.add("versions", lines(versions));
     facts
 }
 
@@ -279,10 +312,9 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
         "waits",
         lines(job.waiting.iter().map(|one| one.text.clone())),
     );
-    facts.add(
-        "command",
-        view.definition["command"].as_str().unwrap_or_default(),
-    );
+    for (name, text) in view.settings() {
+        facts.add(name, text);
+    }
     facts.add("runs", job.trigger());
     let next = view.next_runs.iter().filter(|_| !job.disabled);
     facts.add("next", lines(next.map(|at| time(at, now))));
@@ -307,17 +339,17 @@ fn job_facts(session: &Session<'_, '_>, view: &JobDetail) -> Facts {
 /// Answers `tepui why` for an app or a job, in its scheduler's words. Returns false if no scheduler
 /// has this name, or none answers.
 pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool, Failure> {
-    let (of, now) = (Scheduler::default(), session.now());
+    let now = session.now();
     let mut sentences: Vec<String> = Vec::new();
-    if let Ok(view) = session.view::<AppDetail>(&of.path("apps", name)) {
+    if let Some(view) = find::<AppDetail>(session, "apps", name) {
         let AppDetail {
             app, last_failure, ..
         } = view;
         let state = format!(
-            "App {} is {}: {} serve.",
+            "App {} is {}: {}.",
             app.id,
             app.progress.status,
-            app.serving()
+            app.summary()
         );
         sentences.extend([state].into_iter().chain(app.progress.why));
         sentences.extend(last_failure.map(|last| {
@@ -327,13 +359,11 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
                 last.host, last.message
             )
         }));
-    } else if let Ok(view) = session.view::<JobDetail>(&of.path("jobs", name)) {
+    } else if let Some(view) = find::<JobDetail>(session, "jobs", name) {
         let job = view.row;
         sentences.push(format!("Job {}: {}.", job.name, job.word()));
-        sentences.extend(job.waiting.into_iter().map(|one| one.text));
-        let last = job.last_run.filter(|run| run.status != "succeeded");
-        sentences
-            .extend(last.map(|run| format!("Last run: {}", joined(&[&run.status, &run.note()]))));
+        sentences.extend(job.waiting.iter().map(|one| one.text.clone()));
+        sentences.extend(job.trouble());
     } else {
         return Ok(false);
     }

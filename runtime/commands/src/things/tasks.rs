@@ -72,7 +72,14 @@ pub const FINDER: &Finder<TaskRow> = &Finder {
     kind: KIND,
     thing: "task",
     sort: "task",
-    steps: &["task={}", "task:{} state:live", "task:{}", "name:{}"],
+    steps: &[
+        "task={}",
+        "name={} state:live",
+        "name={}",
+        "task:{} state:live",
+        "task:{}",
+        "name:{}",
+    ],
     fields: &["task", "name", "framework", "agent"],
     names: |task| [&task.task_id, &task.name],
     beside: |task, now| {

@@ -145,3 +145,22 @@ fn a_comma_does_not_choose_another_task() {
     assert_eq!(place.run(&["kill", "cart.206,x", "--yes"]).code, 3);
     assert_eq!(place.fake.acts.len(), 0);
 }
+
+#[test]
+fn a_whole_name_wins_over_a_longer_one_also_for_files() {
+    let mut place = Place::new(Size::Small);
+    let tasks = place.fake.cluster.tasks();
+    let found = tasks.iter().find(|task| *task.id == *"cart.206");
+    let mut task = found.expect("it is there").clone();
+    let job = "ct:1:0:nightly:";
+    for (id, name) in [("busy.a", "busy"), ("busy2.a", "busy2"), (job, "nightly")] {
+        (task.id, task.name) = (id.into(), name.into());
+        place.fake.cluster.put_task(task.clone());
+    }
+    task.id = "ct:2:0:nightly:".into();
+    place.fake.cluster.put_task(task);
+    for name in ["busy", job] {
+        let ran = place.run(&["ls", name]);
+        assert_eq!(ran.code, 0, "{name}: {}", ran.errors);
+    }
+}

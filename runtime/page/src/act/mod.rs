@@ -54,6 +54,10 @@ pub enum Act {
     ForgetFilters {
         framework: String,
     },
+    /// Delete the stored state of a scheduler that is stopped, and free its name.
+    ForgetScheduler {
+        name: String,
+    },
     /// Replace a role's quota. Without guarantee and limit, the role has none.
     Quota {
         role: String,
@@ -113,7 +117,9 @@ impl Act {
             Act::Deactivate { .. } => Verb::DeactivateAgents,
             Act::Reactivate { .. } => Verb::ReactivateAgents,
             Act::MarkGone { .. } => Verb::MarkAgentsGone,
-            Act::Teardown { .. } | Act::ForgetFilters { .. } => Verb::TeardownFrameworks,
+            Act::Teardown { .. } | Act::ForgetFilters { .. } | Act::ForgetScheduler { .. } => {
+                Verb::TeardownFrameworks
+            }
             Act::Rescind { .. } => Verb::RescindOffers,
             Act::Quota { .. } => Verb::UpdateQuotas,
             Act::Weight { .. } => Verb::UpdateWeights,
@@ -156,6 +162,7 @@ impl Act {
             Act::Teardown { framework } | Act::ForgetFilters { framework } => {
                 vec![Object::Framework(framework.clone())]
             }
+            Act::ForgetScheduler { .. } => vec![Object::All],
             Act::Rescind { offers } => offers.iter().cloned().map(Object::Offer).collect(),
             Act::Quota { role, .. } | Act::Weight { role, .. } => vec![Object::Role(role.clone())],
             Act::Schedule { windows } => {

@@ -62,6 +62,7 @@ pub fn preview(act: &Act, cluster: &Cluster) -> Result<Preview, String> {
                 ..Preview::default()
             }
         }
+        Act::ForgetScheduler { name } => forget_scheduler(name, cluster)?,
         Act::Rescind { offers } => Preview {
             title: format!("Take back {}?", counted(offers.len(), "offer")),
             button: "Take back".to_string(),
@@ -304,6 +305,27 @@ fn teardown(framework: &Framework, cluster: &Cluster) -> Preview {
         page: link::to(&["frameworks"]).0,
         ..Preview::default()
     }
+}
+
+fn forget_scheduler(name: &str, cluster: &Cluster) -> Result<Preview, String> {
+    if !cluster.schedulers.iter().any(|stored| stored == name) {
+        let stored: Vec<&str> = cluster.schedulers.iter().map(|name| short(name)).collect();
+        let (name, stored) = (short(name), stored.join(", "));
+        return Err(format!(
+            "There is no scheduler {name}. The masters store: [{stored}]."
+        ));
+    }
+    Ok(Preview {
+        title: format!("Forget scheduler {}?", short(name)),
+        button: "Forget".to_string(),
+        effects: vec![
+            "All its apps or jobs are deleted, with their versions and history.".to_string(),
+            "This cannot be taken back.".to_string(),
+        ],
+        typed: typed(name, "forget"),
+        page: link::to(&["frameworks"]).0,
+        ..Preview::default()
+    })
 }
 
 fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {

@@ -21,6 +21,8 @@ pub enum Refusal {
     Failed(String),
     /// Why the leader did not carry out a change.
     Rejected(String),
+    /// A scheduler requires its user name and password.
+    Unauthenticated,
     /// The caller lacks this right.
     Denied(Verb, Object),
 }
@@ -148,6 +150,14 @@ impl<'a> Context<'a> {
             Refusal::Invalid(text) => self.message(400, text, "Go back, and change it."),
             Refusal::Failed(text) => self.message(502, text, ""),
             Refusal::Rejected(text) => self.message(409, text, ""),
+            Refusal::Unauthenticated => {
+                let text = "The scheduler requires the password of its --http_credentials.";
+                let next = "A browser asks for it. Commands read USER:PASSWORD from the variable \
+                            TEPUI_HTTP_CREDENTIALS.";
+                let challenge = String::from("Basic realm=\"scheduler\"");
+                self.message(401, text, next)
+                    .with("www-authenticate", challenge)
+            }
             Refusal::Denied(verb, object) => self.denied(*verb, object),
             Refusal::Filter(problem) if self.is_json => json(
                 400,

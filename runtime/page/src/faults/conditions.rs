@@ -45,6 +45,12 @@ pub(super) const ALL: &[Condition] = &[
         find: agents_away,
     },
     Condition {
+        id: "no_agent_in_use",
+        severity: Severity::Critical,
+        meaning: "No task can start, because the agents are drained, deactivated or down.",
+        find: no_agent_in_use,
+    },
+    Condition {
         id: "framework_away",
         severity: Severity::Critical,
         meaning: "A scheduler is disconnected. If it stays away, its tasks end.",
@@ -178,6 +184,19 @@ fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
             text,
             (path(link::list("agents", &filter)), &command),
         );
+    }
+}
+
+fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
+    use AgentState::{Deactivated, Down, Drained, Draining, InUse};
+    // Agents that are away have their own condition, and a new cluster has none at all.
+    let aside =
+        cluster.count_agents(|state| matches!(state, Deactivated | Down | Drained | Draining));
+    if aside > 0 && cluster.count_agents(|state| state == InUse) == 0 {
+        let agents = some(aside as usize, "agent");
+        let text = format!("No task can start: {agents} drained, deactivated or down, none in use");
+        let at = (path(link::to(&["agents"])), &["agents"] as &[&str]);
+        found.add(aside as usize, None, text, at);
     }
 }
 

@@ -87,3 +87,16 @@ fn the_worst_comes_first_and_ids_differ() {
     let ids: BTreeSet<&str> = CONDITIONS.iter().map(|condition| condition.id).collect();
     assert_eq!(ids.len(), CONDITIONS.len());
 }
+
+#[test]
+fn draining_the_last_agent_is_a_fault() {
+    let mut cluster = sample::cluster(Size::Well);
+    let agents: Vec<_> = cluster.agents().values().cloned().collect();
+    let holds = |cluster: &_| texts(cluster).concat().contains("No task can start");
+    for mut agent in agents {
+        assert!(!holds(&cluster));
+        agent.state = AgentState::Drained;
+        cluster.put_agent(agent);
+    }
+    assert!(holds(&cluster));
+}

@@ -2,27 +2,14 @@
 
 use crate::query::start;
 use askama::filters::Safe;
-use std::fmt::Write;
 
 /// Longer names are cut in addresses, which then lead nowhere. Mesos limits ids to 255 bytes.
 const BYTES_MAX: usize = 2000;
 
-/// Encodes a text for one part of a path, or for a value in a query.
+/// Encodes a name, or the beginning of one that is too long for an address.
 #[must_use]
 pub fn encoded(text: &str) -> String {
-    let text = start(text, BYTES_MAX);
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'~' | b':' => {
-                out.push(byte as char);
-            }
-            // A part of dots alone would mean the folder above.
-            b'.' if text.len() > 2 || !text.bytes().all(|b| b == b'.') => out.push('.'),
-            _ => write!(out, "%{byte:02X}").unwrap_or_default(),
-        }
-    }
-    out
+    crate::encoded(start(text, BYTES_MAX))
 }
 
 /// The page at the path that these parts make, below `/ui`.

@@ -82,6 +82,8 @@ pub struct Cluster {
     pub masters: Vec<Master>,
     /// Planned and current maintenance, the earliest first.
     pub maintenance: Vec<Window>,
+    /// The names under which the masters store states of schedulers, as in `service/marathon`.
+    pub schedulers: Vec<String>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host. Lists of tasks need it for each task.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,

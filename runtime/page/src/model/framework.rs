@@ -49,7 +49,7 @@ pub struct Framework {
     pub hostname: Arc<str>,
     /// The address of its own web page; often empty.
     pub webui_url: Arc<str>,
-    /// The API that it claims to serve at `webui_url`.
+    /// The API at `webui_url`. Only frameworks of schedulers that the masters elect have one.
     pub api: Option<crate::schedulers::Api>,
     /// The resources of its next task, as in `cpus:1;mem:64`. Empty unless a label names them.
     pub asks_for: Arc<str>,

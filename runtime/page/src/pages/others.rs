@@ -7,8 +7,10 @@ use crate::html as h;
 use crate::model::{AgentState, Event, EventKind, TaskState, Window};
 use crate::query::{Field, Problem};
 use crate::rights::{Object, Verb};
+use crate::schedulers::Survey;
 use crate::view::{self, List, Masters, OfferRow, Search};
 use askama::Template;
+use askama::filters::Safe;
 
 #[derive(Template)]
 #[template(path = "offers.html")]
@@ -112,13 +114,24 @@ struct SearchPage<'a> {
     frame: Frame<'a>,
     view: &'a Search,
     problem: Option<&'a Problem>,
+    /// Which schedulers could not be searched.
+    left_out: &'a [String],
 }
 
 /// Everything that matches. A browser is led on if that is one thing.
 pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
     let q = context.parameters.get("q");
+    // Schedulers search only for a part of a name, not for the terms of a filter.
+    let word = q.trim();
+    let survey = match word.is_empty() || word.contains([':', '=', '<', '>', ' ', '"', ',']) {
+        true => Survey::default(),
+        false => match Survey::named(context, word) {
+            Ok(survey) => survey,
+            Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
+        },
+    };
     let found = view::search(context.cluster, q, context.request.now);
-    let (view, problem) = match found {
+    let (mut view, problem) = match found {
         Ok(view) => (view, None),
         Err(problem) if context.is_json => return Err(Refusal::Filter(problem)),
         Err(problem) => (
@@ -129,6 +142,7 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
             Some(problem),
         ),
     };
+    view.add(&survey);
     let frame = context.frame("", "Search");
     if !context.is_json && view.total() == 1 && view.pages.is_empty() {
         let task = view
@@ -144,7 +158,8 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
         let frameworks = view.frameworks.items.first();
         let framework = frameworks.map(|found| h::link::framework(&found.framework_id));
         let role = view.roles.first().map(|name| h::link::role(name));
-        if let Some(only) = task.or(agent).or(framework).or(role) {
+        let scheduled = view.scheduled.first().map(|one| Safe(one.path.clone()));
+        if let Some(only) = task.or(agent).or(framework).or(role).or(scheduled) {
             return Ok(Answer::Done(Response::redirect(only.0)));
         }
     }
@@ -152,6 +167,7 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
         frame,
         view: &view,
         problem: problem.as_ref(),
+        left_out: &survey.problems,
     })
 }
 

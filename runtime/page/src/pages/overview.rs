@@ -1,7 +1,8 @@
 use super::Frame;
-use crate::answer::{Answer, Context, Refusal, html};
+use crate::answer::{Answer, Context, Need, Refusal, html};
 use crate::html as h;
 use crate::model::{AgentState, TaskState};
+use crate::schedulers::Survey;
 use crate::view::{self, Map, Overview};
 use askama::Template;
 
@@ -11,6 +12,7 @@ struct Page<'a> {
     frame: Frame<'a>,
     view: &'a Overview,
     map: &'a Map,
+    survey: &'a Survey,
 }
 
 impl Page<'_> {
@@ -30,12 +32,22 @@ impl Page<'_> {
 
 /// The first page.
 pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let view = view::overview(context.cluster, context.request.now);
+    // Monitoring reads the JSON, which therefore waits for no scheduler.
+    let survey = match context.is_json || context.cluster.about.leader.is_none() {
+        true => Survey::default(),
+        false => match Survey::troubled(context) {
+            Ok(survey) => survey,
+            Err(calls) => return Ok(Answer::Needs(Need::Calls(calls))),
+        },
+    };
+    let mut view = view::overview(context.cluster, context.request.now);
+    view.faults.extend(survey.faults(context.request.now));
     let map = view::map_in_page(context.cluster, context.parameters.get("group"));
     let page = || Page {
         frame: context.frame("overview", "Overview"),
         view: &view,
         map: &map,
+        survey: &survey,
     };
     if view.masters.leader.is_none() && !context.is_json {
         // With this status, an open page keeps what it shows.

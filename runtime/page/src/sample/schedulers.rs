@@ -1,6 +1,7 @@
 //! Made-up answers of `tepui service` and `tepui cron`. They store nothing.
 
 use super::NOW;
+use crate::answer::Parameters;
 use crate::schedulers::{Call, Reply};
 use crate::time::{DAY, HOUR, MINUTE, Moment};
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 pub fn reply(call: &Call) -> Reply {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
     let parts: Vec<&str> = path.split('/').skip(2).collect();
-    let (status, body) = match (call.method, path.starts_with("/v2")) {
+    let (status, mut body) = match (call.method, path.starts_with("/v2")) {
         ("GET", true) => found(of_apps(&parts)),
         ("GET", false) if query.contains("schedule=never") => {
             (400, json!({ "message": "never is not a schedule" }))
@@ -24,11 +25,31 @@ pub fn reply(call: &Call) -> Reply {
         (_, true) => change(call, &parts, query),
         (_, false) => (201, json!({ "id": 7, "due": NOW })),
     };
+    filter(&mut body, query);
     let text = body.as_str().map(str::to_string);
     Reply {
         status,
         total: None,
         body: text.unwrap_or_else(|| body.to_string()).into_bytes(),
+    }
+}
+
+/// Applies the parameters `id`, `name` and `status` to a list.
+fn filter(body: &mut Value, query: &str) {
+    let asked = Parameters::parse(query);
+    for (list, key, status) in [("apps", "id", "/tepui/status"), ("jobs", "name", "/status")] {
+        let Some(items) = body.get_mut(list).and_then(Value::as_array_mut) else {
+            continue;
+        };
+        items.retain(|item| {
+            let own = item.pointer(status).and_then(Value::as_str);
+            let name = item[key].as_str().unwrap_or_default();
+            let wanted = asked.get("status");
+            name.contains(asked.get(key))
+                && (wanted.is_empty() || own.is_some_and(|own| wanted.contains(own)))
+        });
+        let total = items.len();
+        body["total"] = json!(total);
     }
 }
 
@@ -66,13 +87,23 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
     let search = json!({ "id": "/shop/search", "instances": 4, "serving": 1, "why": WHY });
     let deployment = json!({
         "id": "d-1", "version": VERSION, "affectedApps": ["/shop/search"],
+        "steps": [{ "actions": [{ "action": "RestartApplication", "app": "/shop/search" }] }],
         "currentStep": 1, "totalSteps": 2, "tepui": { "apps": [search] },
     });
     Some(match parts {
-        ["apps"] => json!({ "apps": [app("search")?, app("web")?] }),
+        ["apps"] => json!({
+            "apps": [app("search")?, app("web")?],
+            "tepui": { "counts": { "running": 1, "waiting": 1 } },
+        }),
         ["apps", "shop", name] => json!({ "app": app(name)? }),
         ["apps", "shop", _, "versions"] => json!({ "versions": [VERSION, EARLIER] }),
-        ["apps", "shop", name, "versions", _] => app(name)?,
+        ["apps", "shop", name, "versions", at] if at.starts_with("2026-12-17") => app(name)?,
+        ["apps", "shop", name, "versions", _] => {
+            let mut earlier = app(name)?;
+            (earlier["instances"], earlier["env"]) = (json!(3), Value::Null);
+            earlier["labels"] = json!({ "team": "shop" });
+            earlier
+        }
         ["deployments"] => json!([deployment]),
         ["deployments", _] => deployment,
         _ => return None,
@@ -122,7 +153,7 @@ fn of_jobs(parts: &[&str]) -> Option<Value> {
         json!({ "name": name, "due": due.collect::<Vec<_>>(), "results": [result(name)] })
     };
     Some(match parts {
-        ["status"] => json!({ "total": 3, "jobs": JOBS.map(job) }),
+        ["status"] => json!({ "counts": { "success": 2, "failure": 1 }, "jobs": JOBS.map(job) }),
         ["status", name] => job(name)?,
         ["calendar"] => json!({ "jobs": JOBS.map(row) }),
         ["graph", "csv"] => json!(GRAPH),

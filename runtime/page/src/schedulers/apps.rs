@@ -1,24 +1,26 @@
 //! Apps and their deployments, from Marathon's API.
 
 use super::connection::unreadable;
-use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, with_query};
+use super::deployments::{DEPLOYMENTS, Deployment};
+use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::html::link::encoded;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The most instances in the view of an app. Those that need an operator come first.
 const INSTANCES_MAX: usize = 100;
 
-/// The most versions, deployments, and apps of one deployment.
+/// The most versions.
 const LISTED_MAX: usize = 50;
 
 /// The most ports of one instance.
 const ENDPOINTS_MAX: usize = 8;
 
 /// Keys that are no part of a definition, or that repeat another key in an older spelling.
-const REDUNDANT: [&str; 16] = [
+pub(super) const REDUNDANT: [&str; 16] = [
     "version",
     "versionInfo",
     "tasks",
@@ -74,12 +76,45 @@ pub struct Progress {
 }
 
 impl App {
-    /// As in `2 of 3`.
+    /// How many instances should serve.
+    #[must_use]
+    pub const fn wanted(&self) -> u32 {
+        match self.progress.every_agent && self.instances > 0 {
+            true => self.progress.serving,
+            false => self.instances,
+        }
+    }
+
+    /// For a column: `2 of 3`, or `0 of 3, 3 old` during an upgrade.
     #[must_use]
     pub fn serving(&self) -> String {
-        match self.progress.every_agent && self.instances > 0 {
-            true => format!("{}, one per agent", self.progress.serving),
-            false => format!("{} of {}", self.progress.serving, self.instances),
+        let Progress {
+            serving, outdated, ..
+        } = self.progress;
+        let count = match self.progress.every_agent && self.instances > 0 {
+            true => format!("on {}", counted(serving.into(), "agent")),
+            false => format!("{serving} of {}", self.instances),
+        };
+        match outdated {
+            0 => count,
+            _ => format!("{count}, {outdated} old"),
+        }
+    }
+
+    /// For a sentence: `2 of 3 serve`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Progress {
+            serving, outdated, ..
+        } = self.progress;
+        let new = if outdated > 0 { " new" } else { "" };
+        let count = match self.progress.every_agent && self.instances > 0 {
+            true => format!("{serving}{new} serve, one on each agent"),
+            false => format!("{serving} of {}{new} serve", self.instances),
+        };
+        match outdated {
+            0 => count,
+            _ => format!("{outdated} old still run, {count}"),
         }
     }
 
@@ -169,41 +204,6 @@ pub struct Failure {
     pub at: Moment,
 }
 
-/// A change of apps that is under way.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Deployment {
-    pub id: String,
-    /// Also the time of its start.
-    pub version: String,
-    #[serde(alias = "affectedApps")]
-    pub apps: Vec<String>,
-    /// From 1.
-    #[serde(alias = "currentStep")]
-    pub step: u32,
-    #[serde(alias = "totalSteps")]
-    pub step_count: u32,
-    #[serde(alias = "tepui")]
-    pub current: Step,
-}
-
-/// The apps of a deployment's current step.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Step {
-    pub apps: Vec<StepApp>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct StepApp {
-    pub id: String,
-    pub instances: u32,
-    pub serving: u32,
-    pub outdated: u32,
-    pub why: Option<String>,
-}
-
 /// Everything about one app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AppDetail {
@@ -216,6 +216,9 @@ pub struct AppDetail {
     pub deployment: Option<Deployment>,
     /// The newest first.
     pub versions: Vec<String>,
+    /// What each of the first versions has changed. Only on request, with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
     pub definition: Value,
 }
 
@@ -236,6 +239,12 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
     #[derive(Deserialize)]
     struct Listed {
         apps: Vec<App>,
+        #[serde(default)]
+        tepui: Counted,
+    }
+    #[derive(Default, Deserialize)]
+    struct Counted {
+        counts: BTreeMap<String, u32>,
     }
     let query = [
         ("id", wanted.name),
@@ -245,8 +254,11 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         ("limit", &wanted.limit.to_string()),
     ];
     let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
-    let Listed { apps } = reply.read()?;
-    Ok(wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0)))
+    let Listed { apps, tepui } = reply.read()?;
+    Ok(Rows {
+        counts: tepui.counts,
+        ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
+    })
 }
 
 /// Reads the answer for one app. `None` if there is no such app.
@@ -293,8 +305,11 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
         instances: own.tasks,
         instance_count,
         last_failure: own.last_failure,
-        deployment: running.find(|one| one.apps.contains(&app.id)).map(bounded),
+        deployment: running
+            .find(|one| one.apps.contains(&app.id))
+            .map(Deployment::shown),
         versions: newest(versions)?,
+        changes: Vec::new(),
         definition: definition(json),
         app,
     })
@@ -325,28 +340,6 @@ fn newest(reply: &Reply) -> Result<Vec<String>, Refusal> {
     versions.sort_unstable_by(|a, b| b.cmp(a));
     versions.truncate(LISTED_MAX);
     Ok(versions)
-}
-
-const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
-
-/// The deployments under way; only the one with this id if it is not empty.
-pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
-    let mut all: Vec<Deployment> = to.get(DEPLOYMENTS.to_string())?;
-    all.retain(|one| id.is_empty() || one.id == id);
-    Ok(Rows {
-        scheduler: to.scheduler().clone(),
-        total: all.len(),
-        items: all.into_iter().take(LISTED_MAX).map(bounded).collect(),
-        next: None,
-    })
-}
-
-fn bounded(mut deployment: Deployment) -> Deployment {
-    deployment.apps.truncate(LISTED_MAX);
-    let current = &mut deployment.current.apps;
-    current.sort_by_key(|app| app.why.is_none());
-    current.truncate(LISTED_MAX);
-    deployment
 }
 
 /// What a user would write: no status, and each setting in one spelling. With two spellings, an

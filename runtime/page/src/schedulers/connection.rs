@@ -28,8 +28,19 @@ pub enum Api {
 }
 
 impl Api {
-    /// The key of the framework's label whose value is [`Api::name`].
-    pub const LABEL: &str = "tepui.api";
+    /// The API of the replicated scheduler whose state is stored under this name, if its framework
+    /// has the name that belongs to it. So no two frameworks with the same API have the same name.
+    #[must_use]
+    pub fn of_stored(stored: &str, framework: &str) -> Option<Api> {
+        match stored
+            .split_once('/')
+            .filter(|(_, name)| *name == framework)?
+        {
+            ("service", _) => Some(Api::Marathon),
+            ("cron", _) => Some(Api::Chronos),
+            _ => None,
+        }
+    }
 
     /// Also the default name of the framework.
     #[must_use]
@@ -98,6 +109,8 @@ pub struct Calls {
     /// `host:port`, as the framework chose it.
     pub address: String,
     pub calls: Vec<Call>,
+    /// Whether the page can do without the replies, so that the server waits only briefly.
+    pub is_optional: bool,
 }
 
 /// A scheduler's answer.
@@ -119,10 +132,7 @@ impl Reply {
         Err(match self.status {
             200..300 => return Ok(()),
             400 | 403 | 409 | 422 => Refusal::Invalid(self.message()),
-            401 => Refusal::Failed(String::from(
-                "The scheduler requires a password (--http_credentials), which masters do not \
-                 have. Use its own API.",
-            )),
+            401 => Refusal::Unauthenticated,
             404 => Refusal::NotFound(self.message(), String::new()),
             _ => Refusal::Failed(self.message()),
         })
@@ -155,6 +165,8 @@ impl Reply {
             let errors = detail["errors"].as_array().into_iter().flatten();
             for error in errors.filter_map(Value::as_str).take(5) {
                 let path = start(detail["path"].as_str().unwrap_or_default(), 200);
+                // Marathon's clients expect its regular expression. The same follows in words.
+                let error = error.split_once("$': ").map_or(error, |(_, words)| words);
                 text.push_str(&format!(" {path}: {}.", error.trim_end_matches('.')));
             }
         }
@@ -205,7 +217,6 @@ impl<'a> Connection<'a> {
         let all = context.cluster.frameworks().values();
         let all = all.filter(|one| one.api == Some(api) && one.state != FrameworkState::Ended);
         let mut all: Vec<&Framework> = all.collect();
-        // A framework that subscribes later under the same name does not take over.
         all.sort_by_key(|one| (&*one.name != api.name(), one.registered_at, &one.id));
         let is_selected = |one: &&Framework| [&*one.id, &*one.name, ""].contains(&selector);
         let framework = all.remove(all.iter().position(is_selected)?);
@@ -230,16 +241,36 @@ impl<'a> Connection<'a> {
         &self.scheduler
     }
 
+    /// Leaves out the reply to one call that the handler has sent to another scheduler.
+    pub fn skip_reply(&mut self) {
+        self.replies = self.replies.get(1..).unwrap_or_default();
+    }
+
+    pub fn has_address(&self) -> bool {
+        address(&self.framework.webui_url).is_some()
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.framework.state == FrameworkState::Connected
+    }
+
     /// Returns a reply for each call, whatever its status.
     pub fn ask<const N: usize>(&mut self, calls: [Call; N]) -> Result<[&'a Reply; N], Stop> {
+        let replies = self.ask_all(calls.into())?;
+        Ok(std::array::from_fn(|index| replies[index]))
+    }
+
+    /// As [`Self::ask`], for any number of calls.
+    pub fn ask_all(&mut self, calls: Vec<Call>) -> Result<Vec<&'a Reply>, Stop> {
         let name = start(&self.framework.name, 100);
-        let Some((replies, later)) = self.replies.split_at_checked(N) else {
+        let Some((replies, later)) = self.replies.split_at_checked(calls.len()) else {
             let next = "Check that an instance of it runs.";
             let unusable = || Refusal::Failed(format!("{name} has no valid address. {next}"));
             let address = address(&self.framework.webui_url).ok_or_else(unusable)?;
             return Err(Stop::Needs(Calls {
                 address: address.to_string(),
-                calls: calls.into(),
+                calls,
+                is_optional: false,
             }));
         };
         self.replies = later;
@@ -251,8 +282,7 @@ impl<'a> Connection<'a> {
             let failed = |why| Refusal::Failed(format!("{name} does not answer: {why}. {next}"));
             reply.as_ref().map_err(failed)
         });
-        let replies: Vec<&Reply> = replies.collect::<Result<_, _>>()?;
-        Ok(std::array::from_fn(|index| replies[index]))
+        Ok(replies.collect::<Result<_, Refusal>>()?)
     }
 
     /// Reads one path.

@@ -9,7 +9,7 @@ const NODES_MAX: usize = 200;
 const LINKS_MAX: usize = 1000;
 
 /// The most lines that are read of the scheduler's answer.
-const LINES_MAX: usize = 400_000;
+const LINES_MAX: usize = 500_000;
 
 /// The jobs that have a parent or a child.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -27,13 +27,15 @@ pub struct Node {
     pub name: String,
     /// See [`Job::word`].
     pub status: String,
+    /// See [`Job::after`].
+    pub after: String,
     pub column: usize,
     pub row: usize,
 }
 
 /// All jobs, or only those that are connected to `job` if that is not empty.
 pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
-    let [reply] = to.ask([Call::get("/scheduler/graph/csv".to_string())])?;
+    let [reply] = to.ask([Call::get("/scheduler/graph/csv?tepui=true".to_string())])?;
     reply.check()?;
     Ok(Graph {
         scheduler: to.scheduler().clone(),
@@ -42,14 +44,16 @@ pub(crate) fn graph(to: &mut Connection<'_>, job: &str) -> Result<Graph, Stop> {
 }
 
 impl Graph {
-    /// `csv` has lines `node,NAME,RESULT,STATE` and `link,PARENT,CHILD`.
+    /// `csv` has lines `node,NAME,RESULT,STATE`, `on,NAME,RESULT` and `link,PARENT,CHILD`.
     fn of(csv: &str, job: &str) -> Graph {
         let mut states = BTreeMap::new();
+        let mut conditions = BTreeMap::new();
         let mut links = BTreeSet::new();
         let mut neighbours: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for line in csv.lines().take(LINES_MAX) {
             match line.splitn(4, ',').collect::<Vec<_>>()[..] {
                 ["node", name, result, state] => drop(states.insert(name, (result, state))),
+                ["on", name, result] => drop(conditions.insert(name, result)),
                 ["link", parent, child] if links.insert((parent, child)) => {
                     neighbours.entry(parent).or_default().push(child);
                     neighbours.entry(child).or_default().push(parent);
@@ -71,12 +75,14 @@ impl Graph {
                 let job = Job {
                     status: result.to_string(),
                     state: state.to_string(),
+                    on: conditions.get(name).copied().unwrap_or_default().into(),
                     ..Job::default()
                 };
                 indices.insert(name, graph.nodes.len());
                 graph.nodes.push(Node {
                     name: name.to_string(),
                     status: job.word().to_string(),
+                    after: job.after().to_string(),
                     ..Node::default()
                 });
             }

@@ -6,6 +6,7 @@ use crate::html::link::encoded;
 use crate::time::{Moment, clock_millis};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The most runs, next runs, parents and children in the view of a job.
 const LISTED_MAX: usize = 50;
@@ -14,7 +15,7 @@ const LISTED_MAX: usize = 50;
 const ATTEMPTS_MAX: usize = 5;
 
 /// Keys that are no part of a definition.
-const STATUS: [&str; 6] = [
+pub(super) const STATUS: [&str; 6] = [
     "successCount",
     "errorCount",
     "errorsSinceLastSuccess",
@@ -38,6 +39,8 @@ pub struct Job {
     #[serde(alias = "scheduleTimeZone")]
     pub zone: String,
     pub parents: Vec<String>,
+    /// Which results of its parents start it: `success`, `failure` or `any`.
+    pub on: String,
     /// With the offset of the job's zone: see [`instant`].
     #[serde(alias = "nextRun")]
     pub next_run: Option<String>,
@@ -68,12 +71,17 @@ impl Job {
     /// What it does now, or else how its last run ended, in one word.
     #[must_use]
     pub fn word(&self) -> &'static str {
+        let last = self.last_run.as_ref().map(|run| run.status.as_str());
         match (self.state.as_str(), self.status.as_str()) {
             (state, _) if state.ends_with("running") => "running",
             ("queued", _) => "queued",
             _ if self.disabled => "disabled",
+            // Chronos' status ignores due times without a run.
+            _ if last == Some("missed") => "missed",
+            _ if last == Some("skipped") => "skipped",
             (_, "success") => "succeeded",
             (_, "failure") => "failed",
+            (_, "missed") => "missed",
             _ => "new",
         }
     }
@@ -82,10 +90,33 @@ impl Job {
     #[must_use]
     pub fn trigger(&self) -> String {
         match (self.schedule.is_empty(), self.parents.is_empty()) {
-            (false, _) => format!("{} {}", self.schedule, self.zone).trim().into(),
-            (true, false) => format!("after {}", self.parents.join(", ")),
+            (false, _) => format!("{} {}", in_words(&self.schedule), self.zone)
+                .trim()
+                .into(),
+            (true, false) => format!("{} {}", self.after(), self.parents.join(", ")),
             (true, true) => "on request".to_string(),
         }
+    }
+
+    /// The words before the names of its parents.
+    #[must_use]
+    pub fn after(&self) -> &'static str {
+        match self.on.as_str() {
+            "failure" => "after a failure of",
+            "any" => "after any result of",
+            _ => "after",
+        }
+    }
+
+    /// What became of its last run, unless that succeeded.
+    #[must_use]
+    pub fn trouble(&self) -> Option<String> {
+        let last = self
+            .last_run
+            .as_ref()
+            .filter(|run| run.status != "succeeded")?;
+        let text = format!("Last run {}: {}", last.status, last.note());
+        Some(text.trim_end_matches([':', ' ']).to_string())
     }
 
     /// Why an open run does not go on. Waiting for the next due time is no reason.
@@ -95,6 +126,36 @@ impl Job {
         let mut all = self.waiting.iter();
         let found = all.find(|one| !usual.contains(&one.reason.as_str()));
         found.map(|one| one.text.as_str())
+    }
+}
+
+/// A schedule of ISO 8601 without its start, which only repeats the next run. A line of a crontab
+/// stays as it is.
+fn in_words(schedule: &str) -> String {
+    let parts: Vec<&str> = schedule.split('/').collect();
+    let (Some(count), Some(period)) = (parts[0].strip_prefix('R'), parts.get(2)) else {
+        return schedule.to_string();
+    };
+    let units = match period.strip_prefix("PT") {
+        Some(_) => [('S', "s"), ('M', "min"), ('H', "h")],
+        None => [('D', "days"), ('W', "weeks"), ('M', "months")],
+    };
+    let simple = units.into_iter().find_map(|(sign, unit)| {
+        let number = period.trim_start_matches(['P', 'T']).strip_suffix(sign)?;
+        Some(format!("{} {unit}", number.parse::<u32>().ok()?))
+    });
+    let period = match *period {
+        "PT1H" => String::from("hour"),
+        "P1D" => String::from("day"),
+        "P1W" => String::from("week"),
+        "P1M" => String::from("month"),
+        other => simple.unwrap_or_else(|| other.to_string()),
+    };
+    match count {
+        "" => format!("every {period}"),
+        "0" => String::from("no more runs"),
+        "1" => String::from("once"),
+        _ => format!("every {period}, {count} more times"),
     }
 }
 
@@ -122,6 +183,9 @@ pub struct Run {
 pub struct Attempt {
     #[serde(alias = "taskId")]
     pub task_id: String,
+    /// From 1. Zero in lists.
+    pub number: usize,
+    pub launched: Option<Moment>,
     pub hostname: String,
     pub seconds: Option<f64>,
     pub ending: Option<String>,
@@ -137,11 +201,12 @@ impl Run {
         let failed = last.filter(|last| last.ending.as_deref() != Some("succeeded"));
         let message = failed.and_then(|last| last.message.clone());
         let exit = || Some(format!("exit status {}", failed?.exit?));
+        let attempts = last.map_or(0, |last| last.number.max(self.attempts.len()));
         let notes = [
             self.why.clone(),
             message.filter(|text| !text.is_empty()).or_else(exit),
             (self.count > 1).then(|| format!("{} due times", self.count)),
-            (self.attempts.len() > 1).then(|| "retried".to_string()),
+            (attempts > 1).then(|| format!("{attempts} attempts")),
         ];
         notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
@@ -225,6 +290,8 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
     #[derive(Deserialize)]
     struct Listed {
         total: usize,
+        #[serde(default)]
+        counts: BTreeMap<String, u32>,
         jobs: Vec<Job>,
     }
     let query = [
@@ -233,8 +300,11 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         ("offset", &wanted.offset.to_string()),
         ("limit", &wanted.limit.to_string()),
     ];
-    let Listed { total, jobs } = to.get(with_query("/scheduler/status", &query))?;
-    Ok(wanted.rows(to.scheduler(), jobs, total))
+    let listed: Listed = to.get(with_query("/scheduler/status", &query))?;
+    Ok(Rows {
+        counts: listed.counts,
+        ..wanted.rows(to.scheduler(), listed.jobs, listed.total)
+    })
 }
 
 /// `None` if there is no such job.
@@ -253,6 +323,9 @@ pub(super) fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDeta
     for runs in [&mut job.runs, &mut job.history] {
         runs.truncate(LISTED_MAX);
         for Run { attempts, .. } in runs {
+            for (index, attempt) in attempts.iter_mut().enumerate() {
+                attempt.number = index + 1;
+            }
             attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_MAX));
         }
     }
@@ -283,4 +356,20 @@ pub(super) fn due(
     let Listed { mut times } = to.get(with_query("/scheduler/preview?next=5", &query))?;
     times.truncate(5);
     Ok(times)
+}
+
+#[test]
+fn schedules_and_missed_runs_are_named() {
+    for (schedule, words) in [
+        ("R/2027-01-01T00:00:00Z/PT5M", "every 5 min"),
+        ("R3//P2M", "every 2 months, 3 more times"),
+        ("R//P1DT5M", "every P1DT5M"),
+        ("R1//PT24H", "once"),
+        ("R//P1D", "every day"),
+        ("*/5 */2 * * *", "*/5 */2 * * *"),
+    ] {
+        assert_eq!(in_words(schedule), words);
+    }
+    let job = serde_json::json!({ "status": "fresh", "lastRun": { "outcome": "missed" } });
+    assert_eq!(Job::deserialize(job).unwrap().word(), "missed");
 }

@@ -1,6 +1,6 @@
 //! Apps and jobs, read and changed through the REST APIs of `tepui service` and `tepui cron`.
 //!
-//! The master stores neither. Any framework can claim to be one of these schedulers, so their
+//! The master reads neither. Any process that reaches it can join as such a scheduler, so their
 //! answers are untrusted: they are read into the types of this module, and every list is bounded.
 //! Fields have an alias where the scheduler spells them differently than `/tepui/v1`.
 
@@ -8,24 +8,35 @@ mod apps;
 mod calendar;
 pub(crate) mod change;
 mod connection;
+mod deployments;
 pub(crate) mod editor;
 mod graph;
 mod jobs;
+mod settings;
+mod survey;
+mod versions;
 
-pub use apps::{App, AppDetail, Deployment, Failure, Instance, Progress};
+pub use apps::{App, AppDetail, Failure, Instance, Progress};
 pub use calendar::{Calendar, CalendarRow};
 pub use change::{Change, Done, Planned};
 pub use connection::{Api, Call, Calls, Reply, Scheduler};
+pub use deployments::{Deployment, StepApp};
 pub use graph::Graph;
 pub use jobs::{Attempt, Job, JobDetail, Run, instant};
+pub use settings::Setting;
+pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 
-pub(crate) use apps::{absolute, app, apps, definition_at, deployments};
+pub(crate) use apps::{absolute, app, apps, definition_at};
 pub(crate) use calendar::{SLOTS, calendar};
 pub(crate) use connection::{Connection, Stop};
+pub(crate) use deployments::deployments;
 pub(crate) use graph::graph;
 pub(crate) use jobs::{job, jobs};
+pub(crate) use survey::Survey;
+pub(crate) use versions::describe_versions;
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// How many rows a page has, unless the caller asks for another number.
 const ROWS: usize = 100;
@@ -42,13 +53,27 @@ pub struct Rows<T> {
     pub total: usize,
     /// The value of `offset` for the next page.
     pub next: Option<usize>,
+    /// How many have each status, of those that match the rest of the filter.
+    #[serde(default)]
+    pub counts: BTreeMap<String, u32>,
+}
+
+impl<T> Rows<T> {
+    /// How many have this status; all of them if it is empty.
+    #[must_use]
+    pub fn count(&self, status: &str) -> u64 {
+        let counts = self.counts.iter();
+        let counts = counts.filter(|(own, _)| status.is_empty() || *own == status);
+        counts.map(|(_, count)| u64::from(*count)).sum()
+    }
 }
 
 /// Which rows of a list the caller asks for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted<'a> {
     /// A part of the name.
     pub name: &'a str,
+    /// Several are separated by commas.
     pub status: &'a str,
     /// A selector of labels, as in `team==shop`. Only apps have labels.
     pub label: &'a str,
@@ -84,6 +109,7 @@ impl<'a> Wanted<'a> {
             next: (end < total && items.len() == self.limit).then_some(end),
             total: total.max(items.len()),
             items,
+            counts: BTreeMap::new(),
         }
     }
 }

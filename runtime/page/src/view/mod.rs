@@ -26,7 +26,7 @@ pub use overview::{MastersSummary, Overview, Resources, overview};
 pub use pairs::Pairs;
 pub use reasons::explain;
 pub use role::{RoleDetail, RoleRow, role, roles};
-pub use search::{PageLink, Search, search};
+pub use search::{PageLink, Scheduled, Search, search};
 pub use task::{Run, TaskDetail, TaskRow, task, tasks};
 pub use timeline::timeline;
 pub use why::{Cause, Fit, Remedy, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};

@@ -1,6 +1,8 @@
 use super::{AgentRow, FrameworkRow, List, TaskRow, agents, frameworks, roles, tasks};
+use crate::html::link;
 use crate::model::Cluster;
 use crate::query::{Asked, Problem, contains};
+use crate::schedulers::Survey;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -17,6 +19,19 @@ pub struct Search {
     pub frameworks: List<FrameworkRow>,
     pub roles: Vec<Arc<str>>,
     pub pages: Vec<PageLink>,
+    /// The first apps and jobs of the default schedulers.
+    #[serde(default)]
+    pub scheduled: Vec<Scheduled>,
+}
+
+/// An app or a job.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Scheduled {
+    /// `app` or `job`.
+    pub kind: String,
+    pub name: String,
+    pub status: String,
+    pub path: String,
 }
 
 /// A page of the web interface, or what an operator can do there.
@@ -29,6 +44,10 @@ pub struct PageLink {
 /// Pages, with other words that lead to them.
 const PAGES: &[(&str, &str, &str)] = &[
     ("Overview", "/ui/", "faults status home"),
+    ("Apps", "/ui/apps", "applications services groups scale"),
+    ("Deployments", "/ui/deployments", "upgrades rollback"),
+    ("Jobs", "/ui/jobs", "cron runs"),
+    ("Calendar", "/ui/calendar", "jobs runs"),
     ("Tasks", "/ui/tasks", "kill jobs"),
     (
         "Agents",
@@ -50,7 +69,22 @@ impl Search {
     /// How many things match.
     #[must_use]
     pub fn total(&self) -> usize {
-        self.tasks.total + self.agents.total + self.frameworks.total + self.roles.len()
+        let others = self.roles.len() + self.scheduled.len();
+        self.tasks.total + self.agents.total + self.frameworks.total + others
+    }
+
+    pub(crate) fn add(&mut self, survey: &Survey) {
+        let apps = survey.apps.iter().flat_map(|rows| &rows.items);
+        let apps = apps.map(|app| ("app", &app.id, app.progress.status.as_str()));
+        let jobs = survey.jobs.iter().flat_map(|rows| &rows.items);
+        let jobs = jobs.map(|job| ("job", &job.name, job.word()));
+        let all = apps.chain(jobs).map(|(kind, name, status)| Scheduled {
+            kind: kind.to_string(),
+            name: name.clone(),
+            status: status.to_string(),
+            path: link::to(&[&format!("{kind}s"), name.trim_start_matches('/')]).0,
+        });
+        self.scheduled.extend(all);
     }
 }
 
@@ -88,6 +122,7 @@ pub fn search(cluster: &Cluster, q: &str, now: Moment) -> Result<Search, Problem
             .take(SHOWN)
             .collect(),
         pages: pages(&word),
+        scheduled: Vec::new(),
     })
 }
 

@@ -27,6 +27,8 @@ const PAGES: [&str; 13] = [
     "/ui/change?do=delete-job&job=export",
 ];
 
+const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:30:00.000Z";
+
 /// The final answer, and the calls that changed something.
 pub fn exchange(
     asked: Asked<'_>,
@@ -81,6 +83,21 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/graph", "report Failed, after export"),
         (PAGES[4], "at least 2 will serve, and up to 6 run"),
         (PAGES[4], "A deployment is under way"),
+        (REVERT, "Changes instances from 2 to 3."),
+        (REVERT, "Sets labels to"),
+        (REVERT, "Changes env."),
+        (REVERT, "Starts 1 instance of /shop/web."),
+        ("/ui/apps/shop%2Fweb", "service ports</dt><dd><code>10000"),
+        ("/ui/jobs/report", "Last run failed: exit"),
+        ("/ui/search?q=shop", "href=\"/ui/apps/shop%2Fweb\""),
+        ("/tepui/v1/search?q=expo", "/ui/jobs/export"),
+        ("/ui/", "App /shop/search is waiting: No agent has"),
+        ("/ui/", "Job report has failed: exit status 3"),
+        ("/ui/apps", "Waiting <b>1</b>"),
+        ("/ui/apps", "?q=%2Fshop%2F"),
+        ("/ui/apps/shop%2Fweb", "env, instances from 3 to 2, labels"),
+        ("/ui/deployments", "replacing the instances of /shop/search"),
+        (PAGES[4], "with up to 12 CPUs and 3 GiB"),
     ] {
         let (page, changes) = send(Asked::get(address));
         assert!(text(&page).contains(wanted), "{address}: {}", text(&page));
@@ -124,6 +141,11 @@ fn hostile_answers_stay_texts() {
         reply
     };
     let cluster = sample::cluster(Size::Well);
+    for address in ["/ui/", "/ui/search?q=shop"] {
+        let (page, _) = exchange(Asked::get(address), &cluster, hostile);
+        check(address, &page);
+        assert!(!text(&page).contains("<script>alert"), "{address}");
+    }
     for address in PAGES {
         check(address, &send(Asked::get(address)).0);
         let (page, _) = exchange(Asked::get(address), &cluster, hostile);
@@ -140,6 +162,53 @@ fn hostile_answers_stay_texts() {
             assert!(page.status == 502 || address == "/ui/graph", "{address}");
             assert!(!text(&page).contains("secret"), "{address}");
         }
+    }
+}
+
+#[test]
+fn the_overview_and_the_search_do_without_schedulers() {
+    let cluster = sample::cluster(Size::Well);
+    for address in ["/ui/", "/ui/search?q=report"] {
+        let asked = Asked::get(address).send(&cluster, None);
+        assert!(matches!(asked, Answer::Needs(Need::Calls(calls)) if calls.is_optional));
+        let silent = Given::Replies(vec![Err("silent".into()), Err("silent".into())]);
+        let Answer::Done(page) = Asked::get(address).send(&cluster, Some(&silent)) else {
+            panic!("{address} asks again")
+        };
+        check(address, &page);
+        assert!(text(&page).contains("The jobs are left out"), "{address}");
+    }
+    // The replies of the second scheduler follow that of the first, whatever it is.
+    let locked = |call: &Call| match call.path.starts_with("/v2") {
+        true => Reply {
+            status: 401,
+            ..Reply::default()
+        },
+        false => sample::reply(call),
+    };
+    let page = text(&exchange(Asked::get("/ui/"), &cluster, locked).0);
+    assert!(page.contains("requires a password") && page.contains("Job report has failed"));
+}
+
+#[test]
+fn the_editor_begins_with_the_id_and_names_misspelled_keys() {
+    let form = format!("definition={}", encoded(r#"{"id":"new","cpu":2,"mem":1}"#));
+    let page = text(&send(Asked::post("/ui/define/app", &form)).0);
+    assert!(page.contains("Check the spelling of cpu: an app has no such setting."));
+    assert!(page.contains("{\n  &quot;id&quot;: &quot;new&quot;,\n  &quot;mem"));
+}
+
+#[test]
+fn a_preview_names_what_a_definition_leaves_out() {
+    let app = json!({ "id": "/shop/web", "cmd": "x", "cpus": 1, "env": {} });
+    let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
+    let preview = text(&send(Asked::post("/tepui/v1/change", &body)).0);
+    for wanted in [
+        "Changes env.",
+        "Removes healthChecks",
+        "up to 2 run at once",
+    ] {
+        assert!(preview.contains(wanted), "{preview}");
     }
 }
 

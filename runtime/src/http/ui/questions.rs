@@ -138,8 +138,12 @@ fn in_order(
     let is_other = |other: &&Finding| *other != main && other.cause.code() != "G1";
     let others = explanation.findings.iter().filter(is_other);
     let each = std::iter::once(main).chain(others).map(|found| {
+        let is_of_ports = matches!(found.cause, CoreCause::Ports);
         let all = found.remedies.iter();
-        let all = all.flat_map(|remedy| remedies::shown(remedy, waiting, cluster));
+        let all = all.flat_map(|remedy| match is_of_ports {
+            true => remedies::for_ports(remedy, waiting, cluster),
+            false => remedies::shown(remedy, waiting, cluster),
+        });
         Cause {
             remedies: all.collect(),
             ..cause(explanation, found, has_shape, now)

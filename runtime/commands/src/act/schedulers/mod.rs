@@ -190,6 +190,9 @@ fn make(
         of,
         json!({ "force": force, "dry_run": true }),
     )?;
+    if let Some(warning) = &planned.warning {
+        session.hint(format_args!("{}", session.shown(warning)));
+    }
     let preview = &planned.preview;
     if consent.dry_run {
         let text = description(session, preview, &would(&preview.title));
@@ -206,6 +209,8 @@ fn make(
         Change::RunJob { .. } if !consent.json => session.hint(format_args!("{text}")),
         _ => report(session, *consent, &done, &text)?,
     }
+    // Progress follows on standard error, and must not overtake this in a log.
+    session.around.out.flush()?;
     Ok(Some(done))
 }
 

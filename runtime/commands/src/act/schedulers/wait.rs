@@ -105,12 +105,13 @@ pub fn deployment(
         .items
         .first()
     {
-        let apps = one.current.apps.iter().take(NAMED).map(|app| {
-            let (id, serving, instances) = (&app.id, app.serving, app.instances);
-            format!("{id}: {serving} of {instances} serve")
-        });
+        let apps = one.current.apps.iter().take(NAMED);
+        let apps = apps.map(|app| format!("{}: {}", app.id, app.summary()));
         let apps = apps.collect::<Vec<_>>().join("; ");
-        let progress = format!("Step {} of {}. {apps}", one.step, one.step_count);
+        let progress = match one.step_count {
+            0 | 1 => apps,
+            count => format!("Step {} of {count}. {apps}", one.step),
+        };
         let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
         watch.show(session, progress, why);
         watch.pause(session)?;
@@ -120,7 +121,7 @@ pub fn deployment(
         let AppDetail { app, .. } = watch.read(session, &of.path("apps", id))?;
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
         let is_short = !app.progress.every_agent && app.progress.serving < app.instances;
-        let state = session.shown(&format!("{id}: {} serve", app.serving()));
+        let state = session.shown(&format!("{id}: {}", app.summary()));
         let problem = match () {
             () if is_replaced => "a later change has replaced this one",
             () if is_short => "the deployment has ended, but instances are missing",

@@ -5,9 +5,13 @@ use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
-use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, Wanted};
+use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use askama::Template;
 use askama::filters::Safe;
+use std::collections::BTreeSet;
+
+/// The most groups that the list offers as filters.
+const GROUPS_MAX: usize = 20;
 
 #[derive(Template)]
 #[template(path = "schedulers/apps.html")]
@@ -37,11 +41,31 @@ struct DeploymentsPage<'a> {
     view: &'a Rows<Deployment>,
 }
 
-/// How many of the wanted instances serve.
-fn bar(serving: impl h::Plain<u32>, wanted: impl h::Plain<u32>) -> Safe<String> {
-    let (serving, wanted) = (i64::from(serving.plain()), i64::from(wanted.plain()));
-    let bar = h::bar(wanted.max(serving), &[("used", serving)]);
-    Safe(bar.0.to_string())
+/// How many of the wanted instances serve, are unhealthy, and are still to be replaced.
+fn bar(parts: [u32; 3], wanted: u32) -> Safe<String> {
+    let [serving, unhealthy, outdated] = parts.map(i64::from);
+    let parts = [("used", serving), ("bad", unhealthy), ("old", outdated)];
+    Safe(h::bar(i64::from(wanted), &parts).0.to_string())
+}
+
+fn bar_of_app(app: &App) -> Safe<String> {
+    let parts = [app.progress.serving, app.unhealthy, app.progress.outdated];
+    bar(parts, app.wanted())
+}
+
+/// Old instances are left out, because the bar shows the progress of the deployment.
+fn bar_of_step(app: &StepApp) -> Safe<String> {
+    bar([app.serving, 0, 0], app.instances)
+}
+
+impl ListPage<'_> {
+    /// The groups of the apps on this page, each with its last slash.
+    fn groups(&self) -> Vec<&str> {
+        let ids = self.view.items.iter().map(|app| app.id.as_str());
+        let groups = ids.filter_map(|id| Some(&id[..=id.rfind('/').filter(|at| *at > 0)?]));
+        let groups: BTreeSet<&str> = groups.collect();
+        groups.into_iter().take(GROUPS_MAX).collect()
+    }
 }
 
 /// A link to `host:port`.
@@ -81,6 +105,26 @@ impl Page<'_> {
         apps.any(|app| app.why.as_deref() == Some(why))
     }
 
+    /// The form that kills an instance. `None` if the caller cannot do that.
+    fn kill(&self, task_id: &str) -> Option<Safe<String>> {
+        let framework_id = self.view.scheduler.framework_id.clone();
+        let name = format!("{framework_id}/{task_id}");
+        let object = Object::Task {
+            framework_id,
+            task_id: task_id.to_string(),
+        };
+        let may = self.links.context.may(Verb::KillTasks, &object);
+        let address = format!("/ui/act?do=kill&amp;task={}", h::link::encoded(&name));
+        self.links
+            .task(task_id)
+            .filter(|_| may)
+            .map(|_| Safe(address))
+    }
+
+    fn is_current(&self, version: &str) -> bool {
+        self.view.app.version == version
+    }
+
     fn revert(&self, version: &str) -> Safe<String> {
         let app = self.view.app.id.as_str();
         let parameters = [("do", "revert"), ("app", app), ("version", version)];
@@ -90,11 +134,6 @@ impl Page<'_> {
     fn look_at(&self, version: &str) -> Safe<String> {
         let parameters = [("app", self.view.app.id.as_str()), ("version", version)];
         self.links.with(&["define", "app"], &parameters)
-    }
-
-    fn text(&self, pointer: &str) -> &str {
-        let value = self.view.definition.pointer(pointer);
-        value.and_then(|value| value.as_str()).unwrap_or_default()
     }
 }
 
@@ -129,7 +168,10 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     served(context, selected(context, Api::Marathon), |to| {
-        let view = schedulers::app(to, context.name(0))?;
+        let mut view = schedulers::app(to, context.name(0))?;
+        if !context.is_json || context.parameters.get("changes") == "true" {
+            schedulers::describe_versions(to, &mut view)?;
+        }
         let links = Links::new(context, &view.scheduler);
         let (id, object) = (view.app.id.as_str(), Object::App(view.app.id.clone()));
         let right = (Verb::UpdateApps, &object);

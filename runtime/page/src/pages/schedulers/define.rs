@@ -98,6 +98,9 @@ fn check(
         Api::Chronos => Change::PutJob { definition },
     };
     change.allowed(context)?;
-    let plan = change.plan(to, true)?;
-    Ok((change, plan.planned))
+    let mut planned = change.plan(to, true)?.planned;
+    if let Some(warning) = planned.warning.take() {
+        planned.preview.effects.insert(0, warning);
+    }
+    Ok((change, planned))
 }

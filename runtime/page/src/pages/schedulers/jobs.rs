@@ -1,12 +1,12 @@
 //! The list of jobs, one job, the calendar, and the graph of parents.
 
-use super::{Links, pretty, selected, sentence, served, when};
+use super::{Links, clock, pretty, selected, sentence, served, when};
 use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
 use crate::schedulers::{self, Api, Calendar, Graph, Job, JobDetail, Rows, SLOTS, Wanted};
-use crate::time::{DAY, HOUR, Moment};
+use crate::time::{DAY, HOUR, MINUTE, Moment};
 use askama::Template;
 use askama::filters::Safe;
 
@@ -37,8 +37,13 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    fn text(&self, key: &str) -> &str {
-        self.view.definition[key].as_str().unwrap_or_default()
+    /// The page of the newest task that has started, if the master still stores it.
+    fn last_task(&self) -> Option<Safe<String>> {
+        let open = self.view.runs.iter().rev();
+        let runs = open.filter(|run| run.status == "running");
+        let mut runs = runs.chain(&self.view.history);
+        let last = runs.find_map(|run| run.attempts.last())?;
+        self.links.task(&last.task_id)
     }
 
     fn graph(&self) -> Safe<String> {
@@ -52,13 +57,14 @@ struct CalendarPage<'a> {
     frame: Frame<'a>,
     links: Links<'a>,
     view: &'a Calendar,
-    is_week: bool,
+    /// `hour`, `week`, or empty for a day.
+    span: &'static str,
 }
 
 impl CalendarPage<'_> {
     /// The start of each column.
     fn columns(&self) -> Vec<Moment> {
-        let count = if self.is_week { 7 } else { 6 };
+        let count = if self.span == "week" { 7 } else { 6 };
         let length = self.view.to.since(self.view.from) / count;
         let starts = (0..count).map(|column| Moment(self.view.from.0 + column * length));
         starts.collect()
@@ -77,7 +83,11 @@ impl CalendarPage<'_> {
         }
     }
 
-    fn span(&self, span: &str) -> Safe<String> {
+    fn is(&self, span: &str) -> bool {
+        self.span == span
+    }
+
+    fn with_span(&self, span: &str) -> Safe<String> {
         self.links.with(&["calendar"], &[("span", span)])
     }
 
@@ -85,8 +95,7 @@ impl CalendarPage<'_> {
         let Calendar { from, to, .. } = *self.view;
         let earlier = Moment(from.0.saturating_sub(to.since(from)));
         let from = if is_later { to } else { earlier }.to_string();
-        let span = if self.is_week { "week" } else { "" };
-        let parameters = [("span", span), ("from", &from)];
+        let parameters = [("span", self.span), ("from", &from)];
         self.links.with(&["calendar"], &parameters)
     }
 }
@@ -111,9 +120,11 @@ impl GraphPage<'_> {
         ends.max().unwrap_or(0) + 2
     }
 
-    /// All links as one path, each with an arrowhead at the child.
-    fn arrows(&self) -> Safe<String> {
-        let arrows = self.view.links.iter().map(|&(parent, child)| {
+    /// The links that only a success follows, or all others, as one path with arrowheads.
+    fn arrows(&self, on_success: bool) -> Safe<String> {
+        let is_wanted = |child: usize| (self.view.nodes[child].after == "after") == on_success;
+        let links = self.view.links.iter().filter(|link| is_wanted(link.1));
+        let arrows = links.map(|&(parent, child)| {
             let ([x, y], [end, end_y]) = (self.corner(parent), self.corner(child));
             let (x, y, end_y) = (x + BOX[0], y + BOX[1] / 2, end_y + BOX[1] / 2);
             let bend = (PITCH[0] - BOX[0]) / 2;
@@ -195,11 +206,11 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
 }
 
 pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let is_week = context.parameters.get("span") == "week";
     // The present is in the second column, so that the last results are in sight.
-    let (length, column) = match is_week {
-        true => (7 * DAY, DAY),
-        false => (DAY, 4 * HOUR),
+    let (span, length, column) = match context.parameters.get("span") {
+        "week" => ("week", 7 * DAY, DAY),
+        "hour" => ("hour", HOUR, 10 * MINUTE),
+        _ => ("", DAY, 4 * HOUR),
     };
     let from = match context.parameters.get("from") {
         "" => Moment((context.request.now.0 / column).saturating_sub(1) * column),
@@ -214,7 +225,7 @@ pub fn calendar(context: &Context<'_>) -> Result<Answer, Refusal> {
             frame: links.below(Api::Chronos, "Calendar"),
             links,
             view: &view,
-            is_week,
+            span,
         })?)
     })
 }

@@ -11,7 +11,7 @@ use crate::html as h;
 use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::schedulers::{Api, Connection, Scheduler, Stop, instant, with_query};
-use crate::time::Moment;
+use crate::time::{HOUR, Moment};
 use askama::Template;
 use askama::filters::Safe;
 
@@ -143,8 +143,8 @@ impl<'a> Links<'a> {
 }
 
 /// A sentence of a scheduler. These are often longer than other texts may be.
-fn sentence(text: &str) -> Safe<String> {
-    Safe(h::whole(start(text, SENTENCE_MAX)).0.to_string())
+fn sentence(text: impl AsRef<str>) -> Safe<String> {
+    Safe(h::whole(start(text.as_ref(), SENTENCE_MAX)).0.to_string())
 }
 
 fn pretty(definition: &serde_json::Value) -> Safe<String> {
@@ -172,5 +172,14 @@ fn exact(json: &str) -> Safe<String> {
 /// A time that a scheduler wrote, in the reader's zone.
 fn when(text: &str, now: impl h::Plain<Moment>) -> Safe<String> {
     let now = now.plain();
-    Safe(instant(text).map_or_else(String::new, |at| h::moment(at, now).0.to_string()))
+    instant(text).map_or_else(|| Safe(String::new()), |at| clock(at, now))
+}
+
+/// With seconds if it is near: jobs can run several times a minute.
+fn clock(at: impl h::Plain<Moment>, now: impl h::Plain<Moment>) -> Safe<String> {
+    let (at, now) = (at.plain(), now.plain());
+    match at.0.abs_diff(now.0) < HOUR {
+        true => h::exact(at),
+        false => Safe(h::moment(at, now).0.to_string()),
+    }
 }

@@ -1,8 +1,10 @@
 //! Changes of apps. Their effects come from a dry run by the scheduler.
 
-use super::{Change, NAMED, Plan};
+use super::{Change, NAMED, Plan, REPLACES};
 use crate::answer::Refusal;
-use crate::schedulers::apps::{absolute, definition, found, path, unknown};
+use crate::html as h;
+use crate::schedulers::apps::{absolute, definition, definition_at, found, path, unknown};
+use crate::schedulers::deployments::{Action, Actions};
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,18 +12,7 @@ use std::collections::BTreeSet;
 
 #[derive(Deserialize)]
 struct DryRun {
-    steps: Vec<Step>,
-}
-
-#[derive(Deserialize)]
-struct Step {
-    actions: Vec<Action>,
-}
-
-#[derive(Deserialize)]
-struct Action {
-    action: String,
-    app: String,
+    steps: Vec<Actions>,
 }
 
 pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Result<Plan, Stop> {
@@ -72,7 +63,16 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         plan.say("A deployment is under way. It ends where it is, and this one takes over.");
     }
     let current = current.unwrap_or_default();
-    say_steps(&mut plan, forced, change, &current)?;
+    if let Change::Revert { version, .. } = change {
+        let earlier = definition_at(to, &id, version)?;
+        plan.say_all_differences(&definition(current.clone()), &earlier);
+        let same = Change::PutApp {
+            definition: earlier,
+        };
+        say_steps(&mut plan, forced, &same, &current)?;
+    } else {
+        say_steps(&mut plan, forced, change, &current)?;
+    }
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
@@ -124,8 +124,8 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
             {
                 old[key] = current[key].clone();
             }
+            plan.say(REPLACES);
             plan.say_differences(&old, new);
-            plan.say("Settings that the definition leaves out return to their defaults.");
         }
         Change::Destroy { .. } => {
             plan.planned.preview.typed = Some(id.to_string());
@@ -141,13 +141,10 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
     let DryRun { steps } = reply.read()?;
     let actions: Vec<Action> = steps.into_iter().flat_map(|step| step.actions).collect();
     let before = current["instances"].as_u64();
-    let (after, strategy) = match change {
+    let (after, wanted) = match change {
         Change::Scale { instances, .. } => (Some(u64::from(*instances)), &Value::Null),
-        Change::Restart { .. } => (before, &current["upgradeStrategy"]),
-        Change::PutApp { definition } => (
-            definition["instances"].as_u64(),
-            &definition["upgradeStrategy"],
-        ),
+        Change::Restart { .. } => (before, current),
+        Change::PutApp { definition } => (definition["instances"].as_u64().or(Some(1)), definition),
         _ => (None, &Value::Null),
     };
     let mut effects = Vec::new();
@@ -157,14 +154,19 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
                 let count = counted(before - after, "instance");
                 (before - after, format!("Ends {count} of {app}."))
             }
+            ("ScaleApplication", Some(before), Some(after)) if after == before => continue,
             ("ScaleApplication", before, Some(after)) => {
                 let count = counted(after - before.unwrap_or(0), "instance");
                 (0, format!("Starts {count} of {app}."))
             }
             ("ScaleApplication", ..) if plan.planned.only_adds => (0, format!("Starts {app}.")),
             ("ScaleApplication", ..) => (0, format!("Starts or ends instances of {app}.")),
+            ("RestartApplication", ..) if matches!(change, Change::Rollback { .. }) => (
+                1,
+                format!("Replaces the instances of {app} that have the new definition."),
+            ),
             ("RestartApplication", ..) => {
-                let limits = after.and_then(|count| limits(strategy, count));
+                let limits = after.and_then(|count| limits([current, wanted], count));
                 let limits = limits.unwrap_or_default();
                 let text = format!("Replaces all instances of {app}.{limits}");
                 (before.unwrap_or(1), text)
@@ -194,16 +196,26 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
 }
 
 /// The fewest and the most instances during an upgrade, as a sentence after another one.
-fn limits(strategy: &Value, instances: u64) -> Option<String> {
+fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
+    // An app with persistent volumes has other defaults.
+    let default = old["residency"].is_null().then_some(1.0);
+    let given = |key: &str| new["upgradeStrategy"][key].as_f64().or(default);
     // In thousandths, because 10 * 0.7 is more than 7 in floating point.
-    let share = |key: &str| Some((strategy[key].as_f64()? * 1e3).round() as u64);
+    let share = |key: &str| Some((given(key)? * 1e3).round() as u64);
     let part = |share: u64| instances.saturating_mul(share);
     let least = part(share("minimumHealthCapacity")?).div_ceil(1000);
     let most = instances.saturating_add(part(share("maximumOverCapacity")?) / 1000);
     // Without room for one new instance, the upgrade could not begin.
     let most = most.max(least + 1);
+    let peak = |key: &str| {
+        let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
+        ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
+    };
+    let (cpus, mem) = (h::cpus(peak("cpus")).0, h::mib(peak("mem")).0);
+    let mem = mem.replace('\u{a0}', " ");
     Some(format!(
-        " Meanwhile at least {least} will serve, and up to {most} run at once."
+        " Meanwhile at least {least} will serve, and up to {most} run at once, with up to {cpus} \
+         CPUs and {mem}."
     ))
 }
 

@@ -1,6 +1,6 @@
 //! Changes of jobs.
 
-use super::{Change, Plan};
+use super::{Change, Plan, REPLACES};
 use crate::answer::Refusal;
 use crate::html::link::encoded;
 use crate::schedulers::jobs::{due, find, job};
@@ -94,8 +94,8 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     };
     let mut plan = Plan::new(words, &format!("job {name}"), put(definition));
     if let Some(current) = &current {
+        plan.say(REPLACES);
         plan.say_differences(current, definition);
-        plan.say("Settings that the definition leaves out return to their defaults.");
     }
     let text = |key: &str| definition[key].as_str().unwrap_or_default();
     let parents = definition["parents"].as_array().into_iter().flatten();

@@ -2,8 +2,10 @@
 
 mod apps;
 mod jobs;
+mod keys;
 
 use super::apps::absolute;
+use super::versions::different_keys;
 use super::{Api, Call, Connection, Stop};
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
@@ -15,6 +17,23 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// At most this many apps or keys are named one by one.
 const NAMED: usize = 10;
+
+/// Settings that are absent unless a definition has them.
+const WITHOUT_DEFAULT: [&str; 10] = [
+    "args",
+    "cmd",
+    "constraints",
+    "container",
+    "dependencies",
+    "env",
+    "environmentVariables",
+    "fetch",
+    "healthChecks",
+    "labels",
+];
+
+const REPLACES: &str = "It exists already. Its whole definition is replaced, and settings that are \
+                        left out return to their defaults.";
 
 /// A change of apps or jobs. In JSON, `{"do":"scale","app":"/web","instances":3}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -90,6 +109,9 @@ pub struct Planned {
     /// The first due times of a job's schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub next_runs: Vec<String>,
+    /// Names the keys of a definition that the scheduler will ignore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A change that the scheduler has accepted.
@@ -199,10 +221,12 @@ impl Change {
             };
             return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
         }
-        match self.api() {
+        let mut plan = match self.api() {
             Api::Marathon => apps::plan(self, to, may_force),
             Api::Chronos => jobs::plan(self, to),
-        }
+        }?;
+        plan.planned.warning = keys::ignored(self);
+        Ok(plan)
     }
 }
 
@@ -220,7 +244,7 @@ impl Plan {
             planned: Planned {
                 preview,
                 only_adds: ["Create", "Run"].contains(&verb),
-                next_runs: Vec::new(),
+                ..Planned::default()
             },
             call,
             apps: Vec::new(),
@@ -238,15 +262,34 @@ impl Plan {
         self.planned.preview.expect = format!("{:016x}", hasher.finish());
     }
 
-    /// Names the keys of `new` whose values differ from those of `old`.
+    /// Names the keys of `new` whose values differ from those of `old`, and what it removes.
     fn say_differences(&mut self, old: &Value, new: &Value) {
-        let keys = new.as_object().into_iter().flatten();
-        let keys = keys.filter(|(key, value)| *key != "id" && !is_within(value, &old[*key]));
-        for (key, value) in keys.take(NAMED) {
-            let [before, after] = [&old[key], value].map(Value::to_string);
+        let is_changed = |key: &&String| match (&old[*key], &new[*key]) {
+            // The scheduler stores `uris` as `fetch`.
+            (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
+            (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
+            (Value::Object(_), _) if ["env", "labels"].contains(&key.as_str()) => true,
+            (before, after) => *key != "id" && !is_within(after, before),
+        };
+        self.say_keys(
+            different_keys(old, new).into_iter().filter(is_changed),
+            old,
+            new,
+        );
+    }
+
+    /// Names all keys in which two definitions differ that the scheduler has stored.
+    fn say_all_differences(&mut self, old: &Value, new: &Value) {
+        self.say_keys(different_keys(old, new).into_iter(), old, new);
+    }
+
+    fn say_keys<'a>(&mut self, keys: impl Iterator<Item = &'a String>, old: &Value, new: &Value) {
+        for key in keys.take(NAMED) {
+            let [before, after] = [&old[key], &new[key]].map(Value::to_string);
             let is_short = before.len() + after.len() < 200;
             // Values of the environment can be secrets.
             self.say(match is_short && !key.starts_with("env") {
+                true if new[key].is_null() => format!("Removes {key}, which is {before}."),
                 true if old[key].is_null() => format!("Sets {key} to {after}."),
                 true => format!("Changes {key} from {before} to {after}."),
                 false => format!("Changes {}.", start(key, 100)),

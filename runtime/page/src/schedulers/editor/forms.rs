@@ -32,9 +32,9 @@ const HEALTH: &[&str] = &[
 ];
 
 const APP: &[Field] = &[
-    field(["id", "Id", "/shop/web"], "/id", Text),
+    field(["id", "Id", "e.g. /shop/web"], "/id", Text),
     field(
-        ["cmd", "Command", "python3 -m http.server $PORT0"],
+        ["cmd", "Command", "e.g. python3 -m http.server $PORT0"],
         "/cmd",
         Script,
     ),
@@ -43,7 +43,7 @@ const APP: &[Field] = &[
     field(["mem", "Memory, MiB", "128"], "/mem", Number),
     field(["disk", "Disk, MiB", "0"], "/disk", Number),
     field(
-        ["image", "Image", "nginx:1.27"],
+        ["image", "Image", "e.g. nginx:1.27"],
         "/container/docker/image",
         Text,
     ),
@@ -58,7 +58,7 @@ const APP: &[Field] = &[
         Each("port"),
     ),
     field(
-        ["mapped", "Ports in the container", "80 443"],
+        ["mapped", "Ports in the container", "e.g. 80 443"],
         "/container/portMappings",
         Each("containerPort"),
     ),
@@ -73,30 +73,53 @@ const APP: &[Field] = &[
         Text,
     ),
     field(
-        ["check", "Command of the health check", "test -f ready"],
+        ["check", "Command of the health check", "e.g. test -f ready"],
         "/healthChecks/0/command/value",
         Text,
     ),
     field(
-        ["fetch", "Files to fetch", "https://example.org/web.tgz"],
+        [
+            "fetch",
+            "Files to fetch",
+            "e.g. https://example.org/web.tgz",
+        ],
         "/fetch",
         Each("uri"),
     ),
-    field(["env", "Environment", "NAME=value"], "/env", Map),
-    field(["labels", "Labels", "team=shop"], "/labels", Map),
     field(
-        ["constraints", "Constraints", "hostname:UNIQUE"],
+        ["after", "Starts after these apps", "e.g. /shop/db"],
+        "/dependencies",
+        Names,
+    ),
+    field(["env", "Environment", "NAME=value"], "/env", Map),
+    field(["labels", "Labels", "e.g. team=shop"], "/labels", Map),
+    field(
+        ["constraints", "Constraints", "e.g. hostname:UNIQUE"],
         "/constraints",
         Constraints,
+    ),
+    field(
+        ["least", "Share that serves in an upgrade", "1"],
+        "/upgradeStrategy/minimumHealthCapacity",
+        Number,
+    ),
+    field(
+        ["over", "Share that is added in an upgrade", "1"],
+        "/upgradeStrategy/maximumOverCapacity",
+        Number,
     ),
 ];
 
 const JOB: &[Field] = &[
-    field(["name", "Name", "backup"], "/name", Text),
+    field(["name", "Name", "e.g. backup"], "/name", Text),
     field(["description", "Description", ""], "/description", Text),
-    field(["command", "Command", "./backup.sh"], "/command", Script),
     field(
-        ["schedule", "Schedule: cron or ISO 8601", "30 2 * * *"],
+        ["command", "Command", "e.g. ./backup.sh"],
+        "/command",
+        Script,
+    ),
+    field(
+        ["schedule", "Schedule: cron or ISO 8601", "e.g. 30 2 * * *"],
         "/schedule",
         Text,
     ),
@@ -105,10 +128,20 @@ const JOB: &[Field] = &[
         [
             "parents",
             "Parents, in place of a schedule",
-            "export, clean",
+            "e.g. export, clean",
         ],
         "/parents",
         Names,
+    ),
+    field(
+        ["on", "Result of the parents that starts it", "success"],
+        "/on",
+        Choice(&["success", "failure", "any"]),
+    ),
+    field(
+        ["delay", "Time between attempts", "e.g. PT30S"],
+        "/retryDelay",
+        Text,
     ),
     field(
         ["catch-up", "Catch up missed runs", "none"],
@@ -120,9 +153,13 @@ const JOB: &[Field] = &[
     field(["disk", "Disk, MiB", ""], "/disk", Number),
     field(["retries", "Retries", "2"], "/retries", Number),
     field(["epsilon", "May start late by", "PT60S"], "/epsilon", Text),
-    field(["image", "Image", "alpine:3.20"], "/container/image", Text),
     field(
-        ["owner", "Owner's address", "ops@example.org"],
+        ["image", "Image", "e.g. alpine:3.20"],
+        "/container/image",
+        Text,
+    ),
+    field(
+        ["owner", "Owner's address", "e.g. ops@example.org"],
         "/owner",
         Text,
     ),
@@ -133,7 +170,7 @@ const JOB: &[Field] = &[
         Variables,
     ),
     field(
-        ["constraints", "Constraints", "rack:EQUALS:r1"],
+        ["constraints", "Constraints", "e.g. rack:EQUALS:r1"],
         "/constraints",
         Constraints,
     ),

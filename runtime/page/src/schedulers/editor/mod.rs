@@ -51,6 +51,20 @@ pub(super) fn is_empty(value: &Value) -> bool {
     }
 }
 
+/// The JSON with the keys of the form first, and in its order. The others are mostly defaults.
+fn in_order(api: Api, definition: &Value) -> String {
+    let place = |key: &str| {
+        let is_own = |field: &Field| field.pointer.split('/').nth(1) == Some(key);
+        forms::of(api).iter().position(is_own).unwrap_or(usize::MAX)
+    };
+    let mut keys: Vec<_> = definition.as_object().into_iter().flatten().collect();
+    keys.sort_by_cached_key(|(key, _)| place(key));
+    let entries = keys
+        .into_iter()
+        .map(|(key, value)| format!("\n{}: {value:#}", json!(key)).replace('\n', "\n  "));
+    format!("{{{}\n}}", entries.collect::<Vec<_>>().join(","))
+}
+
 impl Editor {
     /// For a new app or job.
     pub fn blank(api: Api) -> Editor {
@@ -69,7 +83,7 @@ impl Editor {
         });
         Editor {
             fields: fields.collect(),
-            text: format!("{definition:#}"),
+            text: in_order(api, &definition),
             definition: Ok(definition),
         }
     }

@@ -60,6 +60,18 @@ pub fn shown(remedy: &Remedy, waiting: Option<&Framework>, cluster: &Cluster) ->
     }
 }
 
+/// As [`shown`], if ports are missing. The core's advice to add agents names only amounts.
+pub fn for_ports(remedy: &Remedy, waiting: Option<&Framework>, all: &Cluster) -> Vec<view::Remedy> {
+    if !matches!(remedy, Remedy::AddAgents { .. }) {
+        return shown(remedy, waiting, all);
+    }
+    let text = "End the tasks that use the ports, or add the ports to an agent's --resources.";
+    vec![view::Remedy {
+        text: text.to_owned(),
+        command: Vec::new(),
+    }]
+}
+
 fn listed<'a>(amounts: impl Iterator<Item = (&'a str, f64)>) -> String {
     let each = amounts.map(|(name, amount)| format!("{name}={amount}"));
     each.collect::<Vec<_>>().join(",")

@@ -1,0 +1,164 @@
+//! Deployments that are under way, from Marathon's API.
+
+use super::{App, Connection, Progress, Rows, Stop};
+use crate::query::start;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub(super) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
+
+/// The most deployments, and the most apps of one deployment.
+const LISTED_MAX: usize = 50;
+
+/// Marathon's actions in words.
+const ACTIONS: [(&str, &str); 4] = [
+    ("StartApplication", "creating"),
+    ("RestartApplication", "replacing the instances of"),
+    ("ScaleApplication", "scaling"),
+    ("StopApplication", "removing"),
+];
+
+/// A change of apps that is under way.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployment {
+    pub id: String,
+    /// Also the time of its start.
+    pub version: String,
+    /// What it does, as in `scaling /shop/web`.
+    pub purpose: String,
+    #[serde(alias = "affectedApps")]
+    pub apps: Vec<String>,
+    /// From 1.
+    #[serde(alias = "currentStep")]
+    pub step: u32,
+    #[serde(alias = "totalSteps")]
+    pub step_count: u32,
+    #[serde(alias = "tepui")]
+    pub current: Step,
+    #[serde(skip_serializing)]
+    steps: Vec<Actions>,
+}
+
+/// One step of a plan.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct Actions {
+    pub actions: Vec<Action>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct Action {
+    pub action: String,
+    pub app: String,
+}
+
+/// The apps of a deployment's current step.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Step {
+    pub apps: Vec<StepApp>,
+}
+
+/// How far one app of a step is.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StepApp {
+    pub id: String,
+    pub instances: u32,
+    #[serde(alias = "everyAgent")]
+    pub every_agent: bool,
+    pub serving: u32,
+    pub outdated: u32,
+    pub why: Option<String>,
+}
+
+impl StepApp {
+    /// See [`App::summary`].
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let progress = Progress {
+            every_agent: self.every_agent,
+            serving: self.serving,
+            outdated: self.outdated,
+            ..Progress::default()
+        };
+        let app = App {
+            instances: self.instances,
+            progress,
+            ..App::default()
+        };
+        app.summary()
+    }
+}
+
+impl Deployment {
+    /// As in `scaling /shop/web`, or `creating 3 apps, step 1 of 2`.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match self.step_count {
+            0 | 1 => self.purpose.clone(),
+            count => format!("{}, step {} of {count}", self.purpose, self.step),
+        }
+    }
+
+    /// Bounds what the scheduler has sent, and names its purpose.
+    pub(super) fn shown(mut self) -> Deployment {
+        self.purpose = purpose(&self.steps);
+        // Marathon registers new apps in a step of its own, which takes no time.
+        let is_start = |one: &Action| one.action == ACTIONS[0].0;
+        for (index, step) in self.steps.iter().enumerate().rev() {
+            if self.step_count > 1 && step.actions.iter().all(is_start) {
+                self.step_count -= 1;
+                self.step -= u32::from(index + 1 < self.step as usize);
+            }
+        }
+        self.apps.truncate(LISTED_MAX);
+        self.current.apps.sort_by_key(|app| app.why.is_none());
+        self.current.apps.truncate(LISTED_MAX);
+        self
+    }
+}
+
+fn purpose(steps: &[Actions]) -> String {
+    // A new app is scaled after its start, so only the first action of each app counts.
+    let mut first: BTreeMap<&str, &str> = BTreeMap::new();
+    for one in steps.iter().flat_map(|step| &step.actions) {
+        first.entry(&one.app).or_insert(&one.action);
+    }
+    let parts = ACTIONS.into_iter().filter_map(|(action, words)| {
+        let mut apps = first.iter().filter(|(_, own)| **own == action);
+        let (app, _) = apps.next()?;
+        Some(match apps.count() {
+            0 => format!("{words} {}", start(app, 100)),
+            others => format!("{words} {} apps", others + 1),
+        })
+    });
+    match parts.collect::<Vec<_>>().join(", ") {
+        text if text.is_empty() => String::from("deploying"),
+        text => text,
+    }
+}
+
+/// The deployments under way; only the one with this id if it is not empty.
+pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Deployment>, Stop> {
+    let mut all: Vec<Deployment> = to.get(DEPLOYMENTS.to_string())?;
+    all.retain(|one| id.is_empty() || one.id == id);
+    let total = all.len();
+    let items = all.into_iter().take(LISTED_MAX).map(Deployment::shown);
+    Ok(Rows {
+        scheduler: to.scheduler().clone(),
+        total,
+        items: items.collect(),
+        next: None,
+        counts: BTreeMap::new(),
+    })
+}
+
+#[test]
+fn a_creation_has_one_step() {
+    let step = |action| serde_json::json!({ "actions": [{ "action": action, "app": "/a" }] });
+    let steps = ["StartApplication", "ScaleApplication"].map(step);
+    let read = serde_json::json!({ "steps": steps, "currentStep": 2, "totalSteps": 2 });
+    let shown = Deployment::deserialize(read).unwrap().shown();
+    assert_eq!((shown.step, shown.title().as_str()), (1, "creating /a"));
+}

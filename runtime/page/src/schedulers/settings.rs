@@ -1,0 +1,107 @@
+//! The settings of a definition that pages and commands name, besides its JSON.
+
+use super::{AppDetail, JobDetail};
+use serde_json::Value;
+
+/// The most items of one setting.
+const ITEMS_MAX: usize = 10;
+
+/// A name, and a text that is not empty.
+pub type Setting = (&'static str, String);
+
+/// A text without its quotes, or a number. Empty for other values.
+fn word(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string(),
+        _ => String::new(),
+    }
+}
+
+fn joined(words: impl Iterator<Item = String>, between: &str) -> String {
+    let mut words = words.filter(|word| !word.is_empty());
+    let mut shown: Vec<String> = words.by_ref().take(ITEMS_MAX).collect();
+    shown.extend(words.next().map(|_| String::from("…")));
+    shown.join(between)
+}
+
+fn each(list: &Value, describe: impl Fn(&Value) -> String) -> String {
+    joined(list.as_array().into_iter().flatten().map(describe), ", ")
+}
+
+fn constraint(parts: &Value) -> String {
+    joined(parts.as_array().into_iter().flatten().map(word), " ")
+}
+
+fn health_check(check: &Value) -> String {
+    let parts = [
+        &check["protocol"],
+        &check["path"],
+        &check["command"]["value"],
+    ];
+    joined(parts.into_iter().map(word), " ")
+}
+
+fn volume(volume: &Value) -> String {
+    let path = word(&volume["containerPath"]);
+    match (
+        word(&volume["persistent"]["size"]),
+        word(&volume["hostPath"]),
+    ) {
+        (size, _) if !size.is_empty() => format!("{path} (persistent, {size} MiB)"),
+        (_, host) => format!("{path} from {host}"),
+    }
+}
+
+fn given<const N: usize>(settings: [Setting; N]) -> Vec<Setting> {
+    let settings = settings.into_iter();
+    settings.filter(|(_, text)| !text.is_empty()).collect()
+}
+
+impl AppDetail {
+    /// The settings that it has. The values of its environment can be secrets, and are left out.
+    #[must_use]
+    pub fn settings(&self) -> Vec<Setting> {
+        let (app, container) = (&self.definition, &self.definition["container"]);
+        let ports = [
+            each(&app["portDefinitions"], |port| word(&port["port"])),
+            each(&container["portMappings"], |port| {
+                word(&port["servicePort"])
+            }),
+        ];
+        let pairs = |key: &str| app[key].as_object().into_iter().flatten();
+        let labels = pairs("labels").map(|(key, value)| format!("{key}={}", word(value)));
+        let variables = pairs("env").map(|(key, _)| key.clone());
+        given([
+            ("command", word(&app["cmd"])),
+            ("image", word(&container["docker"]["image"])),
+            ("service ports", joined(ports.into_iter(), ", ")),
+            ("health checks", each(&app["healthChecks"], health_check)),
+            ("constraints", each(&app["constraints"], constraint)),
+            ("volumes", each(&container["volumes"], volume)),
+            ("starts after", each(&app["dependencies"], word)),
+            ("labels", joined(labels, ", ")),
+            ("variables", joined(variables, ", ")),
+        ])
+    }
+}
+
+impl JobDetail {
+    /// The settings that it has, without those of its schedule.
+    #[must_use]
+    pub fn settings(&self) -> Vec<Setting> {
+        let job = &self.definition;
+        let amounts = [("cpus", "CPUs"), ("mem", "MiB")].into_iter();
+        let amounts =
+            amounts.filter_map(|(key, unit)| Some(format!("{} {unit}", job[key].as_f64()?)));
+        let owner = [word(&job["ownerName"]), word(&job["owner"])];
+        given([
+            ("command", word(&job["command"])),
+            ("image", word(&job["container"]["image"])),
+            ("needs", joined(amounts, ", ")),
+            ("retries", word(&job["retries"])),
+            ("constraints", each(&job["constraints"], constraint)),
+            ("owner", joined(owner.into_iter(), " ")),
+        ])
+    }
+}
