@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::output::{Output, Pieces, Sandbox, attach};
 use crate::pins::Pins;
 use crate::running::Running;
+use crate::witness::event;
 use bollard::models::{ContainerCreateBody, ContainerStateStatusEnum};
 use bollard::query_parameters::CreateContainerOptions;
 use std::fs;
@@ -100,7 +101,17 @@ impl Engine {
                     let output = Output::open(sandbox, true).await?;
                     return self.observe(&name, output, None).await;
                 }
+                // An engine that is killed while it starts a program does not store that it has.
+                let is_certain = event(self, &name, "create").await?.is_some();
                 self.remove_named(&name).await?;
+                if !is_certain {
+                    return Err(Error::Unavailable {
+                        action: ACTION,
+                        reason: String::from(
+                            "Docker Engine was restarted meanwhile, and the program may have run",
+                        ),
+                    });
+                }
                 self.create(&name, body).await
             }
             created => created,
@@ -112,6 +123,8 @@ impl Engine {
         if started.is_err() {
             if let Err(error) = self.remove_named(&name).await {
                 tracing::warn!("Docker container {name} is left over: {error}");
+                // Keep the record: it shows the next agent that the program may have run.
+                return started;
             }
             // It exists if the output was opened.
             let _ = blocking(move || Ok(fs::remove_file(record))).await;

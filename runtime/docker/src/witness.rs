@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::health::Health;
 use crate::output::millis;
 use crate::process::Process;
+use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -126,6 +127,19 @@ pub(crate) fn is_timely(engine: &Engine, finished: i64, seen: Option<i64>) -> bo
 
 /// Whether the engine has an event for the end of the container with its id `id` and this status.
 pub(crate) async fn has_event(engine: &Engine, id: &str, status: i32) -> Result<bool, Error> {
+    let attributes = event(engine, id, "die")
+        .await?
+        .and_then(|event| event.actor?.attributes);
+    let code = attributes.and_then(|attributes| attributes.get("exitCode")?.parse().ok());
+    Ok(code == Some(status))
+}
+
+/// The event of this kind for a container, if the running engine has one.
+pub(crate) async fn event(
+    engine: &Engine,
+    id: &str,
+    kind: &str,
+) -> Result<Option<EventMessage>, Error> {
     let filter = |key: &str, value: &str| (key.to_owned(), vec![value.to_owned()]);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let options = EventsOptions {
@@ -134,16 +148,14 @@ pub(crate) async fn has_event(engine: &Engine, id: &str, status: i32) -> Result<
         until: Some(format!("{}.{:09}", now.as_secs(), now.subsec_nanos())),
         filters: Some(HashMap::from([
             filter("container", id),
-            filter("event", "die"),
+            filter("event", kind),
         ])),
     };
-    let event = engine.call("read the end of a container", async |client| {
+    let event = engine.call("read the events of a container", async |client| {
         let mut events = std::pin::pin!(client.events(Some(options)));
         events.next().await.transpose()
     });
-    let attributes = event.await?.and_then(|event| event.actor?.attributes);
-    let code = attributes.and_then(|attributes| attributes.get("exitCode")?.parse().ok());
-    Ok(code == Some(status))
+    event.await
 }
 
 #[cfg(test)]

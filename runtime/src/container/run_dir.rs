@@ -244,6 +244,11 @@ impl RunDir {
     fn undo_start(&self, id: &str) -> io::Result<()> {
         let path = self.pid_file(id);
         let text = fs::read_to_string(&path)?;
+        if text.is_empty() {
+            // The agent ended while it wrote the announcement, so nothing else was made.
+            self.forget(id);
+            return Ok(());
+        }
         let cgroups_root = text.strip_prefix(ANNOUNCED).ok_or_else(|| {
             let why = "is damaged, or of a newer release. Its container may run: end it, and \
                        delete the file";
@@ -397,6 +402,7 @@ mod tests {
             // No control group is created in a folder with an invalid name.
             run_dir.announce(id, "").unwrap();
         }
+        fs::write(run_dir.pid_file("half-announced"), "").unwrap();
         let claim = run_dir.lock_announcement("claimed").unwrap();
         let recovering = run_dir.clone();
         let recovery = std::thread::spawn(move || recovering.all().unwrap());

@@ -2,6 +2,8 @@
 
 use crate::case::{Case, connect};
 use crate::until;
+use bollard::query_parameters::CreateContainerOptions;
+use bollard::{API_DEFAULT_VERSION, Docker};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::fs;
@@ -176,5 +178,44 @@ async fn a_container_that_a_former_agent_has_started_does_not_run_again() {
     case.engine = connect(case.host, case.name);
     assert_eq!(case.run("a", script).await.status, Some(0));
     assert_eq!(case.read("a", "runs"), "once\n");
+    case.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_is_repeated_only_if_the_same_engine_has_not_begun_it() {
+    let Some(case) = Case::alone("created").await else {
+        return;
+    };
+    for is_restarted in [false, true] {
+        // Leave what an agent leaves that dies between two requests.
+        let labels = json!({ "tepui.agent": "created", "tepui.container": "created-a",
+                             "tepui.framework": "f", "tepui.task": "a" });
+        let body = json!({ "Image": crate::host::IMAGE, "Cmd": ["true"], "Labels": labels });
+        let options = CreateContainerOptions {
+            name: Some(String::from("mesos-created-a")),
+            ..CreateContainerOptions::default()
+        };
+        let socket = case.host.socket().display().to_string();
+        let client = Docker::connect_with_unix(&socket, 120, API_DEFAULT_VERSION).unwrap();
+        let client = client.negotiate_version().await.unwrap();
+        let created = client.create_container(Some(options), serde_json::from_value(body).unwrap());
+        created.await.unwrap();
+        if is_restarted {
+            let mut health = case.engine.health();
+            health.wait_for(Result::is_ok).await.unwrap();
+            case.host.signal(Signal::TERM);
+            health.wait_for(Result::is_err).await.unwrap();
+            health.wait_for(Result::is_ok).await.unwrap();
+        }
+        let container = case.container("a", "true", json!({}), json!({}));
+        match case.engine.start(container, case.sandbox("a")).await {
+            Ok(running) if !is_restarted => {
+                running.wait().await;
+                running.remove().await.unwrap();
+            }
+            Err(error) if is_restarted => assert!(error.to_string().contains("may have run")),
+            other => panic!("{other:?}"),
+        }
+    }
     case.finish().await;
 }

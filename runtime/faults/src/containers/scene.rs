@@ -79,13 +79,15 @@ impl Scene {
     /// # Errors
     /// When the master or the agent does not start.
     pub fn start(binary: &Path, folder: &Path) -> Result<Scene, String> {
+        // The pid would not distinguish runs: each may have a pid namespace of its own.
+        let name = folder.file_name().unwrap_or_default().display();
         let mut scene = Scene {
             allowed: Allowed::default(),
             left_out: Vec::new(),
             cluster: None,
             engine: None,
             folder: folder.to_owned(),
-            groups: format!("tepui-containers-{}", std::process::id()),
+            groups: format!("tepui-containers-{name}"),
             _registry: None,
         };
         scene.add_images();
