@@ -34,6 +34,10 @@ fn pages_and_commands_need_the_password_of_the_scheduler() {
         let page = master.api.get("/ui/jobs").expect(401);
         assert!(page.header("www-authenticate").is_some());
     }
+    until("the overview has not passed the password on", || {
+        let page = site.masters[0].api.send("GET", "/ui/", &login, "");
+        page.body.contains("requires a password").then_some(())
+    });
     let disable = ["disable", "nightly", "--yes"];
     let (code, text) = run(&site, "me:wrong", &disable);
     assert!(

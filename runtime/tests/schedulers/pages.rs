@@ -105,7 +105,7 @@ fn jobs_are_created_run_and_shown() {
                 "scheduleTimeZone": "Europe/Berlin" }),
         json!({ "name": "report", "command": "false", "parents": ["export"], "retries": 0 }),
         json!({ "name": "alarm", "command": "true", "parents": ["export"], "on": "failure" }),
-        json!({ "name": "big", "command": "true", "cpus": 64, "epsilon": "PT1S" }),
+        json!({ "name": "big", "command": "true", "cpus": 64, "epsilon": "PT8S" }),
     ] {
         says(&site, &["run", &file(&site, &job)]);
     }

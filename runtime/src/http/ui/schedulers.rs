@@ -33,7 +33,10 @@ static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 /// Sends one call after another, and adds those that changed something to the timeline.
 pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
     let (mirror, caller, count) = (mirror.clone(), asked.caller.clone(), calls.calls.len());
-    let login = asked.head.headers.get(header::AUTHORIZATION).cloned();
+    // Any client of the masters can start a scheduler. It must not receive the password of every
+    // user who opens the overview.
+    let login = asked.head.headers.get(header::AUTHORIZATION);
+    let login = login.filter(|_| !calls.is_optional).cloned();
     // It goes on if the client leaves, so that the timeline does not miss a change.
     let calling = tokio::spawn(async move {
         let timeout = match calls.is_optional {
