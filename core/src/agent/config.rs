@@ -47,8 +47,7 @@ pub struct Config {
     /// Wait before an unacknowledged status update is sent to the master again. Doubles with each
     /// attempt.
     pub update_retry: Duration,
-    /// Upper bound for the doubling of `answer_timeout`, and for that of `registration_backoff`,
-    /// which also ends at 3 s.
+    /// Upper bound for that doubling.
     pub update_retry_max: Duration,
     /// Which changes of the agent's description are accepted while its tasks may still run.
     pub reconfiguration_policy: ReconfigurationPolicy,
