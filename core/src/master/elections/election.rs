@@ -214,7 +214,7 @@ impl Election {
         match result {
             // The same batch may have removed the record.
             Ok(()) if self.members.contains(peer) && self.record(cx.registry()).is_some() => {
-                self.install(peer, "is elected for", cx)
+                self.install(peer, "is elected for", cx);
             }
             Ok(()) => self.review(cx),
             // The registry would reject another candidate too. The next tick tries again.
