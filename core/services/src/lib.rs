@@ -21,7 +21,6 @@
 //! - A task is killed at its `maxConsecutiveFailures`-th failed check, not at the next one.
 //! - Health is stored, so load balancers keep their backends during a failover.
 //! - Tasks that fail together count as one failure for the back-off.
-//! - An upgrade that exceeds its [`UPGRADE_TIMEOUT_LABEL`] is rolled back.
 #![no_std]
 
 extern crate alloc;

@@ -25,7 +25,6 @@ pub struct Draft<'a> {
     /// The dependencies of groups.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
     pub(super) problems: Vec<Problem>,
-    pub(super) is_rollback: bool,
     pattern_bytes: usize,
     /// See [`Wanted::reclaimed`].
     reclaimed: BTreeMap<PathId, Vec<u16>>,
@@ -50,7 +49,6 @@ impl<'a> Draft<'a> {
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             problems: Vec::new(),
-            is_rollback: false,
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
@@ -278,7 +276,6 @@ impl<'a> Draft<'a> {
 
     /// Undoes a deployment. `groups` has the earlier dependencies of the groups that it changed.
     pub fn undo(&mut self, apps: &[AppDifference], groups: &[(PathId, Option<Vec<PathId>>)]) {
-        self.is_rollback = true;
         for difference in apps {
             if let Some(before) = &difference.before {
                 let app = self.recall(before);

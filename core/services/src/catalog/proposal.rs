@@ -28,8 +28,6 @@ pub struct Proposal {
     pub ranks: Vec<u32>,
     /// The earlier dependencies of the groups that differ; `None` for new groups.
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
-    /// Whether it undoes a deployment.
-    pub is_rollback: bool,
     /// Those groups, and all groups whose version changes because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
 }
@@ -54,7 +52,6 @@ impl Draft<'_> {
             apps: differences(catalog, self.apps, version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
-            is_rollback: self.is_rollback,
             groups: BTreeMap::new(),
         };
         for (id, after) in self.groups {

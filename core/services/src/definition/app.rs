@@ -15,8 +15,6 @@ use tepui_workload::{Constraint, Container, Fetch, Network, Port, VolumeSource};
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
 pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
-/// The seconds after which an unfinished upgrade of the app is rolled back.
-pub const UPGRADE_TIMEOUT_LABEL: &str = "TEPUI_UPGRADE_TIMEOUT_SECONDS";
 
 /// An app. A change of a field up to `every_agent` replaces the tasks; the later ones do not.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -143,13 +141,6 @@ impl App {
     pub fn is_single_instance(&self) -> bool {
         let label = self.labels.get(SINGLE_INSTANCE_LABEL);
         label.is_some_and(|value| value == "true")
-    }
-
-    /// The value of the [`UPGRADE_TIMEOUT_LABEL`]; `None` if it is missing or invalid.
-    #[must_use]
-    pub fn upgrade_timeout(&self) -> Option<Duration> {
-        let seconds: u32 = self.labels.get(UPGRADE_TIMEOUT_LABEL)?.parse().ok()?;
-        (seconds > 0).then(|| Duration::from_secs(seconds.into()))
     }
 
     /// The name of the container's image.

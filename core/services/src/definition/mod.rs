@@ -8,7 +8,7 @@ mod ratio;
 mod validate;
 mod version;
 
-pub use app::{App, SINGLE_INSTANCE_LABEL, UPGRADE_TIMEOUT_LABEL};
+pub use app::{App, SINGLE_INSTANCE_LABEL};
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
 pub use path::{PATH_BYTES_MAX, PathError, PathId};
 pub use policies::{Backoff, KillSelection, UnreachableStrategy, UpgradeStrategy};

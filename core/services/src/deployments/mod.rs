@@ -12,7 +12,6 @@ use crate::keys::{self, DEPLOYMENT, STEP, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::wire::{self, DecodeError};
@@ -31,7 +30,6 @@ pub struct Deployments {
 pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,
-    is_rollback: bool,
     step: usize,
     /// The apps whose action in this step is not finished.
     open: BTreeSet<PathId>,
@@ -44,34 +42,16 @@ struct Record {
     /// The versions before and after.
     apps: Vec<(PathId, Option<Version>, Option<Version>)>,
     groups_before: GroupsBefore,
-    is_rollback: bool,
 }
 
 impl Running {
-    fn new(plan: Arc<Deployment>, groups_before: GroupsBefore, is_rollback: bool) -> Running {
+    fn new(plan: Arc<Deployment>, groups_before: GroupsBefore) -> Running {
         Running {
             plan,
             groups_before,
-            is_rollback,
             step: 0,
             open: BTreeSet::new(),
         }
-    }
-
-    /// The upgrades of the current step that have a timeout. A rollback has none, or two versions
-    /// that do not work would replace each other for ever.
-    pub fn timeouts(&self) -> impl Iterator<Item = (&PathId, Duration)> {
-        let is_limited =
-            move |action: &&Action| action.kind == ActionKind::Restart && !self.is_rollback;
-        self.actions()
-            .iter()
-            .filter(is_limited)
-            .filter_map(move |action| {
-                let apps = &self.plan.apps;
-                let index = apps.binary_search_by(|app| app.id.cmp(&action.app)).ok()?;
-                let timeout = apps[index].after.as_ref()?.app.upgrade_timeout()?;
-                Some((&action.app, timeout))
-            })
     }
 
     pub fn step(&self) -> usize {
@@ -126,7 +106,7 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            let running = Running::new(plan, record.groups_before, record.is_rollback);
+            let running = Running::new(plan, record.groups_before);
             deployments.insert(running, step, archive);
         }
         Ok(deployments)
@@ -162,10 +142,9 @@ impl Deployments {
             steps: plan.steps.clone(),
             apps: plan.apps.iter().map(versions).collect(),
             groups_before: proposal.groups_before,
-            is_rollback: proposal.is_rollback,
         };
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
-        let running = Running::new(plan, record.groups_before, record.is_rollback);
+        let running = Running::new(plan, record.groups_before);
         self.insert(running, 0, archive);
     }
 

@@ -1,12 +1,11 @@
 //! Starts, advances and cancels deployments.
 
 use super::{Services, Turn};
-use crate::api::{ActionKind, Change, Deployment, DeploymentId, Event};
+use crate::api::{ActionKind, Deployment, DeploymentId, Event};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::deployments;
-use crate::service::{Service, Timer};
-use alloc::format;
+use crate::service::Service;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use tepui_core::ids::UpdateId;
@@ -50,7 +49,6 @@ impl Services {
         };
         let (plan, step) = (Arc::clone(&running.plan), running.step());
         let is_finished = running.open().len() == 0;
-        self.shared.limit_upgrades(running, turn.now);
         turn.emit(Event::StepStarted(Arc::clone(&plan), step));
         for action in plan.steps[step]
             .iter()
@@ -67,7 +65,6 @@ impl Services {
 
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
         self.with(app, turn, Service::end_action);
-        self.shared.timers.cancel(&Timer::Upgrade(app.clone()));
         if let Some(id) = self.deployments.finish_action(app) {
             self.end_steps(&id, turn);
         }
@@ -102,7 +99,6 @@ impl Services {
         };
         let taken_over = successor.map_or(&[][..], |successor| &successor.apps);
         for app in &running.plan.apps {
-            self.shared.timers.cancel(&Timer::Upgrade(app.id.clone()));
             let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
             self.touch(&app.id, turn, |service, cx| {
                 if waits.is_ok() {
@@ -116,21 +112,5 @@ impl Services {
         }
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
         turn.emit(Event::DeploymentFailed(running.plan, reason));
-    }
-
-    /// Rolls the app's deployment back, as a user would.
-    pub(super) fn on_upgrade_timeout(&mut self, app: &PathId, turn: &mut Turn<'_>) {
-        let Some(id) = self.deployments.locking(app).map(|one| one.plan.id.clone()) else {
-            return;
-        };
-        let late = format!("The upgrade of {app} did not end within its timeout.");
-        let Ok(proposal) = self.propose(&Change::Rollback(id.clone()), turn.now) else {
-            let reason = format!("{late} It is cancelled: the earlier state cannot be restored.");
-            return self.cancel(&id, None, reason, turn);
-        };
-        let rollback = Arc::new(self.plan(&proposal));
-        let reason = format!("{late} It is rolled back by {}.", rollback.id);
-        self.cancel(&id, Some(&rollback), reason, turn);
-        self.deploy(&rollback, proposal, turn);
     }
 }

@@ -144,13 +144,12 @@ impl Services {
     }
 
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        let is_timeout = matches!(timer, Timer::Task(_) | Timer::Upgrade(_));
+        let is_timeout = matches!(timer, Timer::Task(_));
         if is_timeout && !self.shared.is_informed {
             // What the timeout waits for may have happened, and is reported soon.
             return self.shared.timers.set(timer, turn.now.mono + POSTPONED);
         }
         match timer {
-            Timer::Upgrade(id) => self.on_upgrade_timeout(&id, turn),
             Timer::Task(task_id) => {
                 if let Some(id) = PathId::of_task(&task_id) {
                     self.touch(&id, turn, |service, cx| service.on_task_timer(&task_id, cx));

@@ -215,9 +215,6 @@ impl Replicated for Services {
                 }
             }
         }
-        for running in deployments.iter() {
-            shared.limit_upgrades(running, now);
-        }
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
         Ok(Services {
             touched: services.keys().cloned().collect(),

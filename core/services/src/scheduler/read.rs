@@ -165,7 +165,7 @@ impl Services {
         let entry = || service.queue_entry(now, &self.shared.pool, EXAMINED_MAX);
         (self.why_held(id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
-            .or_else(|| service.why_unsettled())
+            .or_else(|| service.why_unsettled(&self.shared.balancers))
     }
 
     /// The registered load balancers, each with the number of kills that wait for it.

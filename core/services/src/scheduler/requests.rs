@@ -152,7 +152,7 @@ impl Services {
         })
     }
 
-    pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
+    fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         let mut draft = Draft::new(&self.catalog, &self.shared.config, version);
         match change {

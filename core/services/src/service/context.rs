@@ -4,7 +4,6 @@ use super::drain::Balancers;
 use crate::api::{CheckId, Event, Output};
 use crate::catalog::Archive;
 use crate::definition::PathId;
-use crate::deployments::Running;
 use crate::{Config, Writes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -27,8 +26,6 @@ pub enum Timer {
     Check(TaskId, CheckId),
     /// The end of an app's back-off.
     Delay(PathId),
-    /// An app's upgrade has taken too long.
-    Upgrade(PathId),
     /// The next look at an app on every agent that is being deployed.
     Vacancies(PathId),
     /// A reservation that was never seen is given up.
@@ -85,13 +82,6 @@ impl Shared {
             is_informed: false,
             is_sweeping: false,
             launched: 0,
-        }
-    }
-
-    /// Starts the timeouts of the deployment's current step. A new leader starts them again.
-    pub fn limit_upgrades(&mut self, deployment: &Running, now: Now) {
-        for (app, timeout) in deployment.timeouts() {
-            (self.timers).set(Timer::Upgrade(app.clone()), now.mono + timeout);
         }
     }
 

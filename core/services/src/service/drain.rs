@@ -45,6 +45,11 @@ impl Balancers {
         counts
     }
 
+    /// A load balancer for which the kill of this task waits.
+    pub fn awaited_by(&self, task_id: &TaskId) -> Option<&Arc<str>> {
+        self.unconfirmed.get(task_id)?.1.first()
+    }
+
     pub fn forget_task(&mut self, task_id: &TaskId) {
         self.unconfirmed.remove(task_id);
     }

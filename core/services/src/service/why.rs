@@ -2,6 +2,7 @@
 
 use super::Service;
 use super::checks::describe;
+use super::drain::Balancers;
 use super::tasks::{Class, Condition};
 use crate::api::{Failure, QueueEntry, Task};
 use alloc::format;
@@ -80,7 +81,7 @@ impl Service {
     }
 
     /// What the app waits for apart from launches.
-    pub fn why_unsettled(&self) -> Option<String> {
+    pub fn why_unsettled(&self, balancers: &Balancers) -> Option<String> {
         let count = |condition| self.tasks.count(|class| class.condition == condition);
         let starting = count(Condition::Staging) + count(Condition::Starting);
         let mut parts: Vec<String> = Vec::new();
@@ -109,6 +110,11 @@ impl Service {
             self.tasks.count(|c| is_outdated(c) && !is_old(c)),
             "outdated after a cancelled deployment (restart the app to replace them)",
         );
+        let ending = (self.tasks).least_useful(|c| c.condition == Condition::Ending);
+        let mut ending = ending.into_iter().flatten();
+        if let Some(name) = ending.find_map(|(_, task_id)| balancers.awaited_by(task_id)) {
+            parts.push(format!("a kill waits for the load balancer {name}"));
+        }
         if let Some(failure) = self.retried_failure() {
             parts.push(format!("the last attempt failed ({})", summary(failure)));
         }

@@ -30,6 +30,7 @@ fn the_drain_begins_with_the_last_confirmation_also_under_a_new_leader() {
     bench.wait(5 * SECOND);
     let waiting: Vec<usize> = bench.services.balancers().into_values().collect();
     assert_eq!(waiting, [0, 1]);
+    assert!(bench.why("/web").ends_with("the load balancer b."));
     bench.fail_over();
     bench.wait(5 * SECOND);
     report(&mut bench, "b", &ids).expect("accepted");

@@ -148,11 +148,29 @@ fn machine(
     })?;
     let path = format!("agents/{}", crate::session::encoded(&agent.agent_id));
     let detail: tepui_page::view::AgentDetail = session.view(&path)?;
-    let ip = detail.address.rsplit_once(':').map_or("", |(ip, _)| ip);
-    Ok(MachineName {
-        hostname: agent.hostname.to_string(),
+    Ok(machine_of(&agent.hostname, &detail.address))
+}
+
+/// An agent whose host name is an IP is shown with its port, which the plan does not have.
+fn machine_of(shown: &str, address: &str) -> MachineName {
+    let (ip, port) = address.rsplit_once(':').unwrap_or_default();
+    let host = shown.strip_suffix(&format!(":{port}"));
+    MachineName {
+        hostname: host.unwrap_or(shown).to_string(),
         ip: ip.to_string(),
-    })
+    }
+}
+
+/// The schedule without these machines, which must all be in it.
+fn cancelled(windows: &[Window], machines: &[MachineName]) -> Result<Vec<Planned>, Failure> {
+    let planned = || windows.iter().flat_map(|window| window.machines.iter());
+    let is_missing = |machine: &&MachineName| !planned().any(|one| name(one) == **machine);
+    match machines.iter().find(is_missing) {
+        Some(MachineName { hostname, ip }) => Err(Failure::missing(format!(
+            "no maintenance is planned for {hostname},{ip}: `tepui maintenance` lists the plans"
+        ))),
+        None => Ok(others(windows, machines)),
+    }
 }
 
 /// When maintenance begins: a time of day is the next one.
@@ -206,10 +224,32 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Maintenance) -> Result<(), Fai
             Act::Schedule { windows }
         }
         Verb::Cancel(_) => Act::Schedule {
-            windows: others(&windows, &machines),
+            windows: cancelled(&windows, &machines)?,
         },
         Verb::Down(_) => Act::Down { machines },
         Verb::Up(_) => Act::Up { machines },
     };
     change(session, &act, words.consent).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cancel_finds_the_machine_of_an_agent_or_fails() {
+        let machine = Machine {
+            hostname: "127.0.0.1".into(),
+            ip: "127.0.0.1".into(),
+            ..Machine::default()
+        };
+        let windows = [Window {
+            from: Moment(1),
+            until: None,
+            machines: [machine].into(),
+        }];
+        let cancel = |shown, address| cancelled(&windows, &[machine_of(shown, address)]).ok();
+        assert_eq!(cancel("127.0.0.1:5054", "127.0.0.1:5054"), Some(Vec::new()));
+        assert_eq!(cancel("other", "10.0.0.1:5051"), None);
+    }
 }

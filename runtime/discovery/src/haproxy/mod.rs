@@ -15,7 +15,7 @@ use model::{Model, Settings};
 use process::Process;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use template::Template;
 use tokio::time::{sleep, timeout};
@@ -26,6 +26,8 @@ const ONCE_PATIENCE: Duration = Duration::from_secs(10);
 const RELOAD_GAP: Duration = Duration::from_millis(100);
 /// How often a failed update is tried again, and HAProxy is checked to be running.
 const RETRY: Duration = Duration::from_secs(1);
+/// How much of the end of `--output` is in the name, which may have 300 bytes in all.
+const NAME_PATH_BYTES_MAX: usize = 180;
 
 /// Flags of `tepui haproxy`.
 #[derive(Clone, Debug, clap::Args)]
@@ -108,6 +110,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         None if flags.once => Reload::Never,
         None => Reload::Own(Box::new(Process::new(&haproxy, &path))),
     };
+    let name = name(flags.ip, flags.health_port, &path);
     let mut balancer = Balancer::new(settings, template, haproxy, path, reload);
     match flags.once {
         true => {
@@ -115,7 +118,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
                 .apply(&source.next_within(ONCE_PATIENCE).await?)
                 .await
         }
-        false => follow(source, balancer, &name(flags.ip, flags.health_port)).await,
+        false => follow(source, balancer, &name).await,
     }
 }
 
@@ -137,9 +140,17 @@ fn find(program: PathBuf) -> PathBuf {
 
 /// The name under which this load balancer registers. It is the same after a restart, so that kills
 /// do not wait for the former process.
-fn name(ip: IpAddr, health_port: u16) -> String {
+fn name(ip: IpAddr, health_port: u16, output: &Path) -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}/{}", host.trim(), SocketAddr::new(ip, health_port))
+    let address = SocketAddr::new(ip, health_port);
+    let output = output.to_string_lossy();
+    let mut tails = (output.len().saturating_sub(NAME_PATH_BYTES_MAX)..output.len())
+        .filter_map(|start| output.get(start..));
+    format!(
+        "{}/{address}{}",
+        host.trim(),
+        tails.next().unwrap_or_default()
+    )
 }
 
 async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Result<(), String> {

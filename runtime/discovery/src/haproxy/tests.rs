@@ -253,3 +253,10 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     assert!(error.contains("nonsense"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), good);
 }
+
+#[test]
+fn balancers_with_different_files_have_different_names() {
+    let named = |output: &str| name(Ipv4Addr::UNSPECIFIED.into(), 9090, Path::new(output));
+    assert_ne!(named("/a.cfg"), named("/b.cfg"));
+    assert!(named(&"/é".repeat(500)).len() <= 300);
+}

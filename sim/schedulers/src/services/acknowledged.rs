@@ -66,7 +66,7 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Records a change that is stored. After a timeout the scheduler makes one by itself.
+    /// Records a change that is stored.
     pub fn apply(&mut self, deployment: &Deployment) {
         // A later leader may have shown the change before its answer arrived.
         if deployment.version > self.version {
@@ -86,10 +86,7 @@ impl Acknowledged {
         let views = leader.apps(&PathId::root()).into_iter();
         let apps = views.map(|view| (view.definition.app.id.clone(), view.definition));
         let apps: BTreeMap<_, _> = apps.collect();
-        let has_timeout = |one: &Arc<Definition>| one.app.upgrade_timeout().is_some();
-        let may_roll_back = self.apps.values().any(has_timeout);
-        let is_ahead =
-            root.version > self.version && (self.is_uncertain || is_request_open || may_roll_back);
+        let is_ahead = root.version > self.version && (self.is_uncertain || is_request_open);
         if !is_ahead && (root.version, &apps) != (self.version, &self.apps) {
             let (shown, expected) = (root.version, self.version);
             let found = format!("the apps of version {shown} are not those of {expected}");

@@ -8,7 +8,7 @@ use tepui_core::resources::Scalar;
 use tepui_core::rng::Rng;
 use tepui_services::{
     App, HealthCheck, KillSelection, PathId, Ratio, ReadinessCheck, SINGLE_INSTANCE_LABEL,
-    UPGRADE_TIMEOUT_LABEL, UnreachableStrategy, UpgradeStrategy,
+    UnreachableStrategy, UpgradeStrategy,
 };
 use tepui_workload::{
     Constraint, Container, ContainerKind, PersistentVolume, Volume, VolumeSource,
@@ -177,9 +177,9 @@ pub(super) fn retune(app: &mut App, rng: &mut Rng) {
         &[KillSelection::YoungestFirst, KillSelection::OldestFirst],
     );
     app.labels.insert("note".into(), rng.below(9).to_string());
-    app.labels.remove(UPGRADE_TIMEOUT_LABEL);
+    app.labels.remove("rare");
     if rng.chance(1, 6) {
-        (app.labels).insert(UPGRADE_TIMEOUT_LABEL.into(), "4".into());
+        app.labels.insert("rare".into(), "true".into());
     }
     if may_exceed {
         let inactive_after = Duration::from_secs(pick(rng, &[0, 2, 6]));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tepui_core::rng::Rng;
 use tepui_services::{
     Action, ActionKind, App, AppChange, Change, GroupUpdate, Mode, PathId, Ratio, Request,
-    Selection, Services, UPGRADE_TIMEOUT_LABEL,
+    Selection, Services,
 };
 
 #[derive(Debug)]
@@ -153,7 +153,6 @@ impl Requests {
             let are_good = !is_left || view.tasks.values().all(|task| works(&task.definition.app));
             if !works(app) || !are_good {
                 let mut app = as_written(app);
-                app.labels.remove(UPGRADE_TIMEOUT_LABEL);
                 app.instances = app.instances.min(instances_max(&app));
                 repaired.push(self.rebuilt(app, Behaviour::Good));
             }

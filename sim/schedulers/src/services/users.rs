@@ -170,10 +170,6 @@ impl Deployers {
                 enforce(cx, verdict);
             }
             Event::DeploymentFailed(deployment, _) if !self.may_cancel => {
-                let mut apps = deployment.apps.iter().filter_map(|app| app.after.as_ref());
-                if apps.any(|after| after.app.upgrade_timeout().is_some()) {
-                    return cx.probe("services.upgrade-timed-out");
-                }
                 let found = format!("{} is cancelled without force", deployment.id);
                 cx.violate("services.deployments-are-not-at-war", found);
             }

@@ -4,7 +4,7 @@ mod checks;
 mod container;
 mod network;
 
-use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UPGRADE_TIMEOUT_LABEL, UnreachableStrategy};
+use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
 use crate::Config;
 use crate::api::Problem;
 use alloc::format;
@@ -178,10 +178,6 @@ impl Rules<'_> {
             let message = "inactiveAfterSeconds must be less or equal to expungeAfterSeconds";
             let is_ordered = inactive_after <= expunge_after;
             self.require(is_ordered, "/unreachableStrategy", message);
-        }
-        if app.labels.contains_key(UPGRADE_TIMEOUT_LABEL) {
-            let message = format!("{UPGRADE_TIMEOUT_LABEL} must be a whole number above 0");
-            self.require(app.upgrade_timeout().is_some(), "/labels", &message);
         }
         if app.is_single_instance() {
             let with = format!("with the label {SINGLE_INSTANCE_LABEL}");
