@@ -112,6 +112,21 @@ pub(super) fn remove(group: &Group) {
     }
 }
 
+/// As [`remove`], but ends the processes that are still in the group: a nested container whose
+/// start was cancelled is killed in the background.
+pub(super) async fn remove_for_certain(group: Group) {
+    /// How long these processes may take to end.
+    const PATIENCE: Duration = Duration::from_secs(30);
+    if group.remove().is_ok() {
+        return;
+    }
+    let end = move || group.end(PATIENCE).and_then(|()| group.remove());
+    let removed = tokio::task::spawn_blocking(end).await;
+    if let Err(error) = removed.unwrap_or_else(|panic| Err(panic.to_string())) {
+        tracing::warn!("{error}");
+    }
+}
+
 /// Waits for a container's first process. Returns its exit status, if it is known.
 async fn exit(watched: Watched) -> Option<ExitStatus> {
     match watched {

@@ -1,7 +1,7 @@
 //! The containers of the agent's executors: starts, watches and kills them.
 
 use super::disk::usage::DiskUsage;
-use super::end::{Ended, Watched, kill, remove};
+use super::end::{Ended, Watched, kill, remove_for_certain};
 use super::kind::{Kind, Program};
 use super::nested::NestedTable;
 use super::pressure::Pressures;
@@ -366,7 +366,9 @@ impl Containers {
             }
             run_dir.forget(&nested.id);
         }
-        group.iter().for_each(remove);
+        if let Some(group) = group {
+            remove_for_certain(group).await;
+        }
         self.dismantle(id.as_str()).await;
         // Delete the container's files last: if the agent ends before that, it needs them after its
         // restart to find the control group. A container that never started has none.

@@ -199,3 +199,34 @@ fn every_control_group_is_named_by_a_file() {
     let id = sandboxes[0].file_name().unwrap().to_str().unwrap();
     assert!(!groups.all().contains_key(id), "{id}");
 }
+
+#[test]
+fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
+    if !super::is_root() {
+        return;
+    }
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    let mut resources = little();
+    resources.push(super::amount("disk", 32.0));
+    let executor =
+        json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources });
+    framework.launch_group(&executor, &[task("t", "sleep 1000", &little())]);
+    framework.until("t", "TASK_RUNNING");
+    let sandbox = super::sandboxes(&host.path("agent")).remove(0);
+    let id = sandbox.file_name().unwrap().to_str().unwrap();
+    let Some(group) = Groups::find("mesos").all().remove(id) else {
+        println!("skipped: this host has no control groups");
+        return;
+    };
+    // It stands for a task whose start was cancelled, and that has not ended yet.
+    let mut left = std::process::Command::new("sleep")
+        .arg("300")
+        .spawn()
+        .unwrap();
+    fs::write(&group.procs_files()[0], left.id().to_string()).unwrap();
+    framework.call("KILL", json!({ "task_id": { "value": "t" } }));
+    framework.until("t", "TASK_KILLED");
+    until("the group is removed", || (!group.exists()).then_some(()));
+    assert!(!left.wait().unwrap().success());
+}

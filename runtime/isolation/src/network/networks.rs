@@ -243,7 +243,8 @@ impl Networks {
         if !folder.exists() {
             return Ok(());
         }
-        if folder.join(ATTACHING).exists() || folder.join(DETACHING).exists() {
+        let was_interrupted = folder.join(ATTACHING).exists() || folder.join(DETACHING).exists();
+        if was_interrupted {
             orphans::wait(container, self.settings.plugin_timeout);
         }
         // A full disk must not keep a container attached.
@@ -252,8 +253,9 @@ impl Networks {
         let is_there = namespace::exists(&namespace);
         let record = Record::read(&folder.join(RECORD));
         // Without the namespace, plug-ins forget the rules for its addresses. Without a valid
-        // record, they cannot be called at all.
-        let is_incomplete = !is_there || record.is_err();
+        // record, they cannot be called at all. One that was killed may have removed the addresses,
+        // but not their rules.
+        let is_incomplete = !is_there || record.is_err() || was_interrupted;
         let mut errors = Vec::new();
         for network in record.unwrap_or_default().joined.iter().rev() {
             let target = Target {
