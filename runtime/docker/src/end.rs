@@ -4,7 +4,7 @@ use crate::engine::Engine;
 use crate::error::Error;
 use crate::output::parse_time;
 use crate::running::{State, is_running};
-use crate::witness::{SUBSTITUTES, has_event, is_timely};
+use crate::witness::{SUBSTITUTES, has_event, is_older, is_timely};
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -63,10 +63,12 @@ impl End {
         let Some(status) = end.status.filter(|status| SUBSTITUTES.contains(status)) else {
             return Ok(end);
         };
-        let finished = inspected.state.as_ref();
-        let finished = finished.and_then(|state| parse_time(state.finished_at.as_deref()?));
+        let times = inspected.state.as_ref();
+        let started = times.and_then(|times| parse_time(times.started_at.as_deref()?));
+        let finished = times.and_then(|times| parse_time(times.finished_at.as_deref()?));
         let is_real = finished.is_some_and(|finished| is_timely(engine, finished, seen))
-            || has_event(engine, &state.id, status).await?;
+            || has_event(engine, &state.id, status).await?
+            || is_older(engine, started.unwrap_or(i64::MIN)).await;
         Ok(match is_real {
             true => end,
             false => End::unknown("Docker Engine may have lost it in a restart"),

@@ -3,7 +3,7 @@
 
 use crate::error::Error;
 use crate::health::{self, Health};
-use crate::witness::{Lines, keep_line};
+use crate::witness::{PresentConnection, keep_connected};
 use bollard::errors::Error as ClientError;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::RemoveContainerOptions;
@@ -68,7 +68,7 @@ struct Shared {
     requests: Semaphore,
     pulls: Semaphore,
     health: watch::Receiver<Health>,
-    lines: Lines,
+    idle_connection: PresentConnection,
     /// Requests a health check before it is due.
     doubt: Arc<Notify>,
     /// Checks the engine's health, and keeps the line to it.
@@ -103,8 +103,8 @@ impl Engine {
     pub fn connect_with(socket: &Path, owner: &str, timeouts: Timeouts) -> Engine {
         let (report, health) = watch::channel(Err(String::from("Docker Engine was not asked yet")));
         let doubt = Arc::new(Notify::new());
-        let (report_line, lines) = watch::channel(None);
-        let keeping = keep_line(socket.to_owned(), health.clone(), report_line);
+        let (report_connection, idle_connection) = watch::channel(None);
+        let keeping = keep_connected(socket.to_owned(), health.clone(), report_connection);
         let shared = Arc::new(Shared {
             socket: socket.to_owned(),
             owner: owner.to_owned(),
@@ -113,7 +113,7 @@ impl Engine {
             requests: Semaphore::new(REQUESTS_MAX),
             pulls: Semaphore::new(PULLS_MAX),
             health,
-            lines,
+            idle_connection,
             doubt: Arc::clone(&doubt),
             watcher: OnceLock::new(),
         });
@@ -138,8 +138,8 @@ impl Engine {
         self.shared.health.clone()
     }
 
-    pub(crate) fn lines(&self) -> Lines {
-        self.shared.lines.clone()
+    pub(crate) fn idle_connection(&self) -> PresentConnection {
+        self.shared.idle_connection.clone()
     }
 
     pub(crate) fn socket(&self) -> &Path {

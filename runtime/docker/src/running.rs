@@ -101,7 +101,7 @@ impl Running {
             };
             let ending = async {
                 let seen = match &state.process {
-                    Some(process) => witness::last_seen(process, engine.lines()).await,
+                    Some(process) => witness::last_seen(process, engine.idle_connection()).await,
                     None => None,
                 };
                 state.ended(&engine).await;

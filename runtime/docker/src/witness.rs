@@ -6,7 +6,8 @@
 //!
 //! So such a status is real if one of these holds:
 //!
-//! - The container ended after the running engine had answered a request. See [`Line`].
+//! - The container ended after the running engine had answered a request. See [`IdleConnection`].
+//! - The running engine is older than the container. See [`is_older`].
 //! - The container's process still ran shortly before its recorded end. See [`last_seen`].
 //! - The engine has an event for the end. It keeps its latest 256 events until it restarts.
 
@@ -20,6 +21,7 @@ use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::HashMap;
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,15 +29,15 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// The statuses that engines record for containers that they have lost.
 pub(crate) const SUBSTITUTES: [i32; 2] = [0, 255];
 
-/// The pause before a broken [`Line`] is replaced.
+/// The pause before a broken [`IdleConnection`] is replaced.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often a container's process is checked while there is no [`Line`].
+/// How often a container's process is checked while there is no [`IdleConnection`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// No engine cleans up after a container, is killed, and starts again within this many ms.
@@ -43,26 +45,35 @@ const RESTART_MILLIS_MIN: i64 = 300;
 
 /// An idle connection to the engine. As long as it is open, the engine was not restarted.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct IdleConnection {
     stream: UnixStream,
     /// When the engine had answered on it, in milliseconds since 1970.
     since: i64,
+    /// When the engine's process began, if this agent can see that process.
+    engine_began: Option<i64>,
 }
 
-/// The present [`Line`], if there is one.
-pub(crate) type Lines = watch::Receiver<Option<Arc<Line>>>;
+/// The present [`IdleConnection`], if there is one.
+pub(crate) type PresentConnection = watch::Receiver<Option<Arc<IdleConnection>>>;
 
-impl Line {
-    async fn open(socket: &Path) -> io::Result<Line> {
+impl IdleConnection {
+    async fn open(socket: &Path) -> io::Result<IdleConnection> {
         let mut stream = UnixStream::connect(socket).await?;
         let request = b"GET /_ping HTTP/1.1\r\nHost: engine\r\n\r\n";
         stream.write_all(request).await?;
         stream.read_u8().await?;
         let since = millis(SystemTime::now());
-        Ok(Line { stream, since })
+        // A socket may belong to systemd, which passes it to each new engine.
+        let pid = stream.peer_cred()?.pid();
+        let engine_began = pid.and_then(|pid| began(pid, "dockerd"));
+        Ok(IdleConnection {
+            stream,
+            since,
+            engine_began,
+        })
     }
 
-    /// Asks the kernel, because [`Line::broken`] may resolve late.
+    /// Asks the kernel, because [`IdleConnection::broken`] may resolve late.
     fn is_open(&self) -> bool {
         let mut waiting = [PollFd::new(&self.stream, PollFlags::RDHUP)];
         poll(&mut waiting, Some(&Timespec::default())) == Ok(0)
@@ -80,17 +91,30 @@ impl Line {
     }
 }
 
-/// Keeps a [`Line`] open whenever the engine is healthy.
-pub(crate) async fn keep_line(
+/// When the process `pid` began, in milliseconds since 1970. `None` unless it has this name.
+fn began(pid: i32, name: &str) -> Option<i64> {
+    /// The kernel reports times in ticks of this length, whatever its own rate is.
+    const TICK_MILLIS: i64 = 10;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields = stat.strip_prefix(&format!("{pid} ({name}) "))?;
+    let ticks: i64 = fields.split(' ').nth(19)?.parse().ok()?;
+    let uptime = fs::read_to_string("/proc/uptime").ok()?;
+    let uptime: f64 = uptime.split(' ').next()?.parse().ok()?;
+    let boot = millis(SystemTime::now()) - (uptime * 1000.0) as i64;
+    Some(boot + ticks * TICK_MILLIS)
+}
+
+/// Keeps an [`IdleConnection`] open whenever the engine is healthy.
+pub(crate) async fn keep_connected(
     socket: PathBuf,
     mut health: watch::Receiver<Health>,
-    report: watch::Sender<Option<Arc<Line>>>,
+    report: watch::Sender<Option<Arc<IdleConnection>>>,
 ) {
     while health.wait_for(Result::is_ok).await.is_ok() {
-        if let Ok(line) = Line::open(&socket).await {
-            let line = Arc::new(line);
-            report.send_replace(Some(Arc::clone(&line)));
-            line.broken().await;
+        if let Ok(idle) = IdleConnection::open(&socket).await {
+            let idle = Arc::new(idle);
+            report.send_replace(Some(Arc::clone(&idle)));
+            idle.broken().await;
             report.send_replace(None);
         }
         sleep(RECONNECT_PAUSE).await;
@@ -99,10 +123,10 @@ pub(crate) async fn keep_line(
 
 /// Waits until a process has ended. Returns when it was last seen running while the engine was
 /// away, in milliseconds since 1970.
-pub(crate) async fn last_seen(process: &Process, mut lines: Lines) -> Option<i64> {
+pub(crate) async fn last_seen(process: &Process, mut present: PresentConnection) -> Option<i64> {
     let mut seen = None;
     let looking = async {
-        while lines.wait_for(Option::is_none).await.is_ok() {
+        while present.wait_for(Option::is_none).await.is_ok() {
             let now = millis(SystemTime::now());
             if !process.has_ended() {
                 seen = Some(now);
@@ -120,9 +144,22 @@ pub(crate) async fn last_seen(process: &Process, mut lines: Lines) -> Option<i64
 /// Whether the engine cannot have recorded the end at `finished` while it started. `seen` is the
 /// result of [`last_seen`]. Call this after the engine has reported the end.
 pub(crate) fn is_timely(engine: &Engine, finished: i64, seen: Option<i64>) -> bool {
-    let line = engine.lines().borrow().clone();
-    line.is_some_and(|line| line.since < finished && line.is_open())
+    let idle = engine.idle_connection().borrow().clone();
+    idle.is_some_and(|idle| idle.since < finished && idle.is_open())
         || seen.is_some_and(|seen| finished < seen + RESTART_MILLIS_MIN)
+}
+
+/// Whether the running engine began before a container that started at `started`. This is the only
+/// evidence for a container that ended on a busy host while the agent was down.
+pub(crate) async fn is_older(engine: &Engine, started: i64) -> bool {
+    // An agent that has just started may not be connected yet.
+    let mut present = engine.idle_connection();
+    let is_connected = async { present.wait_for(Option::is_some).await.is_ok() };
+    let _ = timeout(3 * RECONNECT_PAUSE, is_connected).await;
+    let idle = present.borrow().clone();
+    // The margin covers the rounding of the kernel's times.
+    let is_before = |began| began + RESTART_MILLIS_MIN < started;
+    idle.is_some_and(|idle| idle.engine_began.is_some_and(is_before) && idle.is_open())
 }
 
 /// Whether the engine has an event for the end of the container with its id `id` and this status.
@@ -164,7 +201,7 @@ mod tests {
     use tokio::net::UnixListener;
 
     #[tokio::test]
-    async fn a_line_is_open_until_the_engine_ends() {
+    async fn a_connection_is_open_until_the_engine_ends() {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("socket");
         let listener = UnixListener::bind(&socket).unwrap();
@@ -173,12 +210,31 @@ mod tests {
             stream.write_all(b"HTTP/1.1 200 OK\r\n").await.unwrap();
             stream
         };
-        let (line, mut engine) = tokio::join!(Line::open(&socket), answer);
-        let line = line.unwrap();
-        assert!(line.is_open());
+        let (idle, mut engine) = tokio::join!(IdleConnection::open(&socket), answer);
+        let idle = idle.unwrap();
+        assert!(idle.is_open());
         engine.shutdown().await.unwrap();
-        assert!(!line.is_open());
-        line.broken().await;
+        assert!(!idle.is_open());
+        idle.broken().await;
+    }
+
+    #[test]
+    fn the_beginning_of_a_process_is_read_only_under_its_name() {
+        let before = millis(SystemTime::now());
+        let mut child = std::process::Command::new("sleep");
+        let mut child = child.arg("600").spawn().unwrap();
+        let pid = i32::try_from(child.id()).unwrap();
+        // The kernel renames the process a moment after `spawn` has returned.
+        let found = (0..10_000).find_map(|_| {
+            std::thread::sleep(Duration::from_millis(1));
+            began(pid, "sleep")
+        });
+        let other = began(pid, "dockerd");
+        let after = millis(SystemTime::now());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!((before - 100..after + 100).contains(&found.unwrap()));
+        assert_eq!(other, None);
     }
 
     #[tokio::test]

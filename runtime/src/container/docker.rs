@@ -34,7 +34,7 @@ use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::{Notify, watch};
 
 /// How often and how long a restarted agent tries to reach the engine for each container.
-const RESUME_TRIES: usize = 60;
+const RESUME_TRIES: u32 = 60;
 const RESUME_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long the end of a task is held back for its exit status and its last output, if it was
@@ -56,7 +56,7 @@ pub struct Docker {
     /// The containers that this agent has requested from the engine. After a request has failed,
     /// the engine may have the container nevertheless.
     requested: Mutex<BTreeSet<String>>,
-    /// Requests a search for containers that the agent does not know.
+    /// Requests a search for containers that belong to no task.
     search: Notify,
 }
 
@@ -149,7 +149,8 @@ impl Containers {
         let docker = self.settings().docker.clone();
         let docker = docker.ok_or("this agent does not use Docker Engine")?;
         let id = launch.container_id.as_str();
-        if docker.may_have_started(id) {
+        let is_resumed = docker.may_have_started(id);
+        if is_resumed {
             // A former agent has fetched the files, and the program may be using them.
             kind.uris.clear();
         }
@@ -159,12 +160,20 @@ impl Containers {
         let (container, folder) = self.in_turn(true, stop, describe).await?;
         docker.requested.lock().insert(id.to_owned());
         let start = async {
-            let pull = docker.engine.pull(&container, &docker.logins);
-            let progress = pull.progress();
-            pull.done().await.map_err(|error| {
-                let received = progress.borrow().received();
-                format!("{error} ({} MB were received)", received >> 20)
-            })?;
+            if is_resumed {
+                // The container may be running, so neither the registry nor an engine that is
+                // still starting may fail the task. The former agent has pulled the image.
+                let mut health = docker.engine.health();
+                let is_back = async { health.wait_for(Result::is_ok).await.is_ok() };
+                let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
+            } else {
+                let pull = docker.engine.pull(&container, &docker.logins);
+                let progress = pull.progress();
+                pull.done().await.map_err(|error| {
+                    let received = progress.borrow().received();
+                    format!("{error} ({} MB were received)", received >> 20)
+                })?;
+            }
             let sandbox = docker.sandbox(id, &folder);
             let started = docker.engine.start(container, sandbox).await;
             started.map_err(|error| error.to_string())

@@ -196,7 +196,7 @@ impl RunDir {
     /// has completed its work.
     pub fn mark_killed(&self, id: &str) {
         if let Err(error) = fs::write(self.pid_file(id).with_extension(KILLED), "") {
-            tracing::warn!(%id, "a restarted agent will not know that it was killed: {error}");
+            tracing::warn!(%id, "cannot record the kill for a restarted agent: {error}");
         }
     }
 

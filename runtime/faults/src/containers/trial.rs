@@ -106,7 +106,14 @@ impl Trial {
         let without_agent = self.suffered(Event::AgentKilled) && !self.checkpoint;
         let unseen = self.suffered(Event::AgentKilledBefore);
         let is_complete = done == 1 && message == format!("Command exited with status {code}");
-        if is_complete && !by_engine && !own && output != progress {
+        // The engine's output passes through processes that may have been killed. Lines may be
+        // missing then, but none may be repeated.
+        let may_lack_lines = by_engine || own && self.draft.kind == Kind::Docker;
+        let is_output_right = match may_lack_lines {
+            true => output.lines().count() <= progress.lines().count(),
+            false => output == progress,
+        };
+        if is_complete && !is_output_right {
             return Err(String::from("its output is wrong"));
         }
         let fits = match end.as_str() {
@@ -118,7 +125,8 @@ impl Trial {
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
             // The agent may never have received the task, or have ended it with itself.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
-                let is_stale = self.suffered(Event::OfferMayBeStale) && begun == 0;
+                let is_refused = message.starts_with("Task launched with invalid offers");
+                let is_stale = self.suffered(Event::OfferMayBeStale) && is_refused && begun == 0;
                 without_agent || is_stale || unseen && (begun == 0 || !self.checkpoint)
             }
             _ => false,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-/// How often containers are removed that the agent does not know.
+/// How often containers are removed that belong to no task.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Containers {
@@ -31,7 +31,7 @@ impl Containers {
         });
     }
 
-    /// Removes containers from the engine that the agent does not know: those of former agents, and
+    /// Removes containers from the engine that belong to no task: those of former agents, and
     /// those that could not be removed before. Never returns.
     pub async fn remove_docker_orphans(self) {
         let Some(docker) = self.settings().docker.clone() else {
