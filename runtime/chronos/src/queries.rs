@@ -116,6 +116,7 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
         for one in jobs.jobs().filter(is_named) {
             let outcome = status::last_outcome(one);
             *counts.entry(outcome).or_default() += 1;
+            // There are four outcomes. The bound limits the work for a very long parameter.
             if last.is_empty() || last.split(',').take(4).any(|word| word == outcome) {
                 chosen.push(one);
             }

@@ -71,7 +71,7 @@ struct Shared {
     idle_connection: PresentConnection,
     /// Requests a health check before it is due.
     doubt: Arc<Notify>,
-    /// Checks the engine's health, and keeps the line to it.
+    /// Checks the engine's health, and keeps an idle connection to it open.
     watcher: OnceLock<AbortHandle>,
 }
 

@@ -101,7 +101,8 @@ impl Engine {
                     let output = Output::open(sandbox, true).await?;
                     return self.observe(&name, output, None).await;
                 }
-                // An engine that is killed while it starts a program does not store that it has.
+                // An engine that was killed during the start still reports "created", although the
+                // program may have run. Only an engine that was not restarted has this event.
                 let is_certain = event(self, &name, "create").await?.is_some();
                 self.remove_named(&name).await?;
                 if !is_certain {

@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout_at};
 /// The largest body of a request.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// How much memory all large bodies may use, and how much all small ones.
+/// The memory budget of all large bodies. Small bodies have a second budget of this size.
 const BODIES_BYTES_MAX: usize = 256 << 20;
 
 /// Bodies up to this size have a budget of their own, which a few large ones cannot exhaust.

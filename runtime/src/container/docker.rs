@@ -101,7 +101,7 @@ impl Docker {
             .map_err(|error| format!("{socket}: {error}"))
     }
 
-    /// Whether an agent came so far with this container that it may have been started.
+    /// Whether the container has a record, so that it may have been started.
     fn may_have_started(&self, id: &str) -> bool {
         self.records.join(id).exists()
     }

@@ -45,8 +45,8 @@ pub(super) struct Allowed {
 
 /// Finds the rule that allows `path`: the one for the innermost folder.
 ///
-/// # Errors
-/// When there is none, or when the volume `is_written` and tasks may only read there.
+/// # Errors When no rule allows the path, or when a writable volume is requested for a read-only
+/// folder.
 pub(super) fn allow(rules: &[HostPath], path: &str, is_written: bool) -> Result<Allowed, String> {
     let wanted = Path::new(path);
     if !is_plain(wanted) {

@@ -141,8 +141,7 @@ fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> i
         was_nested |= file.fields.outer.is_some();
     }
     if was_nested {
-        // This removes the control groups of executors that have no containers any more.
-        run_dir.all()?;
+        run_dir.remove_unused_groups()?;
     }
     Ok(left)
 }

@@ -98,8 +98,7 @@ impl Containers {
             });
             adopted.push(id);
         }
-        // This removes the control groups of executors that have no containers any more.
-        if let Err(error) = self.settings().run_dir.all() {
+        if let Err(error) = self.settings().run_dir.remove_unused_groups() {
             tracing::warn!("control groups of former executors may be left: {error}");
         }
         // The tasks of an executor that was over have used its network until now.

@@ -265,6 +265,14 @@ impl RunDir {
         Ok(())
     }
 
+    /// Removes the control groups of executors that have no containers any more.
+    ///
+    /// # Errors
+    /// When the folder cannot be listed.
+    pub fn remove_unused_groups(&self) -> io::Result<()> {
+        self.all().map(drop)
+    }
+
     /// The files of all containers of a former agent, by the containers' ids. Removes what is left
     /// of those that were being started, and of executors for groups that have no containers.
     ///
@@ -427,6 +435,7 @@ mod tests {
         drop(claim);
         assert_eq!(recovery.join().unwrap(), [(String::from("claimed"), file)]);
         assert!(!run_dir.pid_file("unclaimed").exists());
+        assert!(!run_dir.pid_file("half-announced").exists());
         assert!(run_dir.pid_file("executor").exists());
         run_dir.forget("claimed");
         assert_eq!(run_dir.all().unwrap(), []);

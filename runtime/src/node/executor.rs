@@ -104,7 +104,7 @@ impl Resumed {
             for former in tasks.iter().filter_map(|(_, former)| former.as_ref()) {
                 containers.resume_surroundings(&own.launch, former);
                 // Only a container proves that the former agent has completed the executor's
-                // sandbox. An error means that another task has proved it.
+                // sandbox. `set` fails if it was called for an earlier task.
                 let _ = own.prepared.set(Ok(()));
             }
             resumed.push(Resumed { own, inputs, tasks });

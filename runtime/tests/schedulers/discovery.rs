@@ -195,7 +195,7 @@ fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
     haproxy.signal(Signal::SIGSTOP);
     api.put("/v2/apps/shop/web", app).expect(200);
     api.until("/v2/balancers", "a kill waits for HAProxy", |all| {
-        all["balancers"][0]["unconfirmedTasks"] != 0
+        all["balancers"][0]["unconfirmedTasks"].as_u64() > Some(0)
     });
     std::thread::sleep(DELAY);
     haproxy.signal(Signal::SIGCONT);

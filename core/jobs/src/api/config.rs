@@ -38,7 +38,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How many results each of so many jobs keeps, if all results have `bytes` now.
+    /// How many results each job keeps. `bytes` is the cost of all stored results.
     pub(crate) fn history_of_each(&self, jobs: usize, bytes: u64) -> usize {
         if bytes > self.history_bytes_max {
             return 1;

@@ -304,7 +304,7 @@ impl Job {
             let why = format!("at most {}", Job::CONSTRAINTS_MAX);
             return Some(("list of constraints", why));
         }
-        let mut constraints = self.constraints.iter().filter(|one| !is_pattern(one));
+        let mut constraints = self.constraints.iter().filter(|one| !one.is_pattern());
         if let Some(error) = constraints.find_map(|one| one.validate().err()) {
             return Some(("constraint", error.to_string()));
         }
@@ -385,10 +385,6 @@ impl Job {
         let counts = |one: &Constraint| matches!(one.operator, Unique | Cluster | GroupBy | MaxPer);
         self.constraints.iter().any(counts)
     }
-}
-
-pub(crate) fn is_pattern(constraint: &Constraint) -> bool {
-    matches!(constraint.operator, Operator::Like | Operator::Unlike)
 }
 
 /// The name of a field, and why it is invalid.

@@ -4,7 +4,6 @@
 //! not tried. So handling offers takes time in proportion to the classes and the launches, and a
 //! run that fits nowhere holds up no other class.
 
-use crate::api::job::is_pattern;
 use crate::{Job, JobName, Run};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -153,7 +152,7 @@ impl Queue {
 
 impl Class {
     fn new(job: &Job, now: Now) -> Class {
-        let has_patterns = job.constraints.iter().any(is_pattern);
+        let has_patterns = job.constraints.iter().any(Constraint::is_pattern);
         Class {
             needs: Needs {
                 cpus: job.cpus,
@@ -170,6 +169,9 @@ impl Class {
     /// Compiles the patterns, and returns their number.
     pub(super) fn compile(&mut self, key: &ClassKey) -> usize {
         self.census = Some(Census::new(&key.constraints));
-        key.constraints.iter().filter(|one| is_pattern(one)).count()
+        key.constraints
+            .iter()
+            .filter(|one| one.is_pattern())
+            .count()
     }
 }

@@ -54,7 +54,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The app with which it returns to an earlier version.
+    /// The app of an earlier version. Records its assigned ports for [`Self::put`].
     fn recall(&mut self, earlier: &Definition) -> App {
         let id = &earlier.app.id;
         (self.reclaimed).insert(id.clone(), earlier.assigned_ports.clone());

@@ -6,7 +6,7 @@ pub use plan::plan;
 
 use crate::Writes;
 use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
-use crate::catalog::{Archive, Proposal};
+use crate::catalog::Archive;
 use crate::definition::{PathId, Version};
 use crate::keys::{self, DEPLOYMENT, STEP, key};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -45,15 +45,6 @@ struct Record {
 }
 
 impl Running {
-    fn new(plan: Arc<Deployment>, groups_before: GroupsBefore) -> Running {
-        Running {
-            plan,
-            groups_before,
-            step: 0,
-            open: BTreeSet::new(),
-        }
-    }
-
     pub fn step(&self) -> usize {
         self.step
     }
@@ -106,17 +97,28 @@ impl Deployments {
                 steps: record.steps,
                 apps,
             });
-            let running = Running::new(plan, record.groups_before);
-            deployments.insert(running, step, archive);
+            deployments.insert(plan, record.groups_before, step, archive);
         }
         Ok(deployments)
     }
 
-    fn insert(&mut self, mut running: Running, step: usize, archive: &mut Archive) {
-        for action in running.plan.steps.iter().flatten() {
-            let lock = (running.plan.id.clone(), action.kind == ActionKind::Restart);
+    fn insert(
+        &mut self,
+        plan: Arc<Deployment>,
+        groups_before: GroupsBefore,
+        step: usize,
+        archive: &mut Archive,
+    ) {
+        for action in plan.steps.iter().flatten() {
+            let lock = (plan.id.clone(), action.kind == ActionKind::Restart);
             self.locks.insert(action.app.clone(), lock);
         }
+        let mut running = Running {
+            plan,
+            groups_before,
+            step,
+            open: BTreeSet::new(),
+        };
         running.enter(step);
         for (id, version) in running.references() {
             archive.retain(id, version);
@@ -128,7 +130,7 @@ impl Deployments {
     pub fn start(
         &mut self,
         plan: Arc<Deployment>,
-        proposal: Proposal,
+        groups_before: GroupsBefore,
         archive: &mut Archive,
         writes: &mut Writes,
     ) {
@@ -141,11 +143,10 @@ impl Deployments {
             version: plan.version,
             steps: plan.steps.clone(),
             apps: plan.apps.iter().map(versions).collect(),
-            groups_before: proposal.groups_before,
+            groups_before,
         };
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
-        let running = Running::new(plan, record.groups_before);
-        self.insert(running, 0, archive);
+        self.insert(plan, record.groups_before, 0, archive);
     }
 
     /// Records that an app's action is finished. Returns the deployment if this ends its step.

@@ -4,18 +4,10 @@ use super::{Services, Turn};
 use crate::api::{ActionKind, Deployment, DeploymentId, Event};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
-use crate::deployments;
 use crate::service::Service;
-use alloc::string::{String, ToString};
 use alloc::sync::Arc;
-use tepui_core::ids::UpdateId;
 
 impl Services {
-    pub(super) fn plan(&mut self, proposal: &Proposal) -> Deployment {
-        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
-        deployments::plan(id, proposal, |app| self.deployments.is_restarting(app))
-    }
-
     /// Stores a change, and begins its deployment. None of its apps may be locked.
     pub(super) fn deploy(
         &mut self,
@@ -35,8 +27,8 @@ impl Services {
             entry.or_insert_with(|| Service::new(app.id.clone()));
             self.with(&app.id, turn, |service, cx| service.store(cx));
         }
-        let archive = &mut self.catalog.archive;
-        (self.deployments).start(Arc::clone(plan), proposal, archive, turn.step);
+        let (archive, groups) = (&mut self.catalog.archive, proposal.groups_before);
+        (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);
         if self.begin_step(&plan.id, turn) {
             self.end_steps(&plan.id, turn);
         }
@@ -90,7 +82,6 @@ impl Services {
         &mut self,
         id: &DeploymentId,
         successor: Option<&Deployment>,
-        reason: String,
         turn: &mut Turn<'_>,
     ) {
         let archive = &mut self.catalog.archive;
@@ -110,6 +101,10 @@ impl Services {
                 }
             });
         }
+        let reason = match successor {
+            Some(next) => alloc::format!("The deployment was superseded by {}.", next.id),
+            None => "The deployment was cancelled.".into(),
+        };
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
         turn.emit(Event::DeploymentFailed(running.plan, reason));
     }

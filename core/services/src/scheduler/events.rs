@@ -15,6 +15,7 @@ use tepui_core::scheduler::Event;
 /// A new master reports no task of an agent that has not registered again, which may take minutes.
 /// Deployments do not wait that long.
 const RECONCILIATION_PATIENCE: Duration = Duration::from_secs(10);
+/// How long a task's timeout is postponed while the states of tasks are missing.
 const POSTPONED: Duration = Duration::from_secs(1);
 /// Tasks move this long before a maintenance. From then on the pool places none on the agent.
 const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
@@ -144,8 +145,7 @@ impl Services {
     }
 
     pub(super) fn on_timer(&mut self, timer: Timer, turn: &mut Turn<'_>) {
-        let is_timeout = matches!(timer, Timer::Task(_));
-        if is_timeout && !self.shared.is_informed {
+        if matches!(timer, Timer::Task(_)) && !self.shared.is_informed {
             // What the timeout waits for may have happened, and is reported soon.
             return self.shared.timers.set(timer, turn.now.mono + POSTPONED);
         }

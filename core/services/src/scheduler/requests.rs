@@ -7,12 +7,15 @@ use crate::api::{
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId};
+use crate::deployments;
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use tepui_core::ids::UpdateId;
 use tepui_core::time::Now;
 use tepui_core::wire;
 
@@ -36,7 +39,7 @@ impl Services {
                 if self.deployments.get(&id).is_none() {
                     return Err(Error::NoDeployment(id));
                 }
-                self.cancel(&id, None, "The deployment was cancelled.".into(), turn);
+                self.cancel(&id, None, turn);
             }
             Request::ResetDelay(id) => {
                 if self.catalog.app(&id).is_none() {
@@ -129,7 +132,8 @@ impl Services {
         if adds_one && self.deployments.len() >= most {
             return Err(Error::TooManyDeployments(most));
         }
-        let mut plan = self.plan(&proposal);
+        let id = DeploymentId::new(&UpdateId::draw(&mut self.shared.rng).to_string());
+        let mut plan = deployments::plan(id, &proposal, |app| self.deployments.is_restarting(app));
         let (apps, created) = self.outcome(change, &plan);
         if proposal.is_empty() {
             // Clients wait until their app has the version of the answer.
@@ -139,8 +143,7 @@ impl Services {
         let deployment = Arc::new(plan);
         if !dry_run {
             for id in &conflicts {
-                let reason = format!("The deployment was superseded by {}.", deployment.id);
-                self.cancel(id, Some(&deployment), reason, turn);
+                self.cancel(id, Some(&deployment), turn);
             }
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);

@@ -116,7 +116,7 @@ impl Service {
             return;
         };
         if status.reason == Some(Reason::AgentDraining) {
-            // It sends no more offers, so no app must wait for it.
+            // A draining agent is not offered again, so apps must not wait for it.
             cx.shared.pool.forget(&task.agent.id);
         }
         let was_killed = status.state == S::Killed;

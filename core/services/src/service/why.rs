@@ -13,7 +13,7 @@ use core::time::Duration;
 use tepui_core::time::Now;
 use tepui_workload::{Demand, Pool};
 
-/// A task is a retry if it was launched this soon after the longest back-off.
+/// A launch counts as a retry until the longest back-off plus this time after a failure.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
 
 fn tasks(count: usize) -> String {

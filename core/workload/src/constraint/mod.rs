@@ -147,9 +147,14 @@ impl Constraint {
     /// is proportional to it, so limit the sum over a request first.
     #[must_use]
     pub fn cost(&self) -> usize {
-        let is_pattern = matches!(self.operator, Operator::Like | Operator::Unlike);
-        let pattern = self.value.as_deref().filter(|_| is_pattern);
+        let pattern = self.value.as_deref().filter(|_| self.is_pattern());
         pattern.map_or(0, rule::pattern_cost)
+    }
+
+    /// Whether the value is a regular expression.
+    #[must_use]
+    pub fn is_pattern(&self) -> bool {
+        matches!(self.operator, Operator::Like | Operator::Unlike)
     }
 
     /// Checks that the value suits the operator.

@@ -138,7 +138,7 @@ fn fetch(fields: Fields) -> Result<Fetch, String> {
     })
 }
 
-/// They are counted first, because a pattern takes long to compile.
+/// Checks the number of constraints before parsing them, because a pattern takes long to compile.
 fn constraints(fields: Fields) -> Result<Vec<Constraint>, String> {
     let most = Job::CONSTRAINTS_MAX;
     if fields.list("constraints", Ok)?.len() > most {

@@ -27,7 +27,10 @@ pub const KINDS: [(&str, ContainerKind); 2] = [
 /// Whether a volume is read-only.
 pub const MODES: [(&str, bool); 2] = [("RW", false), ("RO", true)];
 
-fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> Option<&'static str> {
+pub(super) fn name_of<T: PartialEq>(
+    names: &[(&'static str, T)],
+    value: &T,
+) -> Option<&'static str> {
     let found = names.iter().find(|(_, named)| named == value);
     found.map(|(name, _)| *name)
 }

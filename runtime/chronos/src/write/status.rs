@@ -26,9 +26,7 @@ pub fn last_outcome(status: &JobStatus) -> &'static str {
 
 /// Which results of its parents start the job.
 pub fn on(status: &JobStatus) -> &'static str {
-    let mut names = super::AFTER.iter();
-    let found = names.find(|(_, after)| *after == status.job().after);
-    found.map_or("", |(name, _)| name)
+    super::definition::name_of(&super::AFTER, &status.job().after).unwrap_or_default()
 }
 
 /// The next due times, with the offset of the job's zone.

@@ -91,8 +91,8 @@ impl Trial {
             return Err(format!("it ran {begun} times"));
         }
         let mut states = self.states.iter();
-        let last = states.find(|(state, _)| TERMINAL.contains(&state.as_str()));
-        let (end, message) = last.cloned().unwrap_or_default();
+        let ended = states.find(|(state, _)| TERMINAL.contains(&state.as_str()));
+        let (end, message) = ended.cloned().unwrap_or_default();
         let own = self
             .events
             .iter()

@@ -67,10 +67,12 @@ impl Folder {
     pub fn create(&self) -> Result<(), String> {
         let failed = |error| format!("cannot create {}: {error}", self.path.display());
         if let Err(error) = fs::create_dir(&self.path) {
-            match self.path.parent().filter(|parent| parent.ends_with(NESTED)) {
-                _ if error.kind() == io::ErrorKind::AlreadyExists => self.remove()?,
-                Some(parent) => make(parent).map_err(failed)?,
-                None => return Err(failed(error)),
+            if error.kind() == io::ErrorKind::AlreadyExists {
+                self.remove()?;
+            } else {
+                // The folder for nested groups is created with the first of them.
+                let parent = self.path.parent().filter(|parent| parent.ends_with(NESTED));
+                parent.map_or(Err(error), make).map_err(failed)?;
             }
             fs::create_dir(&self.path).map_err(failed)?;
         }
@@ -109,7 +111,8 @@ impl Folder {
     /// When a process is still in it.
     pub fn remove(&self) -> Result<(), String> {
         if self.version == Version::Two {
-            // Most groups have no other folder, and need not be listed. Errors recur below.
+            // Most groups have no other folder, and need not be listed. If this fails, the removal
+            // below reports it.
             let _ = fs::remove_dir(self.path.join(LEAF));
         }
         match fs::remove_dir(&self.path) {

@@ -62,6 +62,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
             apps.retain(|view| {
                 let own = context.status(view);
                 *counts.entry(own).or_default() += 1;
+                // There are five statuses. The bound limits the work for a very long parameter.
                 let has = |words: &String| words.split(',').take(5).any(|word| word == own);
                 status.as_ref().is_none_or(has)
             });

@@ -110,8 +110,8 @@ impl Call {
         else {
             unreachable!("the answer to a change is Reply::Changed");
         };
-        // Labels change without a restart. So for a group or a rollback, marathon-lb would receive
-        // none of the events that it subscribes to.
+        // A change of labels restarts no task, so it causes no status event. Send `api_post_event`
+        // for groups and rollbacks too, or marathon-lb would miss the change.
         let others = changed
             .deployment
             .apps

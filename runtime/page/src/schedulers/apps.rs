@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The most instances in the view of an app. Those that need an operator come first.
 const INSTANCES_MAX: usize = 100;
 
-/// The most versions.
+/// The most versions in the view of an app.
 const LISTED_MAX: usize = 50;
 
 /// The most ports of one instance.

@@ -28,8 +28,8 @@ pub enum Api {
 }
 
 impl Api {
-    /// The API of the replicated scheduler whose state is stored under this name, if its framework
-    /// has the name that belongs to it. So no two frameworks with the same API have the same name.
+    /// The API of the scheduler that is stored as `service/NAME` or `cron/NAME`. `None` unless the
+    /// framework is named `NAME`, so that no two frameworks with the same API have the same name.
     #[must_use]
     pub fn of_stored(stored: &str, framework: &str) -> Option<Api> {
         match stored
@@ -109,7 +109,8 @@ pub struct Calls {
     /// `host:port`, as the framework chose it.
     pub address: String,
     pub calls: Vec<Call>,
-    /// Whether the page can do without the replies, so that the server waits only briefly.
+    /// Whether the page can do without the replies. The server then waits only briefly, and does
+    /// not pass on the caller's password.
     pub is_optional: bool,
 }
 
@@ -165,7 +166,8 @@ impl Reply {
             let errors = detail["errors"].as_array().into_iter().flatten();
             for error in errors.filter_map(Value::as_str).take(5) {
                 let path = start(detail["path"].as_str().unwrap_or_default(), 200);
-                // Marathon's clients expect its regular expression. The same follows in words.
+                // The error for an invalid id has Marathon's regular expression, and then the rule
+                // in words. Show only the words.
                 let error = error.split_once("$': ").map_or(error, |(_, words)| words);
                 text.push_str(&format!(" {path}: {}.", error.trim_end_matches('.')));
             }

@@ -1,8 +1,9 @@
 //! Apps and jobs, read and changed through the REST APIs of `tepui service` and `tepui cron`.
 //!
-//! The master reads neither. Any process that reaches it can join as such a scheduler, so their
-//! answers are untrusted: they are read into the types of this module, and every list is bounded.
-//! Fields have an alias where the scheduler spells them differently than `/tepui/v1`.
+//! The master does not interpret their stored state. Any process that reaches it can join as such a
+//! scheduler, so their answers are untrusted: they are read into the types of this module, and
+//! every list is bounded. Fields have an alias where the scheduler spells them differently than
+//! `/tepui/v1`.
 
 mod apps;
 mod calendar;

@@ -65,7 +65,7 @@ fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     found
 }
 
-/// The entries of a folder in `/proc`. There are none if its process has ended.
+/// The entries of a folder in `/proc`. The list is empty if its process has ended.
 fn entries_of(folder: String) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())

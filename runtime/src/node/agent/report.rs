@@ -9,8 +9,9 @@ use tepui_core::wire;
 /// How large the descriptions of all tasks may be. The rest of the frame is for their statuses.
 const DESCRIPTIONS_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
-/// Shortens the descriptions of large tasks if the message would not fit otherwise. The master only
-/// shows what is left out. Without the message, it would give up the agent and all its tasks.
+/// Shortens the descriptions of large tasks if the message would not fit otherwise. The master
+/// needs the removed fields only for display. Without the message, it would give up the agent and
+/// all its tasks.
 pub(super) fn fitted(mut message: ToMaster) -> ToMaster {
     if let ToMaster::Reregister(report) = &mut message
         && wire::encoded_len(&**report) > DESCRIPTIONS_BYTES_MAX

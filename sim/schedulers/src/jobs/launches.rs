@@ -83,8 +83,8 @@ impl Model {
     }
 }
 
-/// The first launch on an agent that was cut off holds up its job. It must be a warning for the
-/// launches that follow.
+/// The first launch on an agent that was cut off holds up its job. Later launches must prefer other
+/// agents.
 pub(super) fn check_blind<'a>(
     launch: &Launch,
     mut earlier: impl Iterator<Item = &'a Launch>,

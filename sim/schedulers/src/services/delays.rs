@@ -46,7 +46,7 @@ impl Streak {
             // The leader's clock may drift.
             Some((at, delay)) if now - at < delay.mul_f64(0.99) => {
                 let found = format!(
-                    "a launch follows {:?} after a failure, not {delay:?}",
+                    "a launch follows {:?} after a failure; its back-off is {delay:?}",
                     now - at
                 );
                 Err(("services.failures-delay-launches", found))

@@ -164,7 +164,6 @@ impl Deployers {
 
     fn on_event(&mut self, cx: &mut Context<'_>, event: &Event) {
         match event {
-            Event::StepStarted(deployment, 0) => self.acknowledged.apply(deployment),
             Event::DeploymentSucceeded(deployment) => {
                 let verdict = self.truth.on_success(cx, deployment);
                 enforce(cx, verdict);

@@ -278,7 +278,8 @@ impl Plan {
         );
     }
 
-    /// Names all keys in which two definitions differ that the scheduler has stored.
+    /// Names the keys in which two stored definitions differ. Both have their defaults, so every
+    /// difference counts.
     fn say_all_differences(&mut self, old: &Value, new: &Value) {
         self.say_keys(different_keys(old, new).into_iter(), old, new);
     }
