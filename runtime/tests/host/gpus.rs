@@ -2,44 +2,33 @@
 //! kernel still tells whether a task may open them.
 
 use super::support::framework::{Framework, amount, task};
-use super::{Host, is_root, little, sandboxes};
+use super::{Host, Pair, is_root, little, sandboxes, through};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Numbers that no real GPU has.
 const NUMBERS: [u32; 2] = [197, 198];
 
-/// The files of two devices, which are removed at the end.
-struct Files {
-    _turn: MutexGuard<'static, ()>,
-}
+/// Replaces `/dev` by a copy with the devices [`NUMBERS`]. `$0` is an empty folder.
+const OWN_DEVICES: &str = "set -e; mount -t tmpfs -o mode=755 tmpfs \"$0\"; cd \"$0\"; \
+     cp -ax /dev/. .; mount --bind /dev/pts pts; mount --bind /dev/shm shm; \
+     for n in 197 198; do mknod -m 666 nvidia$n c 195 $n; done; \
+     cd /; mount --rbind \"$0\" /dev; exec \"$@\"";
 
-/// All tests use the same files.
-static TURN: Mutex<()> = Mutex::new(());
-
-impl Files {
-    fn make() -> Files {
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        for number in NUMBERS {
-            let path = format!("/dev/nvidia{number}");
-            let mut make = Command::new("mknod");
-            let made = make
-                .args(["-m", "666", &path, "c", "195", &number.to_string()])
-                .status();
-            assert!(made.unwrap().success());
-        }
-        Files { _turn: turn }
-    }
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        for number in NUMBERS {
-            fs::remove_file(format!("/dev/nvidia{number}")).unwrap();
-        }
-    }
+/// A host whose agent alone sees the devices. The agents of other tests would detect them too, and
+/// would then be offered only to frameworks that accept GPUs.
+fn host() -> Host {
+    let folder = tempfile::tempdir().unwrap();
+    let devices = folder.path().join("dev");
+    fs::create_dir(&devices).unwrap();
+    let devices = devices.to_str().unwrap();
+    let outer = ["unshare", "--mount", "sh", "-c", OWN_DEVICES, devices];
+    let flags = [
+        "--resources=cpus:8;mem:4096;disk:4096",
+        "--nvidia_gpu_devices=197,198",
+    ];
+    let pair = Pair::start_with(|agent| through(&outer, &agent), folder.path(), &[], &flags);
+    Host { pair, folder }
 }
 
 /// Which of the GPUs a task could open.
@@ -81,8 +70,7 @@ fn each_task_has_gpus_of_its_own() {
     if !is_root() {
         return;
     }
-    let _files = Files::make();
-    let host = Host::start(&["--nvidia_gpu_devices=197,198"]);
+    let host = host();
     let mut framework = framework(&host);
     let line = "for n in 197 198; do cat /dev/nvidia$n; done; sleep 1000";
     let with_gpu = |id: &str| -> Value {
@@ -102,8 +90,7 @@ fn a_running_executor_gets_gpus_and_returns_them() {
     if !is_root() {
         return;
     }
-    let _files = Files::make();
-    let host = Host::start(&["--nvidia_gpu_devices=197,198"]);
+    let host = host();
     let mut framework = framework(&host);
     let executor = json!({
         "type": "DEFAULT",
@@ -132,8 +119,7 @@ fn a_part_of_a_gpu_is_rejected() {
     if !is_root() {
         return;
     }
-    let _files = Files::make();
-    let host = Host::start(&["--nvidia_gpu_devices=197,198"]);
+    let host = host();
     let mut framework = framework(&host);
     let mut resources = little();
     resources.push(amount("gpus", 0.5));
