@@ -65,14 +65,14 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// The figures of a cluster.
+    /// The figures of a cluster. `terms` are those from before any move: moves may spread an
+    /// application over all machines, but that does not make it a per-host daemon.
     #[must_use]
-    pub fn of(snapshot: &Snapshot, measure: &Measure, goal: &Goal) -> Figures {
+    pub fn of(snapshot: &Snapshot, terms: &Terms, measure: &Measure, goal: &Goal) -> Figures {
         let free = snapshot.free();
-        let daemons = snapshot.daemons();
         let mut used = vec![false; free.len()];
-        for running in &snapshot.running {
-            used[running.machine] |= !daemons.contains(&running.task.application);
+        for (running, ends) in snapshot.running.iter().zip(&terms.ends) {
+            used[running.machine] |= !ends;
         }
         Figures {
             f_count: free.iter().map(|free| measure.of(free)).sum(),
@@ -166,8 +166,8 @@ pub fn defragment(
     let after = carry_out(snapshot, &moves).expect("each move was tried on the board");
     Defragmented {
         groups,
-        before: Figures::of(snapshot, measure, &goal),
-        after: Figures::of(&after, measure, &goal),
+        before: Figures::of(snapshot, terms, measure, &goal),
+        after: Figures::of(&after, terms, measure, &goal),
     }
 }
 
