@@ -90,6 +90,11 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result
     report.table(table("containers", &outcome.kinds, |kind| {
         format!("{kind:?}").to_lowercase()
     }));
+    report.text(format!(
+        "{} of the Docker containers were launched while Docker Engine was starting again. The \
+         agent runs those itself, once it has noticed that the engine is missing.",
+        outcome.without_engine
+    ));
     report.table(table("killed", &outcome.kills, String::clone));
     report.table(table("ends of tasks", &outcome.ends, String::clone));
     if options.binary.is_some() {

@@ -108,8 +108,19 @@ impl Engine {
     /// The response to a GET request; `None` if it does not answer with JSON.
     #[must_use]
     pub fn ask(&self, path: &str) -> Option<Value> {
+        self.ask_within(path, START_TIMEOUT)
+    }
+
+    /// Whether it answers at once. An engine that is starting accepts connections, but is silent.
+    #[must_use]
+    pub fn answers(&self) -> bool {
+        let patience = Duration::from_millis(50);
+        self.ask_within("/version", patience).is_some()
+    }
+
+    fn ask_within(&self, path: &str, timeout: Duration) -> Option<Value> {
         let mut stream = UnixStream::connect(self.socket()).ok()?;
-        stream.set_read_timeout(Some(START_TIMEOUT)).ok()?;
+        stream.set_read_timeout(Some(timeout)).ok()?;
         // With HTTP/1.0 the body ends with the connection.
         write!(stream, "GET {path} HTTP/1.0\r\nHost: engine\r\n\r\n").ok()?;
         let mut response = String::new();

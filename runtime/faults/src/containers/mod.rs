@@ -45,6 +45,8 @@ pub struct Options {
 pub struct Outcome {
     /// How many containers there were of each kind.
     pub kinds: BTreeMap<Kind, usize>,
+    /// How many of the Docker containers were launched while Docker Engine was starting again.
+    pub without_engine: usize,
     /// How many tasks ended in each state.
     pub ends: BTreeMap<String, usize>,
     /// How often each part was killed.
@@ -89,6 +91,8 @@ struct Run<'a> {
     /// How many keepers, agents and engines were to be killed so far.
     turns: [usize; 3],
     is_agent_away: bool,
+    /// Whether Docker Engine has not answered since it was killed.
+    may_lack_engine: bool,
     /// For each framework: whether no task has run that it launched since the agent was killed.
     may_be_stale: [bool; 2],
     outcome: Outcome,
@@ -143,6 +147,7 @@ impl Run<'_> {
             due: BTreeMap::new(),
             turns: [0; 3],
             is_agent_away: false,
+            may_lack_engine: false,
             may_be_stale: [false; 2],
             outcome: Outcome {
                 left_out: scene.left_out.clone(),
@@ -261,6 +266,12 @@ impl Run<'_> {
             }
             self.live += 1;
             let stale = self.may_be_stale[framework].then_some(Event::OfferMayBeStale);
+            let is_docker = draft.kind == Kind::Docker;
+            if is_docker && self.may_lack_engine {
+                self.may_lack_engine = !self.scene.has_engine();
+            }
+            let down = (is_docker && self.may_lack_engine).then_some(Event::EngineMayBeDown);
+            self.outcome.without_engine += usize::from(down.is_some());
             let trial = Trial {
                 draft,
                 framework,
@@ -268,7 +279,7 @@ impl Run<'_> {
                 agent: agent_id["value"].as_str().unwrap_or_default().to_owned(),
                 checkpoint: framework == 0,
                 container: None,
-                events: stale.into_iter().collect(),
+                events: stale.into_iter().chain(down).collect(),
                 states: Vec::new(),
             };
             self.trials.insert(id, trial);

@@ -222,6 +222,12 @@ impl Scene {
         engine.is_some_and(|engine| engine.signal(Signal::SIGKILL).is_ok())
     }
 
+    /// Whether Docker Engine answers.
+    #[must_use]
+    pub fn has_engine(&self) -> bool {
+        self.engine.as_ref().is_some_and(Engine::answers)
+    }
+
     /// What all runs of a task have written to this file in their sandboxes.
     #[must_use]
     pub fn written(&self, (id, trial): (&str, &Trial), framework: &str, file: &str) -> String {

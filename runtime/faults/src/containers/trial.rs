@@ -16,6 +16,8 @@ pub enum Event {
     AgentKilled,
     /// Docker Engine was killed.
     EngineKilled,
+    /// It was launched before Docker Engine answered again after a kill.
+    EngineMayBeDown,
 }
 
 /// One task.
@@ -120,7 +122,10 @@ impl Trial {
             "TASK_FINISHED" => code == 0 && is_complete,
             "TASK_FAILED" => {
                 let ended_with_agent = without_agent || unseen && !self.checkpoint;
-                (code != 0 && is_complete) || own || by_engine || ended_with_agent
+                let lacked_engine = self.suffered(Event::EngineMayBeDown)
+                    && begun == 0
+                    && message.contains("Docker Engine");
+                (code != 0 && is_complete) || own || by_engine || lacked_engine || ended_with_agent
             }
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
             // The agent may never have received the task, or have ended it with itself.

@@ -106,6 +106,7 @@ impl Run<'_> {
                 .entry(String::from("engine"))
                 .or_default() += usize::from(killed);
             self.all_suffer(|_| Event::EngineKilled);
+            self.may_lack_engine |= killed;
         }
         Ok(())
     }
