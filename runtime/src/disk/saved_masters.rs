@@ -5,12 +5,15 @@ use super::replaced;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
 
 /// The masters as of their last change, in the format of `--masters`.
 #[derive(Debug)]
 pub struct SavedMasters {
     path: PathBuf,
     epoch: Option<u64>,
+    /// The thread that writes the latest list.
+    writing: Option<JoinHandle<()>>,
 }
 
 impl SavedMasters {
@@ -22,6 +25,7 @@ impl SavedMasters {
         SavedMasters {
             path: folder.join(format!("masters-{place:08x}")),
             epoch: None,
+            writing: None,
         }
     }
 
@@ -47,10 +51,32 @@ impl SavedMasters {
         let (path, text) = (self.path.clone(), masters() + "\n");
         // Write on another thread, because a slow disk must not block the node. An error does not
         // stop the node either: the list is only a safeguard.
-        std::thread::spawn(move || {
+        let earlier = self.writing.take();
+        self.writing = Some(thread::spawn(move || {
+            // An older list must not replace this one.
+            let _ = earlier.map(JoinHandle::join);
             if let Err(error) = replaced::write(&path, text.as_bytes()) {
                 tracing::debug!(%error, "who the masters are is not kept outside of --work_dir");
             }
-        });
+        }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_of_many_quick_changes_is_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut saved = SavedMasters::new(folder.path(), Path::new("work"));
+        for epoch in 1..=20 {
+            // Older lists are longer, so that they take longer to write.
+            let length = (20 - epoch as usize) << 16;
+            saved.note(epoch, || format!("{}{epoch}", " ".repeat(length)));
+        }
+        saved.writing.take().unwrap().join().unwrap();
+        assert_eq!(saved.read().as_deref(), Some("20"));
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 }
