@@ -95,11 +95,21 @@ impl Running {
 
     /// The engine cannot kill single programs of a container.
     async fn kill_program(&self, id: &str) {
-        let state = inspect(&self.engine, id).await;
-        let pid = state.ok().and_then(|state| state.pid);
-        let process = pid.and_then(|pid| Process::of_container(pid, &self.state.id));
-        if let Some(process) = process {
-            process.kill_group();
+        for _ in 0..INSPECTIONS_MAX {
+            let Ok(state) = inspect(&self.engine, id).await else {
+                return;
+            };
+            if let Some(pid) = state.pid.filter(|pid| *pid > 0) {
+                if let Some(process) = Process::of_container(pid, &self.state.id) {
+                    process.kill_group();
+                }
+                return;
+            }
+            if state.exit_code.is_some() {
+                return;
+            }
+            // The engine may still be starting it.
+            sleep(PAUSE).await;
         }
     }
 }
