@@ -2,6 +2,7 @@
 
 mod support;
 
+use rustix::process::{Pid, setpriority_pgrp};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,7 +13,7 @@ use support::framework::Framework;
 use support::{PATIENCE, until};
 use tepui_faults::cluster::{Cluster, Plan};
 
-/// Schedulers that launch at the same time, each on resources that the agent reserves for its role.
+/// Schedulers that launch at the same time, each on resources that are reserved for its role.
 const SCHEDULERS: usize = 4;
 
 /// How many tasks each scheduler launches in one call.
@@ -32,13 +33,23 @@ fn cluster(folder: &Path) -> Cluster {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
         folder: folder.to_owned(),
         masters: 3,
-        agents: 1,
+        // A leader closes the connection of a paused agent that gets the tasks of two schedulers.
+        agents: SCHEDULERS,
         resources: reserved.collect::<Vec<_>>().join(";"),
-        // The agent is paused for as long as this host needs, and must not become unreachable.
+        // Agents are paused for as long as this host needs, and must not become unreachable.
         master_flags: vec![String::from("--agent_ping_timeout=10mins")],
         agent_flags: Vec::new(),
     };
-    Cluster::start(plan).unwrap()
+    let cluster = Cluster::start(plan).unwrap();
+    // Real masters do not share their cores with clients, or with a compiler. All threads of a
+    // master get the same priority, so its requests still compete with its heartbeats.
+    for master in 0..cluster.masters().len() {
+        let group = Pid::from_raw(cluster.pid(master).unwrap().cast_signed());
+        if let Err(error) = setpriority_pgrp(group, -20) {
+            println!("other programs may slow down master {master}: its priority stays: {error}");
+        }
+    }
+    cluster
 }
 
 fn info(role: &str) -> Value {
@@ -63,10 +74,25 @@ fn ask(address: &str, body: &str) -> String {
     answer
 }
 
-/// Sends a long request whose type is unknown to masters.
-fn long_request(address: &str) {
-    let body = json!({ "type": "NONSENSE", "text": "x".repeat(LONG_BYTES) });
-    ask(address, &body.to_string());
+/// A long request whose type is unknown to masters.
+fn long_request() -> String {
+    json!({ "type": "NONSENSE", "text": "x".repeat(LONG_BYTES) }).to_string()
+}
+
+/// The offer of the agent with this number.
+fn offer_of(framework: &mut Framework, agent: usize) -> Value {
+    let suffix = format!("-S{agent}");
+    let is_wanted = |offer: &&Value| {
+        let id = offer["agent_id"]["value"].as_str().unwrap();
+        id.ends_with(&suffix)
+    };
+    loop {
+        let event = framework.next("OFFERS");
+        let mut offers = event["offers"]["offers"].as_array().unwrap().iter();
+        if let Some(offer) = offers.find(is_wanted) {
+            return offer.clone();
+        }
+    }
 }
 
 /// When this master was elected.
@@ -119,12 +145,13 @@ fn no_client_can_depose_the_leader() {
     let address = cluster.address(leader).to_owned();
     let since = elected_at(&address);
 
-    // The tasks should put load on the leader, not on this host, so the agent is paused.
+    // The tasks should put load on the leader, not on this host, so the agents are paused.
     let mut schedulers = Vec::new();
     for number in 0..SCHEDULERS {
         let mut framework = Framework::subscribe(&address, &info(&format!("role-{number}")));
-        let offer = framework.offer();
-        schedulers.push((framework, offer));
+        let offer = offer_of(&mut framework, number);
+        let launch = json!([{ "type": "LAUNCH", "launch": { "task_infos": tasks(&offer) } }]);
+        schedulers.push((framework, offer, launch));
     }
     for agent in cluster.agents() {
         cluster
@@ -137,18 +164,13 @@ fn no_client_can_depose_the_leader() {
         "only {} connections",
         idle.len()
     );
+    let long = long_request();
     thread::scope(|scope| {
         for _ in 0..LONG_CLIENTS {
-            scope.spawn(|| (0..LONG_ROUNDS).for_each(|_| long_request(&address)));
+            scope.spawn(|| (0..LONG_ROUNDS).for_each(|_| drop(ask(&address, &long))));
         }
-        for (framework, offer) in &mut schedulers {
-            scope.spawn(move || {
-                let launch = json!({
-                    "type": "LAUNCH",
-                    "launch": { "task_infos": tasks(offer) },
-                });
-                framework.accept(offer, &json!([launch]));
-            });
+        for (framework, offer, launch) in &mut schedulers {
+            scope.spawn(move || framework.accept(offer, launch));
         }
     });
     until("all tasks are launched", || {
