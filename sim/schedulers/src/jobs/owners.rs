@@ -128,7 +128,7 @@ impl Owners {
                 let result = model.check_progress(cx);
                 report(cx, result);
             }
-            if self.settings.jepsen {
+            if self.settings.jepsen || self.settings.flawless {
                 report(cx, model.check_once(self.settings.flawless));
             }
         }
