@@ -11,7 +11,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
-use support::{PATIENCE, Running, free_stretch, http_json, shared, tepui, until};
+use support::{PATIENCE, Running, free_stretch, http_get, http_json, shared, tepui, until};
 use tepui_runtime::measure::cluster as measure;
 
 /// How long a script may run. It gives up by itself earlier.
@@ -151,11 +151,15 @@ impl Cluster {
         })
     }
 
-    /// A master that is not the leader.
+    /// A master that is not the leader, and knows which one is.
     fn follower(&self) -> &str {
         let leader = self.leader();
-        let other = (leader + 1) % self.masters.len();
-        &self.masters[other]
+        let other = &self.masters[(leader + 1) % self.masters.len()];
+        // Two masters are enough for a ready cluster. The third may not listen yet.
+        until("the follower knows the leader", || {
+            http_get(other, "/tepui/v1/ready")
+        });
+        other
     }
 }
 

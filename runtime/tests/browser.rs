@@ -98,6 +98,9 @@ fn schedule(cluster: &Cluster) -> [Running; 2] {
 
 /// Runs a script, and kills or starts masters when it asks for that.
 fn run(script: &str, cluster: &mut Cluster, about: &Value) {
+    let mut about = about.clone();
+    // A stall during an earlier script may have changed the leader.
+    about["leader"] = json!(cluster.leader());
     let mut node = Command::new("node")
         .arg(scripts().join(script))
         .arg(about.to_string())
@@ -136,7 +139,6 @@ fn operators_find_and_do_everything_in_a_browser() {
     let routes = ROUTES.iter().filter(|route| route.method == Method::Get);
     let about = json!({
         "masters": cluster.masters,
-        "leader": cluster.leader(),
         "framework": shop.id,
         "routes": routes.map(|route| route.path).collect::<Vec<_>>(),
     });

@@ -9,8 +9,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
-use support::{Running, http_json, processes_with, tepui, until};
+use support::{Running, free_stretch, http_json, processes_with, tepui, until};
 
 struct Local {
     running: Running,
@@ -40,23 +39,11 @@ impl Local {
     }
 }
 
-/// The first of several consecutive free ports: three for the masters, the next ones for the
-/// agents. Tests of this file run at the same time, so each uses a range of its own.
-fn ports_in_a_row(count: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let start = 20_000 + (std::process::id() % 1_000) as u16 * 20;
-    (0..1_000)
-        .map(|_| start + NEXT.fetch_add(count, Ordering::Relaxed) % 12_000)
-        .find(|first| (*first..*first + count).all(free))
-        .expect("a stretch of ports is free")
-}
-
 fn start(folder: &Path) -> Local {
     let mut command = tepui();
     command
         .arg("local")
-        .arg(format!("--port={}", ports_in_a_row(5)))
+        .arg(format!("--port={}", free_stretch(5)))
         .arg(format!("--work_dir={}", folder.join("work").display()))
         .arg("--resources=cpus:2;mem:512;disk:512")
         .stdout(Stdio::piped());
@@ -226,15 +213,19 @@ fn a_command_outlives_the_leader() {
     let leader = local.leader();
     let this = folder.path().to_str().unwrap();
     let wanted = format!("tepui master --id={leader} ");
-    let all = processes_with(this);
-    let (pid, _) = all
-        .iter()
-        .find(|(_, line)| line.starts_with(&wanted))
-        .unwrap();
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid as i32), Signal::SIGKILL).unwrap();
-    until("another master leads", || {
-        (local.leader() != leader).then_some(())
-    });
+    let kill = || {
+        let all = processes_with(this);
+        let (pid, _) = all
+            .iter()
+            .find(|(_, line)| line.starts_with(&wanted))
+            .unwrap();
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid as i32), Signal::SIGKILL).unwrap();
+    };
+    kill();
+    // `tepui local` starts the master again, and on a slow host it can win the election.
+    while local.leader() == leader {
+        kill();
+    }
     until("the framework is back", || {
         let log = fs::read_to_string(folder.path().join("execute.log")).ok()?;
         (log.matches("subscribed as").count() >= 2).then_some(())
@@ -299,7 +290,7 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
 #[test]
 fn a_taken_port_is_named_and_nothing_is_left() {
     let folder = tempfile::tempdir().unwrap();
-    let port = ports_in_a_row(5);
+    let port = free_stretch(5);
     let _taken = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
     let output = tepui()
         .arg("local")
@@ -326,7 +317,7 @@ fn a_cluster_is_not_started_with_another_number_of_masters() {
     let output = tepui()
         .arg("local")
         .arg("--masters=1")
-        .arg(format!("--port={}", ports_in_a_row(3)))
+        .arg(format!("--port={}", free_stretch(3)))
         .arg(format!("--work_dir={}", folder.path().display()))
         .output()
         .unwrap();
@@ -353,7 +344,7 @@ fn a_full_disk_is_named() {
     }
     let output = on_small_disk(tepui().get_program())
         .arg("local")
-        .arg(format!("--port={}", ports_in_a_row(5)))
+        .arg(format!("--port={}", free_stretch(5)))
         .arg(format!("--work_dir={}", disk.path().display()))
         .env("TEPUI_STATE_DIR", state.path())
         .output()
@@ -374,7 +365,7 @@ fn the_temporary_folder_is_deleted_when_the_terminal_is_closed() {
         let mut command = tepui();
         command
             .arg("local")
-            .arg(format!("--port={}", ports_in_a_row(3)))
+            .arg(format!("--port={}", free_stretch(3)))
             .args(["--masters=1", "--agents=1"])
             .env("TMPDIR", &temporary)
             .stdout(Stdio::piped());

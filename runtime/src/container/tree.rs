@@ -338,8 +338,11 @@ mod tests {
         let mut children = names.map(start);
         let all = children.each_ref().map(std::process::Child::id);
         let read = all.map(|pid| Process::read(pid).unwrap());
-        while read.iter().any(|child| child.environment().is_empty()) {
-            thread::yield_now();
+        // A new child first has this process' environment, then none, and then its own.
+        for (child, name) in read.iter().zip(names) {
+            while child.environment().variable(name).is_none() {
+                thread::yield_now();
+            }
         }
         let mut marks = Marks::default();
         let mut snapshot = ProcessSnapshot::new(read.to_vec(), &[std::process::id()], &mut marks);

@@ -41,7 +41,11 @@ class Runs(Scheduler):
                     if r['type'] == 'SCALAR':
                         free[r['name']] += r['scalar']['value']
                 keys = []
-                while self.todo and len(keys) < 3 and free['cpus'] > 0.3 * (len(keys) + 1) and free['mem'] > 32 * (len(keys) + 1):
+                # The last task waits for the next leader, so that the kill cannot come too late.
+                held = 0 if self.returned else 1
+                while (len(self.todo) > held and len(keys) < 3
+                       and free['cpus'] > 0.3 * (len(keys) + 1)
+                       and free['mem'] > 32 * (len(keys) + 1)):
                     keys.append(self.todo.popleft())
                 # Before the call: whether it arrived is not known when the connection breaks.
                 self.live.update((key, None) for key in keys)

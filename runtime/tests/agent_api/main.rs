@@ -30,6 +30,8 @@ impl Agent {
             .arg(format!("--work_dir={}", folder.join("agent").display()))
             .arg("--resources=cpus:4;mem:1024;disk:1024;ports:[31000-32000]")
             .arg("--attributes=rack:r1;zone:a")
+            // After a restart, the default of 2 s can be too short for a test on a loaded host.
+            .arg("--executor_reregistration_timeout=15secs")
             .arg("--logging_level=DEBUG");
         Agent {
             _running: Running::start(&mut command, &folder.join("agent.log")),

@@ -74,6 +74,15 @@ export async function open(browser, options = {}) {
   return page;
 }
 
+/** Waits until `holds` resolves to true. Playwright's `waitForFunction` would ask only once. */
+export async function until(what, holds) {
+  const end = performance.now() + PATIENCE_MS;
+  while (!await holds()) {
+    if (performance.now() > end) throw new Error(`waited in vain until ${what}`);
+    await new Promise((done) => setTimeout(done, 50));
+  }
+}
+
 let answers;
 
 /** Asks `browser.rs` to kill (with SIGKILL) or start a master, and waits until it is done. */

@@ -1,6 +1,6 @@
 // What an operator does: finds answers within two clicks, kills a task by keyboard, and watches
 // changes and output, also while masters die.
-import { ask, at, check, cluster, complain, open, run, taskPath } from "./browser.mjs";
+import { ask, at, check, cluster, complain, open, run, taskPath, until } from "./browser.mjs";
 
 const HOSTILE = "<img src=x onerror=window.hit=1>";
 const server = (cluster.leader + 1) % cluster.masters.length;
@@ -95,15 +95,17 @@ await run(async (browser) => {
   for (const each of [page, list, log]) each.expected = () => true;
   await ask("kill", cluster.leader);
   await grows(log);
-  await page.waitForFunction(async (path) => {
-    const answer = await fetch(path);
-    return answer.ok && (await answer.json()).agent_answers;
-  }, `/tepui/v1${taskPath("db.1")}`);
+  await until("the agent is back", async () => {
+    const answer = await fetch(`http://${cluster.masters[server]}/tepui/v1${taskPath("db.1")}`);
+    const body = await answer.text();
+    return answer.ok && JSON.parse(body).agent_answers;
+  });
   await kill(page, "db.1");
   await stateIn(list, "db.1").getByText("Killed").waitFor();
   for (const each of [list, log]) {
     check(!await each.evaluate(() => window.wasGone), `${each.url()} lost what it showed`);
-    check(!await each.isVisible("[data-lost]"), `${each.url()} still says that it is old`);
+    // Each page opens its stream again at a time of its own.
+    await each.locator("[data-lost]").waitFor({ state: "hidden" });
   }
 
   // The master that serves the pages dies: they offer the same page on the others.
@@ -111,6 +113,8 @@ await run(async (browser) => {
   await ask("kill", server);
   await list.locator("[data-lost]").waitFor({ state: "visible" });
   check(await list.getByText("cart.1").isVisible(), "the old list is gone");
+  await until("the started master listens", () =>
+    fetch(`http://${cluster.masters[cluster.leader]}/tepui/v1/ready`).catch(() => false));
   await list.getByRole("link", { name: cluster.masters[cluster.leader] }).click();
   await stateIn(list, "cart.1").getByText("Running").waitFor();
   check(list.url() === at(cluster.leader, "/tasks"), `${list.url()} is not the same page`);

@@ -112,6 +112,8 @@ fn tasks_of_a_group_share_folders() {
     });
     framework.launch_group(&groups(), &tasks.collect::<Vec<_>>());
     framework.until("reads", "TASK_FINISHED");
+    // It would hold the offers that the next framework needs.
+    drop(framework);
     assert!(refused(&host, &shared).contains("only works for nested container"));
 }
 

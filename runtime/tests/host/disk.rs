@@ -179,6 +179,18 @@ pub fn replace(host: &mut Host, flags: &[&str]) {
     host.pair.agent = format!("127.0.0.1:{port}");
 }
 
+/// Waits until an executor has ended, which is some time after its last task.
+pub fn until_executor_ends(agent: &Running, id: &str) {
+    let ends = [
+        format!("/{id} exited with status"),
+        format!("/{id} is over"),
+    ];
+    until("the executor has ended", || {
+        let log = agent.log_text();
+        ends.iter().any(|end| log.contains(end)).then_some(())
+    });
+}
+
 /// A small disk of its own; `None` if this process may not mount one.
 struct SmallDisk {
     folder: tempfile::TempDir,
@@ -270,6 +282,8 @@ fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
     old["command"]["uris"] = json!([{ "value": file.to_str().unwrap(), "cache": true }]);
     framework.launch(&[old]);
     framework.until("old", "TASK_FINISHED");
+    // Until then its sandbox is in use, and the cache would be deleted instead.
+    until_executor_ends(&agent, "old");
     let work = disk.folder.path().join("work");
     assert!(fs::read_dir(work.join("fetch")).unwrap().count() == 1);
     // The task's sandbox has 20 MB. Without it, enough space is left.

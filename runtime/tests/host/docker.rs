@@ -1,6 +1,6 @@
 //! Tasks of type DOCKER: through Docker Engine and, where there is none, without it.
 
-use super::disk::restart;
+use super::disk::{restart, until_executor_ends};
 use super::images::image;
 use super::installed::{Registry, available};
 use super::support::framework::{Framework, amount, task};
@@ -154,6 +154,7 @@ fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
     );
 
     // Users of the host reach no sandbox, also when a task's id is used again.
+    until_executor_ends(&host.pair.agent_runs, "user");
     let former = super::sandboxes(&host.path("agent"));
     let mut again = task("user", "touch $MESOS_SANDBOX/file", &little());
     again["command"]["user"] = "nobody".into();

@@ -166,15 +166,19 @@ fn a_program_ends_with_its_client() {
     let start = |line: &str| {
         let mark = host.path(&format!("mark-{}", line.len()));
         let line = format!(
-            "{line}; touch {}; while true; do sleep 0.01; done",
+            "{line}; echo {}; while true; do sleep 0.01; done",
             mark.display()
         );
         // This test may have inherited that SIGINT is ignored, and the client would keep that.
         let client = exec(&host, &["t", "--", "sh", "-c", &line]);
         let child = through(&["env", "--default-signal=INT"], &client)
+            .stdout(File::create(&mark).unwrap())
             .spawn()
             .unwrap();
-        until("the program runs", || mark.exists().then_some(()));
+        // The client forwards signals only once it knows that the program runs.
+        until("the client shows the program's output", || {
+            (fs::metadata(&mark).unwrap().len() > 0).then_some(())
+        });
         child
     };
     let nothing_runs = || {
@@ -306,7 +310,12 @@ fn a_shell_in_a_task_has_the_terminal_of_its_client() {
             .contains("22 99\r\n")
             .then_some(())
     });
-    terminal.types("sleep 1000\n", "sleep 1000\r\n");
+    // No other process of the host sleeps for this long.
+    let sleep = format!("sleep 98{}", std::process::id());
+    terminal.types(&format!("{sleep}\n"), &format!("{sleep}\r\n"));
+    until("the shell has started it", || {
+        processes_with(&sleep.replace(' ', "\0")).pop()
+    });
     terminal.types("\x03", "^C");
     terminal.types("echo status $?\n", "status 130\r\n");
     terminal.types("cat; exit 5\n", "cat; exit 5\r\n");

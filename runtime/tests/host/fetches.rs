@@ -65,10 +65,12 @@ fn files_and_processes_of_other_tasks_cannot_be_fetched() {
     let sleeping = inside.iter().find(|(_, line)| line.contains("sleep 1000"));
     let environment = format!("/proc/{}/environ", sleeping.unwrap().0);
     let on_disk = volume.join("file").display().to_string();
-    for path in [file.display().to_string(), environment, on_disk] {
+    let paths = [file.display().to_string(), environment, on_disk];
+    for (number, path) in paths.into_iter().enumerate() {
+        let thief = format!("thief{number}");
         assert!(fs::exists(&path).unwrap());
-        framework.launch(&[fetching("thief", "true", json!([{ "value": path }]))]);
-        let failed = framework.until("thief", "TASK_FAILED");
+        framework.launch(&[fetching(&thief, "true", json!([{ "value": path }]))]);
+        let failed = framework.until(&thief, "TASK_FAILED");
         let message = failed["message"].as_str().unwrap();
         assert!(message.contains("cat ended with status 1"), "{message}");
     }
@@ -123,6 +125,10 @@ fn a_download_goes_on_without_the_container_that_began_it() {
     framework.launch(&[fetching("first", "true", uri.clone())]);
     until("the download has begun", || {
         (host.metric("containerizer/fetcher/cache_size_used_bytes") == 3.0).then_some(())
+    });
+    until("its first bytes are stored", || {
+        let file = fs::read_dir(host.path("agent/fetch")).ok()?.next()?.ok()?;
+        (file.metadata().ok()?.len() == 2).then_some(())
     });
     framework.launch(&[fetching("second", "test $(cat file) = yes", uri)]);
     framework.until("second", "TASK_STARTING");

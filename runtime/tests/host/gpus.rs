@@ -65,6 +65,22 @@ fn framework(host: &Host) -> Framework {
     Framework::subscribe(&host.pair.master, &info)
 }
 
+/// Launches a task on the next offer with GPUs. Offers from before their return are declined.
+fn launch_on_gpus(framework: &mut Framework, mut task: Value) {
+    let offer = super::support::until("GPUs are offered", || {
+        let offer = framework.offer();
+        let resources = offer["resources"].as_array().unwrap();
+        if resources.iter().any(|resource| resource["name"] == "gpus") {
+            return Some(offer);
+        }
+        framework.accept(&offer, &json!([]));
+        None
+    });
+    task["agent_id"] = offer["agent_id"].clone();
+    let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": [task] } });
+    framework.accept(&offer, &json!([launch]));
+}
+
 #[test]
 fn each_task_has_gpus_of_its_own() {
     if !is_root() {
@@ -107,7 +123,7 @@ fn a_running_executor_gets_gpus_and_returns_them() {
     framework.until("lives", "TASK_RUNNING");
     framework.launch_group(&executor, &[with_gpus("late")]);
     framework.until("late", "TASK_FINISHED");
-    framework.launch(&[with_gpus("next")]);
+    launch_on_gpus(&mut framework, with_gpus("next"));
     framework.until("next", "TASK_FINISHED");
     let line = "cat /dev/nvidia197 2>&1 | grep 'not permitted'";
     framework.launch_group(&executor, &[task("without", line, &little())]);

@@ -190,15 +190,17 @@ fn only_one_client_sends_input() {
     let mut session = begin(&host, &launch);
     let path = "/api/v1";
     let mut open = Exchange::open(&host.pair.agent, "POST", path, &STREAMING, Some(1_000_000));
-    let first = recordio::encode(attached(&own).to_string().as_bytes());
-    open.write_all(&first).unwrap();
-    until("a second client is refused", || {
-        let answer = stream(&host, &[attached(&own)]);
-        let text = String::from_utf8(answer.body).unwrap();
-        (answer.status == 409).then(|| {
-            assert_eq!(text, "Multiple input connections are not allowed");
-        })
+    for call in [attached(&own), typed("eA==")] {
+        let record = recordio::encode(call.to_string().as_bytes());
+        open.write_all(&record).unwrap();
+    }
+    // Until its input has arrived, a second client could overtake the first one.
+    until("the program repeats the input", || {
+        (text(&session.chunk().unwrap()) == "x").then_some(())
     });
+    let second = stream(&host, &[attached(&own)]);
+    assert_eq!(second.status, 409);
+    assert_eq!(second.body, b"Multiple input connections are not allowed");
     // A client that leaves makes room for the next one.
     drop(open);
     until("another client ends the input", || {

@@ -149,8 +149,11 @@ fn own_port() -> Value {
 }
 
 fn a_foreign_port_is_refused(framework: &mut Framework, single: &Value) {
-    framework.launch(std::slice::from_ref(single));
-    let refused = framework.until("single", "TASK_FAILED");
+    // An id of its own: the executor of a task that has failed runs a little longer.
+    let mut foreign = single.clone();
+    foreign["task_id"]["value"] = json!("foreign");
+    framework.launch(&[foreign]);
+    let refused = framework.until("foreign", "TASK_FAILED");
     let why = refused["message"].as_str().unwrap();
     assert!(
         why.contains("Port [31080] not included in resources"),

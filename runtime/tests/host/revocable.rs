@@ -5,21 +5,43 @@ use super::support::until;
 use super::{Host, little};
 use serde_json::json;
 
+/// Launches a task on revocable resources, which must be preempted. Returns whether it ran before.
+fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
+    let mut resources = little();
+    for item in &mut resources {
+        item["revocable"] = json!({});
+    }
+    borrower.launch(&[task(id, "sleep 1000", &resources)]);
+    let mut has_run = false;
+    loop {
+        let status = borrower.until_any(id);
+        if status["state"] == "TASK_RUNNING" {
+            has_run = true;
+        } else if status["state"] != "TASK_STARTING" {
+            assert_eq!(status["state"], "TASK_GONE", "{status}");
+            assert_eq!(status["reason"], "REASON_CONTAINER_PREEMPTED");
+            return has_run;
+        }
+    }
+}
+
 #[test]
 fn unused_resources_are_lent_and_taken_back() {
-    let host = Host::start(&[
+    let flags = [
         "--resource_estimator=usage",
         "--oversubscribed_resources_interval=200ms",
         "--qos_controller=pressure",
         // The host never has so much, so it is always under pressure.
         "--min_available_memory=1.0",
-    ]);
+    ];
+    let host = Host::with_resources("cpus:80;mem:4096;disk:4096", &flags);
     let mut owner = host.framework(false);
-    let large = [amount("cpus", 4.0), amount("mem", 1024.0)];
+    // So many CPUs that those which the task uses while it starts hardly count.
+    let large = [amount("cpus", 40.0), amount("mem", 1024.0)];
     owner.launch(&[task("idle", "sleep 1000", &large)]);
     owner.until("idle", "TASK_RUNNING");
     until("its CPUs are lent", || {
-        (host.metric("slave/cpus_revocable_total") >= 3.0).then_some(())
+        (host.metric("slave/cpus_revocable_total") >= 30.0).then_some(())
     });
     let info = json!({
         "user": "root",
@@ -34,15 +56,13 @@ fn unused_resources_are_lent_and_taken_back() {
         "{offer}"
     );
     borrower.accept(&offer, &json!([]));
-    let mut resources = little();
-    for item in &mut resources {
-        item["revocable"] = json!({});
+    let mut preempted = 1.0;
+    if !runs_until_preempted(&mut borrower, "first") {
+        // The agent has ended it while it started. Now the agent pauses, so the next one runs.
+        assert!(runs_until_preempted(&mut borrower, "second"));
+        preempted += 1.0;
     }
-    borrower.launch(&[task("t", "sleep 1000", &resources)]);
-    borrower.until("t", "TASK_RUNNING");
-    let gone = borrower.until("t", "TASK_GONE");
-    assert_eq!(gone["reason"], "REASON_CONTAINER_PREEMPTED");
-    assert_eq!(host.metric("slave/executors_preempted"), 1.0);
+    assert_eq!(host.metric("slave/executors_preempted"), preempted);
     // It may hold the offer that the owner needs.
     drop(borrower);
     // The owner's task is not touched.

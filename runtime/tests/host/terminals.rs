@@ -36,6 +36,10 @@ fn a_session_enters_the_container_around_it() {
         json!({ "variables": [{ "name": "COLOUR", "value": "blue" }] });
     framework.launch(&[around]);
     let running = framework.until("t", "TASK_RUNNING");
+    until("the task has made its file, and sleeps", || {
+        let mut lines = host.processes().into_iter().map(|(_, line)| line);
+        lines.find(|line| line.starts_with("sleep "))
+    });
     let id = &running["container_status"]["container_id"];
     let session = |name: &str, line: &str, container: Value| {
         let answer = host.call_agent(&json!({

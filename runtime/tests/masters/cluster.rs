@@ -1,6 +1,6 @@
 //! Masters as processes, each started with the flags that an operator would use.
 
-use crate::support::{Running, free_ports, tepui, until};
+use crate::support::{Running, free_ports, http_get, tepui, until};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -117,12 +117,14 @@ impl Masters {
     pub fn set_weight_on_first(&mut self, role: &str) {
         self.set_weight("founded");
         self.kill(3);
+        // Other paths redirect to the leader, so they do not show which master leads.
+        let leads = |address: String| http_get(&address, "/tepui/v1/leads");
         until("the first master leads", || {
-            if get(&self.address(2), "/weights").is_some() {
+            if leads(self.address(2)).is_some() {
                 self.kill(2);
                 self.start(2, &[1, 2, 3]);
             }
-            get(&self.address(1), "/weights")
+            leads(self.address(1))
         });
         self.set_weight(role);
     }

@@ -1,7 +1,10 @@
 use crate::cluster::{Masters, has_weight, set_weight, text};
-use crate::support::{free_ports, tepui, until};
+use crate::support::{free_ports, journal_of, tepui, until};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tepui_core::log::{Position, Write};
+use tepui_core::{journal, wire};
 
 #[test]
 fn all_masters_may_move_to_other_ports() {
@@ -99,11 +102,30 @@ fn a_dead_master_is_replaced_and_disturbs_nobody_when_it_returns() {
     assert!(has_weight(&masters.weights(), "before"));
 }
 
+/// Whether a master's journal shows that the first entry of the log, the membership, is learned.
+fn has_learned_members(work_dir: &Path) -> bool {
+    let (path, file) = journal_of(work_dir);
+    let records = journal::scan(&std::fs::read(path).unwrap(), file).records;
+    records
+        .iter()
+        .any(|record| match wire::decode(&record.payload) {
+            Ok(Write::Accept {
+                learned_through, ..
+            }) => learned_through >= Position::FIRST,
+            Ok(Write::Learn { .. } | Write::Learned { .. }) => true,
+            _ => false,
+        })
+}
+
 #[test]
 fn a_wrong_list_is_refused_with_the_right_one() {
     let mut masters = Masters::new(4);
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     masters.set_weight("before");
+    // The other two are enough to store the weight. A master without a membership accepts any list.
+    until("the third master has stored the membership", || {
+        has_learned_members(&masters.work_dir(3)).then_some(())
+    });
     masters.kill(3);
     masters.start(3, &[1, 2, 3, 4]);
     let (status, log) = masters.ended(3);

@@ -4,6 +4,7 @@ use crate::cluster::{Masters, has_weight};
 use crate::support::{Running, tepui, until};
 use std::path::Path;
 use std::process::Command;
+use tepui_runtime::disk::SavedMasters;
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").args([from, to]).status();
@@ -23,6 +24,12 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     let (two, three) = (masters.member(2), masters.member(3));
     masters.masters(&["add", &two, &three, &masters.asked()]);
     masters.set_weight("kept");
+    // The master writes this file in the background.
+    let marks = Path::new(env!("CARGO_TARGET_TMPDIR")).join("state/marks");
+    let saved = SavedMasters::new(&marks, &masters.work_dir(1));
+    until("the list of masters is saved on the host", || {
+        (saved.read()? == masters.members(&[1, 2, 3])).then_some(())
+    });
     masters.kill(1);
     std::fs::remove_dir_all(masters.work_dir(1)).unwrap();
 

@@ -48,11 +48,10 @@ fn any_master_shows_the_cluster_and_steers_it() {
         logs.contains("first").then_some(logs)
     });
     assert!(!logs.contains("second"), "{logs}");
-    assert!(
-        cluster
-            .says(other, &["logs", "cart.1", "--stderr"])
-            .contains("second")
-    );
+    until("the task has written to standard error", || {
+        let errors = cluster.says(other, &["logs", "cart.1", "--stderr"]);
+        errors.contains("second").then_some(())
+    });
     let why = cluster.says(other, &["why", "bad"]);
     assert!(
         why.contains("Task bad.1 failed") && why.contains("tepui logs bad.1 --stderr"),

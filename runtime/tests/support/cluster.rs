@@ -55,6 +55,8 @@ impl Cluster {
         command.arg("master").arg(format!("--id={}", master + 1));
         command.arg(format!("--port={port}"));
         command.arg(format!("--masters={}", members.join(",")));
+        // A busy host must not cause an election. A killed leader is still replaced at once.
+        command.args(["--log_lease_timeout=5secs", "--log_election_timeout=6secs"]);
         let running = self.run_as(&format!("master-{}", master + 1), &mut command);
         self.running[master] = Some(running);
     }

@@ -4,7 +4,9 @@ use crate::fake::{Answer, Fake};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tepui_docker::{Container, Engine, Error, Logins, Resources, Rules, Running, Sandbox, Task};
+use tepui_docker::{
+    Container, Engine, Error, Logins, Resources, Rules, Running, Sandbox, Task, Timeouts,
+};
 use tepui_mesos::json;
 
 const VERSION: &str = "HTTP/1.1 200 OK\r\nContent-Length: 22\r\n\r\n{\"ApiVersion\": \"1.41\"}";
@@ -138,8 +140,7 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
         }
     }
     let fake = Fake::start(|line| answer(line, Answer::Bytes(LAYER)));
-    let broken = fake
-        .connect()
+    let broken = Engine::connect(&fake.socket(), "me")
         .pull(&container(), &Logins::default())
         .done()
         .await;
@@ -149,7 +150,11 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
     );
 
     let mut fake = Fake::start(|line| answer(line, Answer::Hang(LAYER)));
-    let engine = fake.connect();
+    let impatient = Timeouts {
+        pull: Duration::from_millis(300),
+        ..Timeouts::default()
+    };
+    let engine = Engine::connect_with(&fake.socket(), "me", impatient);
     let stalled = engine.pull(&container(), &Logins::default()).done().await;
     assert!(matches!(stalled, Err(Error::Timeout { .. })), "{stalled:?}");
     assert!(
@@ -160,6 +165,7 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
             .contains("/images/create")
     );
 
+    let engine = Engine::connect(&fake.socket(), "me");
     let pull = engine.pull(&container(), &Logins::default());
     let mut progress = pull.progress();
     progress
@@ -167,13 +173,9 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
         .await
         .unwrap();
     drop(pull);
-    assert!(
-        fake.given_up
-            .recv()
-            .await
-            .unwrap()
-            .contains("/images/create")
-    );
+    // Well before the pull's own time limit.
+    let given_up = tokio::time::timeout(Duration::from_secs(60), fake.given_up.recv());
+    assert!(given_up.await.unwrap().unwrap().contains("/images/create"));
 }
 
 #[tokio::test]

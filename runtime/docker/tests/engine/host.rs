@@ -20,6 +20,12 @@ pub const IMAGE: &str = "test:1";
 /// Prepares the namespaces of the engine.
 const PREPARE: &str = "ip link set lo up && mount -t tmpfs tmpfs /run || exit 1";
 
+/// Makes the script wait with the engine's start while the file `hold` exists.
+const HOLD: &str = r#"dockerd() {
+    while [ -e "$folder/hold" ] && [ ! -e "$folder/stop" ]; do sleep 0.02; done
+    [ -e "$folder/stop" ] || command dockerd "$@"
+}"#;
+
 /// The running engine.
 pub struct Host {
     pub folder: PathBuf,
@@ -43,7 +49,7 @@ fn start() -> Option<Host> {
     }
     let folder = tempfile::tempdir().unwrap().keep();
     let group = format!("tepui-docker-test-{}", std::process::id());
-    let line = format!("{PREPARE}\n{SCRIPT}");
+    let line = format!("{PREPARE}\n{HOLD}\n{SCRIPT}");
     let script = Command::new("unshare")
         .args(["--net", "--mount", "sh", "-c", &line, "sh"])
         .args([folder.as_os_str(), group.as_ref()])
@@ -90,6 +96,16 @@ impl Host {
     pub fn client(&self) -> Docker {
         let socket = self.socket();
         Docker::connect_with_unix(socket.to_str().unwrap(), 600, API_DEFAULT_VERSION).unwrap()
+    }
+
+    /// Ends the engine. It stays away until [`Host::start_again`], so no check misses its absence.
+    pub fn stop(&self) {
+        fs::write(self.folder.join("hold"), "").unwrap();
+        self.signal(Signal::TERM);
+    }
+
+    pub fn start_again(&self) {
+        fs::remove_file(self.folder.join("hold")).unwrap();
     }
 
     /// Signals the engine itself.

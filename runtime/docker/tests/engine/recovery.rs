@@ -122,9 +122,11 @@ async fn containers_survive_a_restart_of_the_engine() {
     let mut health = case.engine.health();
     health.wait_for(Result::is_ok).await.unwrap();
     until("some output", || lines(&case, "a") > 150).await;
-    case.host.signal(Signal::TERM);
+    case.host.stop();
     health.wait_for(Result::is_err).await.unwrap();
-    assert!(!case.engine.is_healthy());
+    let is_healthy = case.engine.is_healthy();
+    case.host.start_again();
+    assert!(!is_healthy);
     health.wait_for(Result::is_ok).await.unwrap();
     fs::write(case.path("a", "end"), "").unwrap();
     assert_eq!(running.wait().await.status, Some(5));
@@ -203,8 +205,9 @@ async fn a_start_is_repeated_only_if_the_same_engine_has_not_begun_it() {
         if is_restarted {
             let mut health = case.engine.health();
             health.wait_for(Result::is_ok).await.unwrap();
-            case.host.signal(Signal::TERM);
+            case.host.stop();
             health.wait_for(Result::is_err).await.unwrap();
+            case.host.start_again();
             health.wait_for(Result::is_ok).await.unwrap();
         }
         let container = case.container("a", "true", json!({}), json!({}));

@@ -11,6 +11,10 @@ type Change = fn(Reply) -> Reply;
 
 const LAYER: usize = 3 << 20;
 
+/// The failures that a time limit causes.
+const STALLED: &str = "stalled";
+const NO_ANSWER: &str = "no answer within";
+
 /// An image `a:1` with one layer of 3 MiB, and the layer's digest.
 fn files() -> (Files, String) {
     let mut files = Files::default();
@@ -21,15 +25,20 @@ fn files() -> (Files, String) {
     (files, layer)
 }
 
-/// Pulls from a registry that answers by `change` where it returns something.
+/// Pulls from a registry that answers by `change` where it returns something. Only the time limit
+/// that leads to the `expected` failure is short: a busy machine would exceed the other one.
 async fn pull_changed(
     files: Files,
+    expected: &str,
     mut change: impl FnMut(&Request, Reply) -> Option<Reply> + Send + 'static,
 ) -> Option<Result<Vec<Request>, String>> {
     let folder = tempfile::tempdir().unwrap();
     let mut options = options(folder.path());
-    options.timeouts.stall = Duration::from_millis(300);
-    options.timeouts.response = Duration::from_millis(600);
+    match expected {
+        STALLED => options.timeouts.stall = Duration::from_millis(300),
+        NO_ANSWER => options.timeouts.response = Duration::from_millis(600),
+        _ => {}
+    }
     let images = open(options)?;
     let server = Server::start(move |request| {
         let reply = files.reply(request);
@@ -54,9 +63,10 @@ async fn pull_changed(
 /// The error of a pull that must fail.
 async fn failure(
     files: Files,
+    expected: &str,
     change: impl FnMut(&Request, Reply) -> Option<Reply> + Send + 'static,
 ) -> Option<String> {
-    let result = pull_changed(files, change).await?;
+    let result = pull_changed(files, expected, change).await?;
     Some(result.expect_err("the image was accepted"))
 }
 
@@ -65,7 +75,7 @@ async fn interrupted_downloads_are_continued() {
     let (files, layer) = files();
     let ends = [End::Close, End::Stall];
     let mut count = 0;
-    let result = pull_changed(files, move |request, reply| {
+    let result = pull_changed(files, STALLED, move |request, reply| {
         let part = request.path.ends_with(&layer) && count < 2;
         count += usize::from(part);
         part.then(|| reply.cut(1 << 20, ends[count - 1]))
@@ -89,7 +99,7 @@ async fn a_registry_without_ranges_sends_everything_again() {
     let (files, layer) = files();
     let bytes = files.blobs[&layer].clone();
     let mut first = true;
-    let result = pull_changed(files, move |request, _| {
+    let result = pull_changed(files, "end of file", move |request, _| {
         if !request.path.ends_with(&layer) {
             return None;
         }
@@ -111,14 +121,14 @@ async fn false_blobs_are_refused() {
         (|reply| reply.replace(700, b"?"), "the digest"),
         (|_| Reply::ok("x").then(End::Endless), "the digest"),
         (|reply| reply.cut(1000, End::Close), "end of file"),
-        (|reply| reply.cut(1000, End::Stall), "stalled"),
+        (|reply| reply.cut(1000, End::Stall), STALLED),
         (|_| Reply::status(404), "does not exist"),
     ];
     for (change, reason) in changes {
         let layer = layer.clone();
         let own =
             move |request: &Request, reply| request.path.ends_with(&layer).then(|| change(reply));
-        let Some(error) = failure(files.clone(), own).await else {
+        let Some(error) = failure(files.clone(), reason, own).await else {
             return;
         };
         assert!(error.contains(reason), "{reason}: {error}");
@@ -139,8 +149,8 @@ async fn false_manifests_are_refused() {
         ),
         (|_| Reply::ok("{}"), "neither an image"),
         (|_| Reply::status(500), "status 500"),
-        (|reply| reply.cut(5, End::Stall), "stalled"),
-        (|reply| reply.then(End::Silent), "no answer within"),
+        (|reply| reply.cut(5, End::Stall), STALLED),
+        (|reply| reply.then(End::Silent), NO_ANSWER),
         (|_| redirect("/v2/a/manifests/1"), "in a circle"),
         (|_| redirect("http://example.com/"), "not encrypted"),
         (|_| redirect(""), "no http address"),
@@ -154,7 +164,7 @@ async fn false_manifests_are_refused() {
         let own = move |request: &Request, reply: Reply| {
             request.path.contains("/manifests/").then(|| change(reply))
         };
-        let Some(error) = failure(good.clone(), own).await else {
+        let Some(error) = failure(good.clone(), reason, own).await else {
             return;
         };
         assert!(error.contains(reason), "{reason}: {error}");

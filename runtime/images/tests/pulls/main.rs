@@ -8,19 +8,18 @@ mod real;
 mod server;
 mod shared;
 
+use std::fs::File;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tepui_faults::registry as installed;
 use tepui_images::{Error, Image, Images, Options, PullOptions, Timeouts};
 
-/// Short limits: the tests wait for them.
+/// Short pauses. A test that waits for a time limit shortens that one.
 fn options(folder: &Path) -> Options {
     let mut options = Options::new(folder.join("store"));
     options.free_min = 0;
     options.timeouts = Timeouts {
         connect: Duration::from_secs(5),
-        response: Duration::from_secs(2),
-        stall: Duration::from_secs(2),
         retry: Duration::from_millis(5),
         ..Timeouts::default()
     };
@@ -32,6 +31,15 @@ fn open(options: Options) -> Option<Images> {
     if !rustix::process::geteuid().is_root() {
         println!("skipped: images need root");
         return None;
+    }
+    // A process that another test is starting has a copy of a former store's lock for a moment.
+    if let Ok(lock) = File::open(options.folder.join("lock")) {
+        let start = Instant::now();
+        while lock.try_lock().is_err() {
+            assert!(start.elapsed() < Duration::from_secs(60), "still locked");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        lock.unlock().unwrap();
     }
     Some(Images::open(options).unwrap())
 }

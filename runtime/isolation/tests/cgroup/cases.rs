@@ -402,9 +402,13 @@ fn creating_and_entering_is_fast() {
             let files = files.iter().filter(|file| file.ends_with("tasks"));
             let began = Instant::now();
             files.for_each(|file| std::fs::write(file, "0").unwrap());
-            began.elapsed()
+            let time = began.elapsed();
+            (time, std::fs::canonicalize("/proc/thread-self").unwrap())
         });
-        times[1].push(entered.join().unwrap());
+        let (time, task) = entered.join().unwrap();
+        times[1].push(time);
+        // A thread can be joined before it has left its groups.
+        wait_until("the thread's end", || !task.exists());
         let began = Instant::now();
         let _ = group.statistics(&limits);
         times[2].push(began.elapsed());

@@ -213,7 +213,12 @@ fn failures_are_explained_and_leave_nothing() {
         (&["absent"], "the plug-in 'absent' is not in"),
         (&["hangs"], "did not end within 1.5 s and was killed"),
     ] {
-        let error = impatient.attach("x", &joins(requested)).unwrap_err();
+        // On a busy host, the real plug-ins may also exceed the short limit.
+        let agent = match requested {
+            ["hangs"] => &impatient,
+            _ => &bed.networks,
+        };
+        let error = agent.attach("x", &joins(requested)).unwrap_err();
         println!("{error}");
         assert!(error.contains(expected), "{error}");
         // The failing plug-ins also fail to detach. Once they are gone, the sweep succeeds.
@@ -283,9 +288,10 @@ fn nothing_is_left_if_the_agent_dies_while_a_plugin_runs() {
 fn a_plugin_that_hangs_while_it_detaches_is_killed_by_the_next_agent() {
     let bed = Bed::new();
     let at = |name: &str| bed.folder.path().join(name);
-    // The first call to detach hangs, and keeps a pipe open.
+    // The first call to detach hangs, and keeps a pipe open. Its shell stays: during an `exec`, a
+    // process has no environment to be found by.
     let script = format!(
-        "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && exec sleep 1000 >pipe\n\
+        "cd {}; test $CNI_COMMAND = DEL && mkdir hangs && {{ sleep 1000 >pipe; exit; }}\n\
          exec /usr/lib/cni/firewall",
         bed.folder.path().display()
     );
