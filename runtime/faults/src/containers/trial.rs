@@ -130,7 +130,9 @@ impl Trial {
             "TASK_KILLED" => self.suffered(Event::Killed(Victim::Task)) || in_bad_group,
             // The agent may never have received the task, or have ended it with itself.
             "TASK_LOST" | "TASK_DROPPED" | "TASK_GONE" => {
-                let is_refused = message.starts_with("Task launched with invalid offers");
+                // The second message means that the master had not noticed the kill yet.
+                let is_refused = message.starts_with("Task launched with invalid offers")
+                    || message == "the agent does not know the task";
                 let is_stale = self.suffered(Event::OfferMayBeStale) && is_refused && begun == 0;
                 without_agent || is_stale || unseen && (begun == 0 || !self.checkpoint)
             }
