@@ -52,6 +52,19 @@ fn cluster(folder: &Path) -> Cluster {
     cluster
 }
 
+/// Prints the logs of a cluster if the test fails, without the lines about single tasks.
+struct Logs<'a>(&'a Cluster);
+
+impl Drop for Logs<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            let logs = self.0.logs();
+            let lines = logs.lines().filter(|line| !line.contains(" task task-"));
+            lines.for_each(|line| println!("{line}"));
+        }
+    }
+}
+
 fn info(role: &str) -> Value {
     json!({ "user": "root", "name": role, "roles": [role], "capabilities": [
         { "type": "MULTI_ROLE" }, { "type": "PARTITION_AWARE" }
@@ -138,6 +151,7 @@ fn tasks(offer: &Value) -> Vec<Value> {
 fn no_client_can_depose_the_leader() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = cluster(folder.path());
+    let _logs = Logs(&cluster);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (leader, _) = runtime.block_on(cluster.wait_for_leader(PATIENCE)).unwrap();
     let agents = cluster.wait_for_agents(leader, PATIENCE);

@@ -401,7 +401,7 @@ async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
     let clock = Clock::start();
     let mut signals = Signals::listen(&flags.parent)?;
     let _lock = WorkDirLock::take(&flags.work_dir)?;
-    let listener = listen(flags.listen.ip, flags.port).await;
+    let listener = listen(flags.listen.ip, flags.port);
     let listener = listener.map_err(Failure::run)?;
     let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
     let given = flags.isolation.runtime_dir.as_deref();

@@ -310,7 +310,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
     let mut signals = Signals::listen(&flags.parent)?;
     let _lock = WorkDirLock::take(&flags.work_dir)?;
     owner::check(&flags.work_dir, flags.id)?;
-    let listener = listen_on(&serving, flags).await?;
+    let listener = listen_on(&serving, flags)?;
     let progress = Arc::new(Notify::new());
     let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
     let (disk, saved_masters) = flags.open_disk(&rng, &progress)?;
@@ -375,10 +375,9 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
 
 /// Starts to listen. This is done on the runtime `serving`, because all accepted connections belong
 /// to the runtime of their listener.
-async fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
-    let listening = serving.spawn(listen(flags.listen.ip, flags.port)).await;
-    let listener = listening.map_err(|error| Failure::run(error.to_string()))?;
-    listener.map_err(Failure::run)
+fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
+    let _entered = serving.enter();
+    listen(flags.listen.ip, flags.port).map_err(Failure::run)
 }
 
 /// Everything that the master serves over HTTP.

@@ -173,7 +173,7 @@ async fn start(me: MasterId, members: &[MasterInfo], folder: &Path) -> Result<Re
         }
     });
     let port = port_of(members, me);
-    let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), port).await?;
+    let listener = listen(IpAddr::V4(Ipv4Addr::LOCALHOST), port)?;
     let receiver = node.clone();
     tokio::spawn(accept(listener, FrameRoom::default(), move |incoming| {
         let node = receiver.clone();

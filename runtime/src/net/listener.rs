@@ -25,13 +25,14 @@ pub enum Incoming {
     Http(TcpStream),
 }
 
-/// Listens on `ip:port`.
+/// Listens on `ip:port`, for the current runtime. After a failover all agents connect at once.
 ///
 /// # Errors
 /// Says which port is taken and what to do.
-pub async fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, String> {
+pub fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, String> {
     let address = SocketAddr::new(ip, port);
-    TcpListener::bind(address).await.map_err(|error| {
+    let listener = for_many_clients(address).and_then(TcpListener::from_std);
+    listener.map_err(|error| {
         let remedy = match error.kind() {
             io::ErrorKind::AddrInUse => {
                 "another process listens there; choose another port with --port"
