@@ -16,8 +16,13 @@ use tepui_faults::cluster::{Cluster, Plan};
 /// Schedulers that launch at the same time, each on resources that are reserved for its role.
 const SCHEDULERS: usize = 4;
 
-/// How many tasks each scheduler launches in one call.
-const TASKS: usize = 10_000;
+/// How many tasks each scheduler launches in one call. A master sends no heartbeat while it handles
+/// a call, and without optimisation 10,000 tasks take it half of its lease on a free core.
+const TASKS: usize = if cfg!(debug_assertions) {
+    2_000
+} else {
+    10_000
+};
 
 /// Clients that send long requests at the same time, and how many requests each sends.
 const LONG_CLIENTS: usize = 4;
