@@ -276,9 +276,7 @@ impl Flags {
         let config = self.config();
         let seccomp_folder = self.containers.seccomp_config_dir.clone();
         let isolation = self.isolation.isolation(seccomp_folder, &run_dir);
-        let (roots, missing) = self
-            .containers
-            .roots(&isolation, work_dir, self.disk.kept_images());
+        let (roots, missing) = self.containers.roots(&isolation, work_dir, &self.disk);
         let docker = self.containers.docker(work_dir);
         let fetcher = Fetcher::open(self.fetcher.options(work_dir)).map_err(|error| {
             Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))

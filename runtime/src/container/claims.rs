@@ -250,11 +250,28 @@ fn check_value(missing: &Missing, path: &str, value: Read<'_>) -> Result<(), Str
     let why = match (treatment(path), value) {
         (Some(Treatment::Served(refuses)), value) => refuses(missing, value),
         (Some(Treatment::Ignored), _) => None,
+        (Some(Treatment::Missing(NO_SECRET)), Read::Message(reference)) => {
+            Some(format!("{NO_SECRET}: '{}'", secret_name(reference)))
+        }
         (Some(Treatment::Missing(why)), _) => Some(why.to_owned()),
         (None, Read::Message(message)) => return check_within(missing, path, message),
         (None, _) => Some(String::from("this agent does not support it")),
     };
     why.map_or(Ok(()), |why| Err(format!("{path}: {why}")))
+}
+
+/// The name and the key in a reference to a secret, as a path.
+fn secret_name(reference: &dyn Reflect) -> String {
+    let mut parts = Vec::new();
+    let fields = reference.fields().iter();
+    for field in fields.filter_map(|info| reference.field(info.number)) {
+        field.each(&mut |_, value| {
+            if let Read::Str(part) = value {
+                parts.push(part.to_owned());
+            }
+        });
+    }
+    parts.join("/")
 }
 
 #[cfg(test)]
@@ -396,7 +413,7 @@ mod tests {
                 .unwrap_or_default()
         };
         assert_eq!(refused(r#"{"type":"VALUE","value":{"data":"YQ=="}}"#), "");
-        let why = refused(r#"{"type":"REFERENCE","reference":{"name":"a"}}"#);
-        assert!(why.contains("--secrets_dir"), "{why}");
+        let why = refused(r#"{"type":"REFERENCE","reference":{"name":"/a/b","key":"c"}}"#);
+        assert!(why.ends_with("--secrets_dir: '/a/b/c'"), "{why}");
     }
 }

@@ -293,11 +293,14 @@ pub mod encrypted {
 }
 
 /// Reads `folder/name` or, if there is a key, `folder/name/key`. `None` if there is no such file.
+/// Both may have several parts, and the name may begin with `/`, as names in Mesos do.
 fn read(folder: &Path, reference: &Reference) -> Option<Vec<u8>> {
-    let parts = reference.name.iter().chain(&reference.key);
+    let name = reference.name.as_deref()?;
+    let name = name.strip_prefix('/').unwrap_or(name);
+    let texts = [name].into_iter().chain(reference.key.as_deref());
     let mut path = folder.to_owned();
-    for part in parts {
-        if part.is_empty() || part.contains('/') || part.starts_with('.') {
+    for part in texts.flat_map(|text| text.split('/')) {
+        if part.is_empty() || part.starts_with('.') {
             return None;
         }
         path.push(part);
@@ -342,14 +345,30 @@ mod tests {
             };
             read(&folder, &reference)
         };
-        assert_eq!(find("db", Some("password")).as_deref(), Some(&b"p"[..]));
+        for (name, key) in [
+            ("db", Some("password")),
+            ("/db", Some("password")),
+            ("db/password", None),
+            ("/db/password", None),
+        ] {
+            assert_eq!(
+                find(name, key).as_deref(),
+                Some(&b"p"[..]),
+                "{name} {key:?}"
+            );
+        }
+        let outside = around.path().join("outside");
+        let outside = outside.to_str().unwrap();
         for (name, key) in [
             ("db", None),
             ("none", None),
             ("../outside", None),
             ("..", Some("outside")),
             ("", Some("db")),
-            ("db/password", None),
+            ("db/../../outside", None),
+            ("db", Some("../../outside")),
+            (outside, None),
+            ("db", Some(outside)),
         ] {
             assert_eq!(find(name, key), None, "{name} {key:?}");
         }

@@ -1,5 +1,5 @@
 //! Persistent volumes: folders that outlive the tasks that use them, laid out as Mesos lays them
-//! out.
+//! out. A `MOUNT` disk is laid out as a `PATH` disk is, while Mesos uses its root as the volume.
 
 use super::disk::trash::{Trash, delete_all};
 use super::folder::open_around;
@@ -17,7 +17,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, Path, PathBuf};
 use std::slice;
 use std::thread;
-use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources};
+use tepui_core::resources::{Disk, DiskSourceKind, Resource, Resources, Volume};
 
 /// The folder with the volumes of a disk.
 const VOLUMES: &str = "volumes/roles";
@@ -25,18 +25,18 @@ const VOLUMES: &str = "volumes/roles";
 /// The folder for volumes that are being deleted.
 const DOOMED: &str = "volumes/doomed";
 
-/// The folder of the disk that a resource is on; `None` if it is a device of its own, which the
-/// agent's flags cannot offer. `root` is the agent's work directory.
+/// The folder of the disk that a resource is on; `None` if the disk has none, as a block
+/// device. `root` is the agent's work directory.
 fn disk_root(root: &Path, disk: Option<&Disk>) -> Option<PathBuf> {
     let Some(source) = disk.and_then(|disk| disk.source.as_ref()) else {
         return Some(root.to_owned());
     };
     let path = source.root.as_deref().map(PathBuf::from);
-    path.filter(|_| source.kind == DiskSourceKind::Path)
+    path.filter(|_| matches!(source.kind, DiskSourceKind::Path | DiskSourceKind::Mount))
 }
 
-/// The folder with a volume's data; `None` if `item` is no volume, or if it is on a device of its
-/// own.
+/// The folder with a volume's data; `None` if `item` is no volume, or if its disk has no
+/// folder.
 pub(super) fn folder_of(root: &Path, item: &Resource) -> Option<PathBuf> {
     let volume = item.kind.volume()?;
     let role = item.kind.reserved_role()?;
@@ -46,6 +46,17 @@ pub(super) fn folder_of(root: &Path, item: &Resource) -> Option<PathBuf> {
     path.push(role.as_str().replace('/', " "));
     path.push(&*volume.id);
     Some(path)
+}
+
+/// As [`folder_of`], for a volume that a task needs: it must not run without it.
+fn required_folder(root: &Path, item: &Resource, volume: &Volume) -> Result<PathBuf, String> {
+    folder_of(root, item).ok_or_else(|| {
+        format!(
+            "volume '{}': this agent serves volumes only on its own disk, and on disks of the \
+             types PATH and MOUNT that have a root",
+            volume.id
+        )
+    })
 }
 
 /// The folders with volumes on disks other than that of the agent's work directory. `resources` are
@@ -146,28 +157,31 @@ pub struct Found<'a> {
 /// The volumes among `resources`. Those that are used for the first time are created.
 ///
 /// # Errors
-/// When the disk refuses.
+/// When the disk of a volume has no folder, or refuses.
 pub fn find<'a>(
     root: &Path,
     resources: &'a Resources,
     user: &User,
 ) -> Result<Vec<Found<'a>>, String> {
-    let volumes = resources.iter().filter_map(|item| {
-        let volume = item.kind.volume()?;
-        Some(Found {
-            folder: folder_of(root, item)?,
+    let volumes = resources
+        .iter()
+        .filter_map(|item| Some((item, item.kind.volume()?)));
+    let made = volumes.map(|(item, volume)| {
+        let folder = required_folder(root, item, volume)?;
+        make(&folder, user)?;
+        Ok(Found {
+            folder,
             path: &volume.container_path,
             read_only: volume.read_only,
         })
     });
-    let made = volumes.map(|volume| make(&volume.folder, user).map(|()| volume));
     made.collect()
 }
 
 /// Links the volumes among `resources` into a new sandbox, each at its own path.
 ///
 /// # Errors
-/// When the path of a volume leads out of the sandbox, or the disk refuses.
+/// When the path of a volume leads out of the sandbox, or its disk has no folder or refuses.
 pub fn link(root: &Path, sandbox: &Path, resources: &Resources, user: &User) -> Result<(), String> {
     add(root, sandbox, resources, slice::from_ref(resources), user)
 }
@@ -186,9 +200,10 @@ pub fn add(
     user: &User,
 ) -> Result<(), String> {
     for item in resources {
-        let Some((folder, volume)) = folder_of(root, item).zip(item.kind.volume()) else {
+        let Some(volume) = item.kind.volume() else {
             continue;
         };
+        let folder = required_folder(root, item, volume)?;
         let path = &volume.container_path;
         let is_needed = |target: &Path| {
             let mut all = needed.iter().flatten();
@@ -265,9 +280,13 @@ mod tests {
     use super::*;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
     use std::time::Duration;
-    use tepui_core::resources::{Reservation, Role, Volume};
+    use tepui_core::resources::{DiskSource, Reservation, Role};
 
     fn volume(id: &str, path: &str) -> Resources {
+        volume_on(None, id, path)
+    }
+
+    fn volume_on(source: Option<&DiskSource>, id: &str, path: &str) -> Resources {
         let space: Resources = "disk:10".parse().unwrap();
         Resources::new(space.iter().map(|item| {
             let mut item = item.clone();
@@ -276,11 +295,39 @@ mod tests {
             let volume = Some(Volume::new(id, path));
             item.kind.disk = Some(Disk {
                 volume,
-                source: None,
+                source: source.cloned(),
             });
             item
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn a_volume_on_another_disk_is_served_or_refused() {
+        use DiskSourceKind::{Block, Mount, Raw};
+        for (kind, is_served) in [(Mount, true), (Block, false), (Raw, false)] {
+            let [root, disk] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let (root, user) = (root.path(), User::default());
+            let source = DiskSource {
+                kind,
+                root: disk.path().to_str().filter(|_| is_served).map(Into::into),
+                id: None,
+            };
+            let volume = volume_on(Some(&source), "v", "data");
+            let linked = link(root, root, &volume, &user);
+            let found = find(root, &volume, &user);
+            if !is_served {
+                assert!(linked.unwrap_err().contains("PATH and MOUNT"));
+                assert!(found.unwrap_err().starts_with("volume 'v': "));
+                continue;
+            }
+            let folder = disk.path().join("volumes/roles/web a/v");
+            assert_eq!((linked, &found.unwrap()[0].folder), (Ok(()), &folder));
+            fs::write(root.join("data/file"), "").unwrap();
+            assert!(folder.join("file").exists());
+            wipe(root, &volume).unwrap();
+            assert!(!folder.exists());
+        }
     }
 
     #[test]

@@ -192,12 +192,12 @@ pub fn until_executor_ends(agent: &Running, id: &str) {
 }
 
 /// A small disk of its own; `None` if this process may not mount one.
-struct SmallDisk {
-    folder: tempfile::TempDir,
+pub struct SmallDisk {
+    pub folder: tempfile::TempDir,
 }
 
 impl SmallDisk {
-    fn mount() -> Option<SmallDisk> {
+    pub fn mount() -> Option<SmallDisk> {
         let folder = tempfile::tempdir().unwrap();
         let mut mount = Command::new("mount");
         mount
@@ -259,6 +259,10 @@ fn a_full_agent_is_not_offered_until_it_has_space_again() {
     let ballast = disk.folder.path().join("ballast");
     fs::write(&ballast, vec![1; 50_000_000]).unwrap();
     until_active(&host, false);
+    until("operators see that the disk is full", || {
+        let full = http_json(&host.pair.master, "/tepui/v1/agents?q=state:disk-full")?;
+        (full["items"][0]["state"] == "disk_full").then_some(())
+    });
     fs::remove_file(&ballast).unwrap();
     until_active(&host, true);
     assert_eq!(agent.log_text().matches("takes no new tasks").count(), 1);

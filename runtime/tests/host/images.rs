@@ -1,5 +1,6 @@
 //! Containers with the root file system of an image, from a registry on loopback.
 
+use super::disk::SmallDisk;
 use super::installed::{Builder, Registry, available};
 use super::support::framework::{amount, task};
 use super::support::until;
@@ -161,6 +162,23 @@ fn an_image_that_is_not_there_fails_its_task() {
         failed["message"].as_str().unwrap().contains("no/such"),
         "{failed}"
     );
+}
+
+#[test]
+fn pulls_leave_as_much_space_free_as_the_flag_demands() {
+    let Some(disk) = is_possible().then(SmallDisk::mount).flatten() else {
+        return;
+    };
+    let registry = Registry::start();
+    let store = format!("--docker_store_dir={}/images", disk.folder.path().display());
+    let host = Host::start(&[&store, "--min_free_disk_bytes=70000000"]);
+    let mut framework = host.framework(false);
+    let mut task = task("t", "true", &little());
+    task["container"] = container(&image(&registry));
+    framework.launch(&[task]);
+    let failed = framework.until("t", "TASK_FAILED");
+    let why = failed["message"].as_str().unwrap();
+    assert!(why.contains(" 70000000 of them reserved"), "{why}");
 }
 
 #[test]

@@ -19,9 +19,7 @@ fn disk(mib: f64, volume: Option<&str>) -> Value {
     disk
 }
 
-#[test]
-fn each_task_of_a_group_has_its_own_volume_at_the_same_path() {
-    let host = Host::start(&[]);
+fn subscribe(host: &Host) -> Framework {
     let capabilities = ["PARTITION_AWARE", "MULTI_ROLE", "RESERVATION_REFINEMENT"];
     let info = json!({
         "user": "root",
@@ -29,7 +27,51 @@ fn each_task_of_a_group_has_its_own_volume_at_the_same_path() {
         "roles": [ROLE],
         "capabilities": capabilities.map(|name| json!({ "type": name })),
     });
-    let mut framework = Framework::subscribe(&host.pair.master, &info);
+    Framework::subscribe(&host.pair.master, &info)
+}
+
+/// Launches a task on the next offer with a volume. Earlier offers are declined.
+fn launch_on_volume(framework: &mut Framework, mut task: Value) {
+    loop {
+        let offer = framework.offer();
+        if offer["resources"].to_string().contains("persistence") {
+            task["agent_id"] = offer["agent_id"].clone();
+            let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": [task] } });
+            return framework.accept(&offer, &json!([launch]));
+        }
+        framework.accept(&offer, &json!([]));
+    }
+}
+
+#[test]
+fn a_task_is_not_ended_for_what_its_volume_contained_before() {
+    let host = Host::start(&["--container_disk_watch_interval=600ms"]);
+    let mut framework = subscribe(&host);
+    let offer = framework.offer();
+    let volume = disk(1.0, Some("v"));
+    let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk(1.0, None)] } });
+    let create = json!({ "type": "CREATE", "create": { "volumes": [volume] } });
+    framework.accept(&offer, &json!([reserve, create]));
+    let mut resources = little();
+    resources.extend([volume, amount("disk", 1.0)]);
+    let line = "head -c 3000000 /dev/urandom > data/file; sleep 1000";
+    launch_on_volume(&mut framework, task("first", line, &resources));
+    let failed = framework.until("first", "TASK_FAILED");
+    assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK");
+    std::fs::remove_file(host.path(&format!("agent/volumes/roles/{ROLE}/v/file"))).unwrap();
+
+    // This task ends only for its sandbox, which is measured after it has started.
+    let line = "head -c 3000000 /dev/urandom > file; sleep 1000";
+    launch_on_volume(&mut framework, task("second", line, &resources));
+    let failed = framework.until("second", "TASK_FAILED");
+    let why = failed["message"].as_str().unwrap();
+    assert!(why.ends_with("exceeds quota (1MB)"), "{why}");
+}
+
+#[test]
+fn each_task_of_a_group_has_its_own_volume_at_the_same_path() {
+    let host = Host::start(&[]);
+    let mut framework = subscribe(&host);
     let volumes = [disk(16.0, Some("one")), disk(16.0, Some("two"))];
     let offer = framework.offer();
     let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk(32.0, None)] } });

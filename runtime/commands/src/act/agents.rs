@@ -182,7 +182,7 @@ fn report(
     has_begun: bool,
 ) -> Result<(), Failure> {
     let host = short(&now.hostname);
-    if now.state == AgentState::InUse && has_begun {
+    if matches!(now.state, AgentState::InUse | AgentState::DiskFull) && has_begun {
         let text = format!("{host} is in use again: its drain was ended");
         return Err(Failure::new(code::FAILED, text));
     }

@@ -169,7 +169,7 @@ pub fn write_json(session: &mut Session<'_, '_>, body: &[u8]) -> Result<(), Fail
 pub fn agent_state(state: AgentState) -> Cell {
     let tone = match state {
         AgentState::InUse => Tone::Plain,
-        AgentState::Draining | AgentState::Disconnected => Tone::Warning,
+        AgentState::DiskFull | AgentState::Draining | AgentState::Disconnected => Tone::Warning,
         AgentState::Missing | AgentState::Unreachable => Tone::Unseen,
         _ => Tone::Quiet,
     };

@@ -89,7 +89,7 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "disk",
         severity: Severity::Warning,
-        meaning: "A master's disk is slow or almost full.",
+        meaning: "A master's disk is slow or almost full, or an agent's disk is full.",
         find: disk,
     },
 ];
@@ -333,6 +333,17 @@ fn updates_unacknowledged(cluster: &Cluster, now: Moment, found: &mut Finder) {
 }
 
 fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
+    let full = cluster.count_agents(|state| state == AgentState::DiskFull) as usize;
+    if full > 0 {
+        let text = format!("{} without disk space for new tasks", some(full, "agent"));
+        let page = path(link::list("agents", "state:disk-full"));
+        found.add(
+            full,
+            None,
+            text,
+            (page, &["agents", "--state", "disk-full"]),
+        );
+    }
     for master in &cluster.masters {
         let at = || (path(link::to(&["masters"])), &["masters"] as &[&str]);
         if let Some(millis) = master.fsync_p99_ms.filter(|millis| *millis > FSYNC_MAX_MS) {

@@ -100,3 +100,16 @@ fn draining_the_last_agent_is_a_fault() {
     }
     assert!(holds(&cluster));
 }
+
+#[test]
+fn an_agent_with_a_full_disk_is_a_fault() {
+    let mut cluster = sample::cluster(Size::Well);
+    cluster.set_roles([]);
+    let mut agent = cluster.agents().values().next().cloned().unwrap();
+    agent.state = AgentState::DiskFull;
+    cluster.put_agent(agent);
+    assert_eq!(
+        texts(&cluster),
+        ["1 agent without disk space for new tasks"]
+    );
+}

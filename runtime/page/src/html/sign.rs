@@ -69,7 +69,7 @@ impl AgentState {
     pub const fn family(self) -> Family {
         match self {
             AgentState::InUse => Family::Running,
-            AgentState::Draining => Family::Ending,
+            AgentState::DiskFull | AgentState::Draining => Family::Ending,
             AgentState::Drained | AgentState::Deactivated | AgentState::Down => Family::Over,
             _ => Family::Unseen,
         }
@@ -106,6 +106,7 @@ impl Signed for AgentState {
     fn sign(&self) -> Sign {
         let shape = match self {
             AgentState::InUse => "disc",
+            AgentState::DiskFull => "mark",
             AgentState::Draining => "half-disc",
             AgentState::Drained => "tick",
             AgentState::Deactivated => "barred-ring",

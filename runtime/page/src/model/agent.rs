@@ -13,6 +13,8 @@ pub type Measured = BTreeMap<(Arc<str>, Arc<str>), Amounts>;
 pub enum AgentState {
     /// Registered and connected.
     InUse,
+    /// The disk of its work directory is nearly full, so it receives no new tasks.
+    DiskFull,
     /// An operator drains it; tasks still run there.
     Draining,
     /// Drained: nothing runs there, and it receives no tasks.
@@ -31,8 +33,9 @@ pub enum AgentState {
 }
 
 impl AgentState {
-    pub const ALL: [AgentState; 9] = [
+    pub const ALL: [AgentState; 10] = [
         AgentState::InUse,
+        AgentState::DiskFull,
         AgentState::Draining,
         AgentState::Drained,
         AgentState::Deactivated,
@@ -48,6 +51,7 @@ impl AgentState {
     pub const fn word(self) -> &'static str {
         match self {
             AgentState::InUse => "In use",
+            AgentState::DiskFull => "Disk full",
             AgentState::Draining => "Draining",
             AgentState::Drained => "Drained",
             AgentState::Deactivated => "Deactivated",
@@ -64,6 +68,7 @@ impl AgentState {
     pub const fn names(self) -> &'static [&'static str] {
         match self {
             AgentState::InUse => &["in-use", "up"],
+            AgentState::DiskFull => &["disk-full", "up", "aside"],
             AgentState::Draining => &["draining", "up", "aside"],
             AgentState::Drained => &["drained", "up", "aside"],
             AgentState::Deactivated => &["deactivated", "up", "aside"],

@@ -75,7 +75,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         )
     };
     let mut buttons = match view.row.state {
-        AgentState::InUse => vec![
+        AgentState::InUse | AgentState::DiskFull => vec![
             button("Drain…", Verb::DrainAgents, "drain"),
             button("Deactivate…", Verb::DeactivateAgents, "deactivate"),
         ],

@@ -1,5 +1,6 @@
 //! Flags about what containers may ask for: images, networks, folders of the host.
 
+use super::disk_flags::DiskFlags;
 use crate::container::claims::Missing;
 use crate::container::docker::Docker;
 use crate::container::host_paths::HostPath;
@@ -14,7 +15,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tepui_docker::Logins;
-use tepui_images::{Options, Reference};
+use tepui_images::Options;
 use tepui_isolation::launch::Part;
 use tepui_isolation::network::{Networks, Settings};
 
@@ -128,7 +129,7 @@ impl ContainerFlags {
         &self,
         isolation: &Isolation,
         work_dir: &WorkDir,
-        kept: Vec<Reference>,
+        disk: &DiskFlags,
     ) -> (Roots, Missing) {
         let needed = [Part::Mounts, Part::Overlay, Part::IdMaps];
         let is_possible = needed
@@ -140,10 +141,11 @@ impl ContainerFlags {
             Options {
                 docker_config: self.docker_config.clone(),
                 plain_http: self.insecure_registries.clone(),
+                free_min: disk.policy().margin_on(work_dir.root()),
                 ..Options::new(folder)
             }
         });
-        let roots = Roots::open(options, work_dir, kept);
+        let roots = Roots::open(options, work_dir, disk.kept_images());
         let images = roots.images().err();
         (roots, isolation.abilities(images))
     }

@@ -40,8 +40,8 @@ pub(crate) struct DiskFlags {
     )]
     pub(super) disk_watch_interval: Duration,
     /// With less free space than this on the disk of --work_dir, the agent offers no resources and
-    /// rejects tasks: a number of bytes, or for example 2GB; 0 switches it off [default: one
-    /// percent of the disk, at most 256 MiB].
+    /// rejects tasks. Pulls of images leave as much free. A number of bytes, or for example 2GB; 0
+    /// switches it off [default: one percent of the disk, at most 256 MiB].
     #[arg(
         long = "min_free_disk_bytes",
         env = "TEPUI_MIN_FREE_DISK_BYTES",

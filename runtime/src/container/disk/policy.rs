@@ -45,6 +45,13 @@ impl Policy {
             .mul_f64((1.0 - self.headroom - used).clamp(0.0, 1.0))
     }
 
+    /// How many bytes must stay free on the disk with this folder.
+    #[must_use]
+    pub fn margin_on(&self, folder: &Path) -> u64 {
+        let unmeasured = self.margin_bytes.unwrap_or(MARGIN_BYTES_MAX);
+        Space::measure(folder).map_or(unmeasured, |space| self.margin(&space))
+    }
+
     pub(super) fn margin(&self, space: &Space) -> u64 {
         let share = (space.total_bytes / MARGIN_PART).min(MARGIN_BYTES_MAX);
         self.margin_bytes.unwrap_or(share)

@@ -4,6 +4,8 @@ use super::usage::UNCOUNTED;
 use crate::container::end::limitation;
 use crate::container::launch::Containers;
 use crate::driver::Handle;
+use std::collections::BTreeSet;
+use std::mem;
 use std::time::Duration;
 use tepui_core::agent::{AgentNode, Input};
 use tepui_core::model::{Reason, Termination};
@@ -12,13 +14,30 @@ use tepui_mesos::v1::DiskStatistics;
 /// Checks all containers from time to time, until the node ends. They are measured every
 /// `interval`.
 pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
+    // The containers with a volume that seemed too large, and is measured again.
+    let mut suspects = BTreeSet::new();
     loop {
         // The results come from the background: look for them more often.
         tokio::time::sleep(interval / 3).await;
         let measuring = containers.clone();
         let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
+        let former = mem::take(&mut suspects);
         for (container_id, disks) in measured.unwrap_or_default() {
-            let Some(why) = disks.iter().find_map(exceeded) else {
+            let is_suspect = former.contains(&container_id);
+            let mut volumes = disks.iter().filter(|disk| disk.persistence.is_some());
+            if is_suspect {
+                if volumes.any(|disk| disk.used_bytes.is_none() || exceeded(disk).is_some()) {
+                    suspects.insert(container_id.clone());
+                }
+            } else if volumes.any(|disk| exceeded(disk).is_some()) {
+                // A volume outlives its tasks: the result may be older than this container.
+                suspects.insert(container_id.clone());
+                let (measuring, id) = (containers.clone(), container_id.clone());
+                let again = move || measuring.measure_volumes_again(&id);
+                let _ = tokio::task::spawn_blocking(again).await;
+            }
+            let is_current = |disk: &&DiskStatistics| is_suspect || disk.persistence.is_none();
+            let Some(why) = disks.iter().filter(is_current).find_map(exceeded) else {
                 continue;
             };
             tracing::info!(%container_id, "ends a container: {}", why.message);

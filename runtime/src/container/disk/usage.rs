@@ -52,6 +52,8 @@ struct Measured {
 
 #[derive(Debug)]
 struct Folder {
+    /// When it was first requested, or first after it was forgotten.
+    added: Instant,
     requested: Instant,
     holders: Holders,
     last: Option<Size>,
@@ -86,12 +88,13 @@ impl DiskUsage {
         &self,
         folders: &[(PathBuf, Holders)],
     ) -> BTreeMap<PathBuf, u64> {
-        let now = Instant::now();
         let mut measured = self.measured.lock();
+        let now = Instant::now();
         let mut found = BTreeMap::new();
         for (path, holders) in folders {
             let folder = measured.folders.entry(path.clone());
             let folder = folder.or_insert(Folder {
+                added: now,
                 requested: now,
                 holders: Holders::default(),
                 last: None,
@@ -110,7 +113,7 @@ impl DiskUsage {
         found
     }
 
-    /// Forgets the size of a folder that was deleted. There may be a new one at the same path.
+    /// Forgets the size of a folder. Its next result is from a measurement that begins later.
     pub(in crate::container) fn forget(&self, folder: &Path) {
         self.measured.lock().folders.remove(folder);
     }
@@ -137,7 +140,10 @@ impl DiskUsage {
             let deleted = deleted::blocks_in(&path, &holders).saturating_mul(BLOCK_BYTES);
             // A container may have ended meanwhile.
             let listed = size_of(&path).unwrap_or(0);
-            if let Some(folder) = self.measured.lock().folders.get_mut(&path) {
+            let mut measured = self.measured.lock();
+            // The result is out of date if the folder was forgotten meanwhile.
+            let folder = measured.folders.get_mut(&path);
+            if let Some(folder) = folder.filter(|folder| folder.added <= began) {
                 folder.last = Some(Size {
                     bytes: listed.saturating_add(deleted),
                     at: Instant::now(),

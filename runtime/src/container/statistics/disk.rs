@@ -38,6 +38,22 @@ impl Containers {
         measured.collect()
     }
 
+    /// Discards the sizes of a container's persistent volumes, and begins to measure them. Blocks.
+    pub(in crate::container) fn measure_volumes_again(&self, id: &ContainerId) {
+        let Some(subject) = self.executor_to_measure(id.as_str()) else {
+            return;
+        };
+        let root = self.settings().work_dir.root();
+        let requested = subject
+            .share
+            .iter()
+            .flat_map(|share| share.requested.iter());
+        for folder in requested.filter_map(|item| folder_of(root, item)) {
+            self.disk_usage().forget(&folder);
+        }
+        self.disk_usage().of(&self.folders_of(&subject));
+    }
+
     /// Adds the size of the sandbox and of the persistent volumes, and their limits. `sizes` has
     /// the sizes of folders that are known.
     pub(super) fn add_disk(

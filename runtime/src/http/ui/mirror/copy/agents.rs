@@ -22,6 +22,7 @@ pub fn agent(
     let state = match mark {
         _ if is_down => AgentState::Down,
         _ if !part.connected => AgentState::Disconnected,
+        None if part.full => AgentState::DiskFull,
         None => AgentState::InUse,
         Some(AgentMark { drain: None }) => AgentState::Deactivated,
         Some(AgentMark { drain: Some(drain) }) => match drain.state {
