@@ -295,6 +295,7 @@ impl Flags {
             host_paths: self.containers.host_path_volumes.clone(),
             sandbox_directory: self.containers.sandbox_directory.clone(),
             disk_watch_interval: self.isolation.container_disk_watch_interval,
+            disk_policy: self.disk.policy(),
             ended,
             shutdown_grace: config.executor_shutdown_grace,
             recovery_timeout: self.recovery_timeout,

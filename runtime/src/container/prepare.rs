@@ -2,6 +2,7 @@
 
 use super::Containers;
 use super::claims;
+use super::disk::room::Room;
 use super::docker;
 use super::environment;
 use super::fetcher::Fetch;
@@ -81,7 +82,8 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        self.fetch((&prepared.sandbox, &prepared.user), &kind.uris, stop)?;
+        let folder = (prepared.sandbox.as_path(), &prepared.user);
+        self.fetch(folder, Some(launch), &kind.uris, stop)?;
         Ok(prepared)
     }
 
@@ -161,14 +163,16 @@ impl Containers {
             sandbox,
             user: Arc::new(user),
         };
-        self.fetch((&prepared.sandbox, &prepared.user), &kind.uris, stop)?;
+        let folder = (prepared.sandbox.as_path(), &prepared.user);
+        self.fetch(folder, Some(launch), &kind.uris, stop)?;
         Ok(prepared)
     }
 
-    /// Fetches files into a sandbox. Blocks.
+    /// Fetches files into a sandbox, within the disk quota of `launch`. Blocks.
     pub(super) fn fetch(
         &self,
         (sandbox, user): (&Path, &Arc<User>),
+        launch: Option<&ContainerLaunch>,
         uris: &[Uri],
         stop: &Stop,
     ) -> Result<(), String> {
@@ -187,6 +191,11 @@ impl Containers {
             work_dir: settings.work_dir.root().to_owned(),
             volumes: disks.unwrap_or_default(),
             user: Arc::clone(user),
+            room: Room {
+                sandbox: sandbox.to_owned(),
+                policy: settings.disk_policy,
+                quota_bytes: launch.and_then(|launch| self.sandbox_quota(launch)),
+            },
             stop: stop.clone(),
         };
         let fetched = fetch.fetch(uris);

@@ -1,6 +1,7 @@
 //! What all containers of an agent have in common.
 
 use super::claims::Missing;
+use super::disk::Policy;
 use super::docker::Docker;
 use super::fetcher::Fetcher;
 use super::host_paths::HostPath;
@@ -43,6 +44,8 @@ pub struct Settings {
     pub sandbox_directory: PathBuf,
     /// How often the disk usage of containers is measured.
     pub disk_watch_interval: Duration,
+    /// How much of the disk must stay free.
+    pub disk_policy: Policy,
     /// Receives the sandboxes of ended containers, for their deletion.
     pub ended: mpsc::Sender<PathBuf>,
     /// How long an executor may take to end, unless its description sets a time.

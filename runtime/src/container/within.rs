@@ -1,17 +1,29 @@
 //! Runs a program in a container that runs already.
 
 use super::describe::program;
+use super::folder::path_of;
 use super::launch::Containers;
+use super::nested::token;
 use super::own::TaskContainer;
 use super::pid_file::PidFile;
+use super::sandbox::open_output;
 use super::start::wait;
 use super::stop::Stop;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use super::tree::{Tree, adopters};
+use super::user::User;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tepui_core::model::CommandInfo;
 use tepui_isolation::launch::first_process;
+use tepui_isolation::spec::Process;
+
+/// The variable by which the orphans of one run of a program are found.
+const MARK: &str = "TEPUI_CHECK_ID";
+
+/// The highest number of a signal. A supervisor reports a signal as the status 128 + its number.
+const SIGNAL_MAX: i32 = 64;
 
 impl Containers {
     /// Runs a program in a container, with the container's limits and restrictions, and returns its
@@ -37,33 +49,67 @@ impl Containers {
         let starting = stop.clone();
         let start = move || {
             let file = PidFile::read(&path).ok_or("the container has ended")?;
-            let spec = containers.describe_visit(&file, &command)?;
+            let mut spec = containers.describe_visit(&file, &command)?;
+            let id = token();
+            let marker = format!("{MARK}={id}");
+            spec.program.environment.push((MARK.to_owned(), id));
             let isolation = &containers.settings().isolation;
             let mut launch = isolation.helper().launch(&spec, None)?;
             launch.command.stdout(Stdio::null()).stderr(Stdio::null());
             let child = containers.reaper().spawn(&mut launch.command);
             let child = child.map_err(|error| error.to_string())?;
-            let kills = KillOnDrop(Some(child.pid));
+            let kills = KillOnDrop {
+                supervisor: Process::read(child.pid),
+                marker,
+                init: spec.join,
+            };
             drop(launch.command);
             let started = wait(launch.report, &starting);
             started.map(|_| (child, kills))
         };
+        let mut running = None;
         let run = async {
             let started = tokio::task::spawn_blocking(start).await;
-            let (child, mut kills) = started.unwrap_or_else(|panic| Err(panic.to_string()))?;
+            let (child, kills) = started.unwrap_or_else(|panic| Err(panic.to_string()))?;
+            let kills = running.insert(kills);
             let status = child.exited.await.map_err(|error| error.to_string());
             // Another process may receive its pid from now on.
-            kills.0 = None;
+            kills.supervisor = None;
             status
         };
-        match tokio::time::timeout(patience, run).await {
-            Ok(Ok(status)) if status > 128 => Err(format!("ended by signal {}", status - 128)),
+        let ended = tokio::time::timeout(patience, run).await;
+        match ended {
+            Ok(Ok(status)) if (129..=128 + SIGNAL_MAX).contains(&status) => Err(format!(
+                "it ended by signal {}, or with exit code {status}",
+                status - 128
+            )),
             Ok(result) => result,
             Err(_) => {
                 stop.request();
+                // Wait for the kills, so that the processes of several attempts cannot add up.
+                let _ = tokio::task::spawn_blocking(move || drop(running)).await;
                 Err(format!("it took longer than {patience:?}"))
             }
         }
+    }
+
+    /// Appends a line to the `stderr` in a container's sandbox.
+    ///
+    /// # Errors
+    /// When the disk refuses, or when the task has replaced the file, for example by a link.
+    pub async fn write_stderr(&self, container: &TaskContainer, line: &str) -> Result<(), String> {
+        let work_dir = self.settings().work_dir.clone();
+        let (sandbox, line) = (container.sandbox.clone(), format!("{line}\n"));
+        let write = move || {
+            let folder = work_dir
+                .enter(&sandbox)
+                .map_err(|error| error.to_string())?;
+            let mut file = open_output(&path_of(&folder).join("stderr"), &User::default())?;
+            let written = file.write_all(line.as_bytes());
+            written.map_err(|error| error.to_string())
+        };
+        let written = tokio::task::spawn_blocking(write).await;
+        written.unwrap_or_else(|panic| Err(panic.to_string()))
     }
 
     /// The network namespace of a container. `None` if it uses the host's network.
@@ -88,19 +134,37 @@ pub(super) fn program_in_docker(command: &CommandInfo) -> tepui_docker::Program 
     }
 }
 
-/// Kills a program and its supervisor, which has this pid, unless they have ended.
-struct KillOnDrop(Option<u32>);
+/// Kills a program, its supervisor and all that it has started, unless it has ended. Blocks.
+struct KillOnDrop {
+    supervisor: Option<Process>,
+    /// `NAME=value` in the program's environment.
+    marker: String,
+    /// The first process of the container, if the program is in its namespaces.
+    init: Option<Process>,
+}
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
-        let Some(supervisor) = self.0 else {
+        let Some(supervisor) = self.supervisor else {
             return;
         };
-        let pid = |pid: u32| i32::try_from(pid).ok().and_then(Pid::from_raw);
-        // The program has a process group of its own. An error means that it has ended.
-        if let Some(program) = first_process(supervisor).and_then(|first| pid(first.pid)) {
-            let _ = kill_process_group(program, Signal::KILL);
+        // In a container's namespaces, the program has a session of its own, and the container's
+        // first process adopts its orphans.
+        let program = self.init.and_then(|_| first_process(supervisor.pid));
+        let program = program.filter(|_| supervisor.exists());
+        let mut adopters = adopters(std::process::id());
+        adopters.extend(self.init.map(|init| init.pid));
+        for root in [supervisor].into_iter().chain(program) {
+            let tree = Tree {
+                root: root.pid,
+                root_start_ticks: root.start_ticks,
+                marker: self.marker.clone(),
+                // The control group also has the container's other processes.
+                group: None,
+            };
+            if let Err(error) = tree.kill(&adopters) {
+                tracing::warn!("a check has left processes in its container: {error}");
+            }
         }
-        let _ = pid(supervisor).map(|supervisor| kill_process(supervisor, Signal::KILL));
     }
 }

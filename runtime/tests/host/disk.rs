@@ -300,3 +300,22 @@ fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
     let log = agent.log_text();
     assert!(!log.contains("takes no new tasks"), "{log}");
 }
+
+#[test]
+fn a_fetch_ends_at_the_space_that_must_stay_free() {
+    let Some(disk) = SmallDisk::mount() else {
+        return;
+    };
+    let mut host = Host::start(&[]);
+    let _agent = small(&mut host, &disk);
+    until_active(&host, true);
+    let file = host.path("large");
+    fs::write(&file, vec![1; 55_000_000]).unwrap();
+    let mut large = task("large", "true", &little());
+    large["command"]["uris"] = json!([{ "value": file }]);
+    let mut framework = host.framework(false);
+    framework.launch(&[large]);
+    let failed = framework.until("large", "TASK_FAILED");
+    let message = failed["message"].as_str().unwrap();
+    assert!(message.contains("--min_free_disk_bytes"), "{message}");
+}

@@ -243,3 +243,19 @@ fn unsupported(framework: &mut Framework) {
     let message = failed["message"].as_str().unwrap();
     assert!(message.contains("--frameworks_home"), "{message}");
 }
+
+#[test]
+fn a_fetch_ends_at_the_quota_of_its_task() {
+    // This extraction never ends by itself.
+    let tar = "head -c 3000000 /dev/urandom > large; exec sleep 1000";
+    let host = with_programs(&[("tar", tar)]);
+    let server = Server::start(|_| Reply::ok("small"));
+    let uris = json!([{ "value": format!("http://{}/a.tar", server.address) }]);
+    let mut bomb = fetching("t", "true", uris);
+    bomb["resources"] = json!([little(), vec![amount("disk", 1.0)]].concat());
+    let mut framework = host.framework(false);
+    framework.launch(&[bomb]);
+    let failed = framework.until("t", "TASK_FAILED");
+    let message = failed["message"].as_str().unwrap();
+    assert!(message.contains("exceeds its quota (1MB)"), "{message}");
+}

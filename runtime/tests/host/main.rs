@@ -7,6 +7,7 @@ mod support;
 #[allow(dead_code, reason = "other tests need the rest")]
 mod server;
 
+mod checks;
 mod descriptions;
 mod disk;
 mod docker;

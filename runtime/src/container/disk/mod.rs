@@ -11,6 +11,7 @@ mod images;
 mod policy;
 mod queue;
 pub mod quota;
+pub(super) mod room;
 pub(super) mod trash;
 pub(super) mod usage;
 

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The pause between two measurements of a folder is at least this many times as long as one takes.
-const PAUSE_FACTOR: u32 = 20;
+pub(super) const PAUSE_FACTOR: u32 = 20;
 
 /// Results that were not requested for this long are forgotten.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
@@ -166,7 +166,7 @@ impl Measured {
 
 /// The space that a folder needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
 /// mounted within it do not count.
-fn size_of(path: &Path) -> io::Result<u64> {
+pub(super) fn size_of(path: &Path) -> io::Result<u64> {
     let top = match open_folder(CWD, path) {
         // Containers of Docker Engine can also write to single files of the host.
         Err(Errno::NOTDIR) => return Ok(blocks(&statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?)),

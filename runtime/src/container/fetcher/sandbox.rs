@@ -8,6 +8,7 @@ use super::progress::{LINES_PAUSE, Lines};
 use super::source::{Source, base_name, size_of};
 use super::target::Target;
 use super::{FetchError, Fetcher, Observer};
+use crate::container::disk::room::Room;
 use crate::container::isolation::Isolation;
 use crate::container::reaper::Reaper;
 use crate::container::run_dir::RunDir;
@@ -24,7 +25,7 @@ use tepui_mesos::v1::command_info::Uri;
 use tokio::sync::MutexGuard;
 
 /// How much is copied from the cache before the fetch can be cancelled.
-const COPIED_BYTES: u64 = 64 << 20;
+const COPIED_BYTES: u64 = 8 << 20;
 
 /// A fetch into one sandbox.
 #[derive(Clone, Debug)]
@@ -44,6 +45,8 @@ pub(in crate::container) struct Fetch {
     pub(in crate::container) volumes: Vec<PathBuf>,
     /// The owner of the files.
     pub(in crate::container) user: Arc<User>,
+    /// How much disk space the files may need.
+    pub(in crate::container) room: Room,
     /// Cancels the fetch.
     pub(in crate::container) stop: Stop,
 }
@@ -66,7 +69,7 @@ impl Fetch {
                 let value = uri.value.as_deref().unwrap_or_default();
                 // The message may be shown to other users: it must not contain a password.
                 let (shown, _) = split_login(value);
-                let fetched = self.fetch_one(uri, value, &shown).await;
+                let fetched = self.room.guard(self.fetch_one(uri, value, &shown)).await;
                 fetched.map_err(|error| format!("Failed to fetch '{shown}': {error}"))?;
             }
             Ok(())

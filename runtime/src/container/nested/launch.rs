@@ -73,7 +73,7 @@ impl Nested {
         let (sandbox, inside) = (inner_path(around, own), path_of(&opened));
         let folder = (inside.as_path(), &user);
         self.containers
-            .fetch(folder, &wanted.command.uris, &wanted.stop)?;
+            .fetch(folder, None, &wanted.command.uris, &wanted.stop)?;
         if wanted.stop.is_requested() {
             return Err(String::from(DESTROYED));
         }

@@ -3,13 +3,15 @@
 use super::Subject;
 use crate::container::disk::deleted::Holders;
 use crate::container::disk::usage::UNCOUNTED;
+use crate::container::isolation::Isolator;
 use crate::container::launch::Containers;
 use crate::container::share::Share;
 use crate::container::volumes::folder_of;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tepui_core::agent::ContainerLaunch;
 use tepui_core::ids::ContainerId;
-use tepui_core::resources::{Resource, Value};
+use tepui_core::resources::{Resource, Resources, Value};
 use tepui_mesos::convert::resources::{Form, resource_to_v1};
 use tepui_mesos::v1;
 
@@ -102,6 +104,24 @@ impl Containers {
                 ..v1::DiskStatistics::default()
             });
         }
+    }
+
+    /// The most bytes in the sandbox of an executor or a command task. `None` if it has requested
+    /// no disk space, or if the agent enforces no quotas.
+    pub(in crate::container) fn sandbox_quota(&self, launch: &ContainerLaunch) -> Option<u64> {
+        let settings = self.settings();
+        if !settings.isolation.has(Isolator::Disk) {
+            return None;
+        }
+        let root = settings.work_dir.root();
+        let quota = |resources: &Resources| {
+            let disks = resources.iter().filter(|item| item.name() == "disk");
+            let own = disks.filter(|item| folder_of(root, item).is_none());
+            own.map(bytes).reduce(u64::saturating_add)
+        };
+        // Tasks that arrived after the launch add to the quota.
+        let needed = self.needed(&launch.executor);
+        quota(&launch.resources).max(needed.and_then(|share| quota(&share.requested)))
     }
 
     /// The folders whose sizes a container's statistics need.

@@ -18,6 +18,12 @@ use tepui_mesos::convert::{ids, time};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::{self, check_info, check_status_info, network_info};
 
+/// How many causes of failed health checks are written to a sandbox. They count towards its quota.
+const CAUSES_MAX: usize = 100;
+
+/// Longer causes are cut.
+const CAUSE_CHARS_MAX: usize = 500;
+
 /// What one check does.
 #[derive(Clone, Debug)]
 enum CheckMethod {
@@ -48,6 +54,14 @@ struct Watched {
     container: TaskContainer,
     health: Option<(CheckMethod, Duration)>,
     check: Option<(CheckMethod, Duration)>,
+    causes: Mutex<Causes>,
+}
+
+/// The causes of failed health checks that were written to a task's `stderr`.
+#[derive(Debug, Default)]
+struct Causes {
+    last: String,
+    count: usize,
 }
 
 /// Runs the checks of an executor's tasks.
@@ -84,6 +98,7 @@ impl Checks {
             container: container.clone(),
             health: health.and_then(|info| Some((of_health(info)?, timeout(info.timeout_seconds)))),
             check: check.and_then(|info| Some((of_check(info)?, timeout(info.timeout_seconds)))),
+            causes: Mutex::default(),
         };
         let watch = Watch {
             health: health
@@ -123,50 +138,91 @@ impl Checks {
             let Some((method, patience)) = looking else {
                 return;
             };
-            let seen = checks.see(method, *patience, &watched).await;
-            tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, "looked at a task");
+            let (seen, cause) = checks.see(method, *patience, &watched).await;
+            tracing::debug!(task_id = %watched.task_id, ?kind, ?seen, cause, "looked at a task");
+            let passed = passes(method, seen);
+            // Write the cause first: the result may end the task.
+            if !passed && matches!(kind, CheckKind::Health) {
+                checks.explain(&watched, &cause).await;
+            }
             let checked = Input::Checked {
                 task_id: watched.task_id.clone(),
                 kind,
-                passed: passes(method, seen),
+                passed,
                 seen: status_bytes(&watched.task_id, method.kind(), seen),
             };
             checks.node.input(checked).await;
         });
     }
 
-    async fn see(&self, method: &CheckMethod, patience: Duration, watched: &Watched) -> Seen {
+    /// Returns the result of a check, and its description for the case that it has failed.
+    async fn see(
+        &self,
+        method: &CheckMethod,
+        patience: Duration,
+        watched: &Watched,
+    ) -> (Seen, String) {
+        let container = &watched.container;
         match method {
-            CheckMethod::Command(command) => self.run(command, patience, watched).await,
+            CheckMethod::Command(command) => {
+                let ended = self.containers.run_within(container, command, patience);
+                match ended.await {
+                    Ok(code) => (
+                        Seen::Exited(code),
+                        format!("it ended with exit code {code}"),
+                    ),
+                    Err(error) => (Seen::Nothing, error),
+                }
+            }
             CheckMethod::Http { address, path, .. } => {
-                let network = self.containers.network_within(&watched.container).await;
+                let network = self.containers.network_within(container).await;
                 match client::status(network.as_deref(), address, path, patience).await {
-                    Ok(status) => Seen::Answered(status),
-                    Err(_) => Seen::Nothing,
+                    Ok(status) => (
+                        Seen::Answered(status),
+                        format!("{address} answered with status {status}"),
+                    ),
+                    Err(error) => (Seen::Nothing, error),
                 }
             }
             CheckMethod::Tcp { address } => {
-                let network = self.containers.network_within(&watched.container).await;
+                let network = self.containers.network_within(container).await;
                 let connecting = client::connect(network.as_deref(), address);
-                let connected = tokio::time::timeout(patience, connecting).await;
-                Seen::Connected(matches!(connected, Ok(Ok(_))))
+                let cause = match tokio::time::timeout(patience, connecting).await {
+                    Ok(Ok(_)) => return (Seen::Connected(true), String::new()),
+                    Ok(Err(error)) => format!("cannot connect to {address}: {error}"),
+                    Err(_) => format!("no connection to {address} within {patience:?}"),
+                };
+                (Seen::Connected(false), cause)
             }
         }
     }
 
-    async fn run(&self, command: &CommandInfo, patience: Duration, watched: &Watched) -> Seen {
-        let container = &watched.container;
-        match self
-            .containers
-            .run_within(container, command, patience)
-            .await
-        {
-            Ok(status) => Seen::Exited(status),
-            Err(error) => {
-                tracing::debug!(task_id = %watched.task_id, "a check has no result: {error}");
-                Seen::Nothing
-            }
+    /// Writes the cause of a failed health check to the task's `stderr`, if it has changed.
+    async fn explain(&self, watched: &Watched, cause: &str) {
+        let Some(line) = watched.causes.lock().line(cause) else {
+            return;
+        };
+        let written = self.containers.write_stderr(&watched.container, &line);
+        if let Err(error) = written.await {
+            tracing::info!(task_id = %watched.task_id, %error, ?line, "cannot write to a sandbox");
         }
+    }
+}
+
+impl Causes {
+    /// The line for a failed health check. `None` if it repeats the last one, or is one too many.
+    fn line(&mut self, cause: &str) -> Option<String> {
+        let cause: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
+        if self.last == cause || self.count == CAUSES_MAX {
+            return None;
+        }
+        self.last = cause;
+        self.count += 1;
+        let end = match self.count {
+            CAUSES_MAX => " (later failures are not written)",
+            _ => "",
+        };
+        Some(format!("Health check failed: {}{end}", self.last))
     }
 }
 

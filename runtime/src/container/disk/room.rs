@@ -1,0 +1,86 @@
+//! Ends a fetch that needs more disk space than it may have.
+
+use super::policy::{Policy, Space};
+use super::usage::{PAUSE_FACTOR, UNCOUNTED, size_of};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// How often free space is measured. A fast disk receives some tens of megabytes in this time.
+const INTERVAL: Duration = Duration::from_millis(20);
+
+/// The limits for the files that are fetched into one sandbox.
+#[derive(Clone, Debug)]
+pub(in crate::container) struct Room {
+    pub(in crate::container) sandbox: PathBuf,
+    /// Has the space that must stay free on the disk.
+    pub(in crate::container) policy: Policy,
+    /// The most bytes in the sandbox, if it has a quota.
+    pub(in crate::container) quota_bytes: Option<u64>,
+}
+
+impl Room {
+    /// Runs `work`, and cancels it when a limit is exceeded. Blocks while it measures.
+    ///
+    /// # Errors
+    /// Names the limit that was exceeded, or else is the error of `work`.
+    pub(in crate::container) async fn guard(
+        &self,
+        work: impl Future<Output = Result<(), String>>,
+    ) -> Result<(), String> {
+        let done = tokio::select! {
+            biased;
+            exceeded = self.watch() => return exceeded,
+            done = work => done,
+        };
+        // The work may have exceeded a limit since the last measurement.
+        self.check_margin().and(self.check_quota()).and(done)
+    }
+
+    /// Returns only when a limit is exceeded.
+    async fn watch(&self) -> Result<(), String> {
+        let mut next_listing = Instant::now();
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            self.check_margin()?;
+            let began = Instant::now();
+            // To list many files takes long, so it is done less often then.
+            if began >= next_listing {
+                self.check_quota()?;
+                next_listing = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+            }
+        }
+    }
+
+    fn check_margin(&self) -> Result<(), String> {
+        // A disk that cannot be measured is logged by the thread that deletes sandboxes.
+        let Ok(space) = Space::measure(&self.sandbox) else {
+            return Ok(());
+        };
+        let margin = self.policy.margin(&space);
+        match space.free_bytes < margin {
+            true => Err(format!(
+                "the agent's disk is too full: {margin} bytes must stay free \
+                 (--min_free_disk_bytes)"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn check_quota(&self) -> Result<(), String> {
+        let Some(quota) = self.quota_bytes else {
+            return Ok(());
+        };
+        let megabytes = quota.div_ceil(1 << 20);
+        // If the sandbox is gone, the fetch fails by itself.
+        match size_of(&self.sandbox).unwrap_or(0) {
+            UNCOUNTED => Err(format!(
+                "there are more files or nested folders than can be measured for the quota \
+                 ({megabytes}MB)"
+            )),
+            used if used > quota => Err(format!(
+                "the sandbox exceeds its quota ({megabytes}MB): ask for more disk"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
