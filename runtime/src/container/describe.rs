@@ -16,7 +16,7 @@ use std::slice;
 use tepui_core::model::CommandInfo;
 use tepui_images::{Command, Config, Image, command};
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::network::{Attached, Dns};
+use tepui_isolation::network::Dns;
 use tepui_isolation::spec::{
     self, Bind, ContainerSpec, Mount, Namespace, PidFile, Program, TerminalSize,
 };
@@ -28,6 +28,9 @@ pub(super) const OWN_SANDBOX: &str = ".";
 
 /// The files of the host that tell a container how to use the host's network.
 const OF_NETWORK: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+
+/// The longest host name in Linux. The id of a container may be longer.
+const HOSTNAME_BYTES_MAX: usize = 64;
 
 impl Containers {
     /// The record of a container.
@@ -96,12 +99,18 @@ impl Containers {
             .map(|(name, value)| (String::from(*name), value.clone()));
         spec.program.environment.extend(fixed);
         if let Some(root) = &parts.root {
-            self.add_root(&mut spec, order, (root, network))?;
+            self.add_root(&mut spec, order, root);
+            // A nested container without limits of its own has those of the one around it.
+            let mut groups = parts.group.iter().chain(order.outer.group);
+            spec.mounts
+                .extend(groups.find_map(Group::view).unwrap_or_default());
         }
+        self.add_network_files(&mut spec, order, parts)?;
         spec.oom_score_adj = order.share.and_then(|share| isolation.oom_score_adj(share));
         let has_root = parts.root.is_some();
         self.add_volumes(&mut spec, order, has_root)?;
         if let Some(info) = order.container {
+            recipe::check_effect(&spec, info)?;
             recipe::restrict(&mut spec, info, isolation)?;
             recipe::separate(&mut spec, info)?;
             let place = self.place(order, has_root);
@@ -183,17 +192,13 @@ impl Containers {
         };
         let user = info.user.as_deref().or(config.user.as_deref());
         spec.user = user_of_image(user.unwrap_or_default());
+        spec.stop_signal = config.stop_signal();
         self.settings().isolation.confine_image(spec);
         Ok(())
     }
 
     /// Gives a container the root file system of its image, with its sandbox in it.
-    fn add_root(
-        &self,
-        spec: &mut ContainerSpec,
-        order: &Order<'_>,
-        (root, network): (&RootFs, Option<&Attached>),
-    ) -> Result<(), String> {
+    fn add_root(&self, spec: &mut ContainerSpec, order: &Order<'_>, root: &RootFs) {
         let settings = self.settings();
         let inside = &settings.sandbox_directory;
         let sandbox = (String::from("MESOS_SANDBOX"), inside.display().to_string());
@@ -215,8 +220,6 @@ impl Containers {
             owned: true,
             ..Bind::default()
         }));
-        self.add_network_files(spec, order, (root, network))?;
-        Ok(())
     }
 
     /// Mounts the persistent volumes of a container with an own root file system. Others find them
@@ -253,32 +256,48 @@ impl Containers {
         Ok(())
     }
 
-    /// Adds the files in `/etc` by which programs find others in their network.
+    /// Sets the host name of a container, and adds the files in `/etc` by which programs find
+    /// others in their network.
     fn add_network_files(
         &self,
         spec: &mut ContainerSpec,
         order: &Order<'_>,
-        (root, network): (&RootFs, Option<&Attached>),
+        parts: &Parts,
     ) -> Result<(), String> {
-        let mut add = |source: &Path, target: &str| {
-            spec.mounts.push(Mount::Bind(Bind {
+        let bind = |source: &Path, target: &str| {
+            Mount::Bind(Bind {
                 source: source.to_owned(),
                 target: target.into(),
                 ..Bind::default()
-            }));
+            })
+        };
+        let is_on_host = |path: &str| Path::new(path).exists();
+        // Nested containers are in the network of the outermost one.
+        let (owner, network) = match (&parts.network, order.outer.network.and(order.name.first())) {
+            (None, Some(outer)) => (outer.as_str(), self.settings().networks.recover(outer)?),
+            (own, _) => (order.id, own.clone()),
         };
         let Some(network) = network else {
-            let files = OF_NETWORK.iter().filter(|path| Path::new(path).exists());
-            files.for_each(|path| add(Path::new(path), path));
+            let files = OF_NETWORK.into_iter();
+            let files = files.filter(|path| parts.root.is_some() && is_on_host(path));
+            spec.mounts
+                .extend(files.map(|path| bind(Path::new(path), path)));
             return Ok(());
         };
         let given = order.container.and_then(|info| info.hostname.clone());
-        let name = given.unwrap_or_else(|| order.id.to_owned());
+        let given = given.filter(|name| !name.is_empty());
+        let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
         let files = network.etc_files(&name, &Dns::default())?;
         let files = [files.hosts, files.hostname, files.resolv_conf];
-        for (path, text) in OF_NETWORK.iter().zip(files) {
-            let name = path.rsplit('/').next().unwrap_or_default();
-            add(&root.write(name, &text)?, path);
+        for (path, text) in OF_NETWORK.into_iter().zip(files) {
+            if let Some(root) = &parts.root {
+                let name = path.rsplit('/').next().unwrap_or_default();
+                spec.mounts.push(bind(&root.write(name, &text)?, path));
+            } else if is_on_host(path) {
+                // A file that the host lacks cannot be covered, and is not created there.
+                let target = path.into();
+                spec.mounts.push(Mount::Text { target, text });
+            }
         }
         spec.namespaces.uts = Namespace::New;
         spec.hostname = Some(name);

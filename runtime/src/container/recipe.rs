@@ -12,6 +12,52 @@ const SHM_BYTES: u64 = 64 << 20;
 /// The limits of priorities. With higher ones, a task could take the CPU from all others.
 const PRIORITIES: [&str; 2] = ["RLMT_NICE", "RLMT_RTPRIO"];
 
+/// The capabilities that have an effect in an image. The kernel checks all others against the
+/// host's users, among whom root of an image has no rights.
+const EFFECTIVE_IN_IMAGES: [&str; 13] = [
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "DAC_READ_SEARCH",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_ADMIN",
+    "SYS_CHROOT",
+    "SYS_PTRACE",
+];
+
+/// Checks that the requested capabilities have an effect in a new container.
+///
+/// # Errors
+/// Names those that have none.
+pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Result<(), String> {
+    const LOW_PORTS: &str = "NET_BIND_SERVICE";
+    let linux = info.linux_info.as_deref().filter(|_| spec.id_map.is_some());
+    let Some((mut names, requested)) = linux.map(capabilities).transpose()?.flatten() else {
+        return Ok(());
+    };
+    // On a network of its own, all users of an image can listen on all ports.
+    let has_network = spec.namespaces.network != Namespace::Shared;
+    let works =
+        |name: &str| EFFECTIVE_IN_IMAGES.contains(&name) || has_network && name == LOW_PORTS;
+    // A capability that is only in the bounding set is a limit, not a request.
+    names.retain(|name| requested.has(name) && !works(name));
+    let advice = match names[..] {
+        [] => return Ok(()),
+        [LOW_PORTS] => "give the task a network of its own (container.network_infos)",
+        _ => "run the task without an image, on an agent with --task_users=root",
+    };
+    Err(format!(
+        "container.linux_info: the capabilities '{}' have no effect in an image, whose root is an \
+         ordinary user of the host: remove them, or {advice}",
+        names.join(", ")
+    ))
+}
+
 /// Applies what a description says about the rights and limits of all programs in a container.
 ///
 /// # Errors

@@ -146,6 +146,102 @@ fn checks_and_sessions_are_in_the_image() {
 }
 
 #[test]
+fn a_task_reads_its_limits_with_and_without_an_image() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let host = Host::start(&["--task_users=ordinary"]);
+    let mut framework = host.framework(false);
+    let limit = "test $(cat $v1/memory.limit_in_bytes || cat $v2/memory.max) = 33554432";
+    // The JVM needs all of these hierarchies of version 1.
+    let line = format!(
+        "v2=/sys/fs/cgroup; v1=$v2/memory; {limit} && ! touch $v2/file && \
+         ! grep ' cgroup2* rw' /proc/mounts && for name in cpu cpuacct cpuset; do \
+         test ! -e $v1 || grep \" $v2/$name cgroup \" /proc/mounts || exit 1; done && \
+         test ! -e $v2/cpuset/tasks"
+    );
+    let mut inside = task("inside", &line, &little());
+    inside["command"]["user"] = "root".into();
+    inside["container"] = container(&image(&registry));
+    framework.launch(&[inside]);
+    framework.until("inside", "TASK_FINISHED");
+
+    let line = format!(
+        "v1=$(findmnt -nfo TARGET -t cgroup -O memory)$(sed -n 's/.*:memory://p' \
+         /proc/self/cgroup); v2=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/..; {limit}"
+    );
+    let mut outside = task("outside", &line, &little());
+    outside["command"]["user"] = "nobody".into();
+    framework.launch(&[outside]);
+    framework.until("outside", "TASK_FINISHED");
+}
+
+#[test]
+fn capabilities_without_effect_in_an_image_are_refused() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    let with = |name: &str, capabilities: &[&str]| {
+        let mut task = task(name, "true", &little());
+        task["container"] = container(&image);
+        task["container"]["linux_info"] =
+            json!({ "effective_capabilities": { "capabilities": capabilities } });
+        task
+    };
+    for (name, advice) in [
+        ("NET_ADMIN", "without an image"),
+        ("NET_RAW", "without an image"),
+        ("NET_BIND_SERVICE", "a network of its own"),
+    ] {
+        framework.launch(&[with(name, &["CHOWN", name])]);
+        let failed = framework.until(name, "TASK_FAILED");
+        let why = failed["message"].as_str().unwrap();
+        assert!(why.contains(&format!("'{name}' have no effect")), "{why}");
+        assert!(why.contains(advice), "{why}");
+    }
+    framework.launch(&[with("works", &["CHOWN"])]);
+    framework.until("works", "TASK_FINISHED");
+}
+
+#[test]
+fn a_kill_sends_the_stop_signal_of_the_image() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    for (name, number) in [("SIGQUIT", 3), ("SIGRTMIN+3", 37)] {
+        let builder = Builder::new();
+        builder
+            .insert(programs().path(), "/bin")
+            .configure(&["--config.stopsignal", name]);
+        let id = format!("signal-{number}");
+        let line = format!(
+            "trap 'touch {id}.received; exit' {number}; touch {id}.ready; \
+             while :; do sleep 0.1; done"
+        );
+        let mut task = task(&id, &line, &little());
+        task["container"] = container(&registry.push(&builder, &format!("lib/{id}:1"), &[]));
+        task["kill_policy"] = json!({ "grace_period": { "nanoseconds": 60_000_000_000_u64 } });
+        framework.launch(&[task]);
+        framework.until(&id, "TASK_RUNNING");
+        let sandbox = until("the task has set its trap", || {
+            let mut sandboxes = super::sandboxes(&host.path("agent")).into_iter();
+            sandboxes.find(|sandbox| sandbox.join(format!("{id}.ready")).exists())
+        });
+        framework.call("KILL", json!({ "task_id": { "value": id } }));
+        framework.until(&id, "TASK_KILLED");
+        assert!(sandbox.join(format!("{id}.received")).exists(), "{name}");
+    }
+}
+
+#[test]
 fn an_image_that_is_not_there_fails_its_task() {
     if !is_possible() {
         return;

@@ -30,6 +30,11 @@ const CONFIG: &str = r#"{
     ]
 }"#;
 
+const SERVES: &str = "busybox nc -l -p 99 < /etc/hostname";
+
+/// Succeeds if the host name stands for an address in the network.
+const NAME_RESOLVES: &str = "busybox hostname -i | grep -q '^10.99.0.'";
+
 #[test]
 fn tasks_join_networks() {
     let needed = ["/usr/lib/cni/bridge", "/usr/sbin/iptables", "/usr/sbin/ip"];
@@ -86,6 +91,7 @@ fn within_namespaces() {
     let blue = json!({ "type": "MESOS", "network_infos": [{
         "name": "blue", "port_mappings": [{ "host_port": 31080, "container_port": 80 }],
     }] });
+    the_host_name_resolves(&mut framework);
     let mut single = task("single", server, &little());
     single["container"] = blue.clone();
     a_foreign_port_is_refused(&mut framework, &single);
@@ -123,9 +129,8 @@ fn within_namespaces() {
         "container": { "type": "MESOS", "network_infos": [{ "name": "blue" }] },
         "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
     });
-    let serves = "busybox nc -l -p 99 < /etc/hostname";
-    let asks = "until busybox nc 127.0.0.1 99; do sleep 0.05; done";
-    let tasks = [("serves", serves), ("asks", asks)];
+    let asks = format!("{NAME_RESOLVES} && until busybox nc 127.0.0.1 99; do sleep 0.05; done");
+    let tasks = [("serves", SERVES), ("asks", &asks)];
     let tasks = tasks.map(|(name, line)| task(name, line, &little()));
     framework.launch_group(&executor, &tasks);
     framework.until("asks", "TASK_FINISHED");
@@ -141,6 +146,16 @@ fn within_namespaces() {
         (is_empty && !rules().contains("10.99.0.")).then_some(())
     });
     an_unknown_network_is_refused(&host, &framework);
+}
+
+fn the_host_name_resolves(framework: &mut Framework) {
+    let line = format!("{NAME_RESOLVES} && test $(uname -n) = web-1");
+    let mut named = task("named", &line, &little());
+    named["command"]["user"] = "nobody".into();
+    named["container"] =
+        json!({ "type": "MESOS", "hostname": "web-1", "network_infos": [{ "name": "blue" }] });
+    framework.launch(&[named]);
+    framework.until("named", "TASK_FINISHED");
 }
 
 fn own_port() -> Value {

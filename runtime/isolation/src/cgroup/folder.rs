@@ -4,6 +4,7 @@ use super::hierarchy::{Controller, Version};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// The folder between a container and those nested in it, as in Mesos.
@@ -16,6 +17,11 @@ const LEAF: &str = "leaf";
 /// The most groups that one container may have. A container with access to control groups can
 /// create some of its own.
 const INNER_MAX: usize = 100_000;
+
+/// The permissions for other users than the agent's: a container can read its own folders, and pass
+/// through those above them without listing other containers.
+const READABLE: u32 = 0o055;
+const PASSABLE: u32 = 0o011;
 
 /// The part of a group that is in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,10 +82,13 @@ impl Folder {
             }
             fs::create_dir(&self.path).map_err(failed)?;
         }
-        match self.version {
-            Version::One => Ok(()),
-            Version::Two => fs::create_dir(self.path.join(LEAF)).map_err(failed),
+        permit(&self.path, READABLE);
+        if self.version == Version::Two {
+            let leaf = self.path.join(LEAF);
+            fs::create_dir(&leaf).map_err(failed)?;
+            permit(&leaf, READABLE);
         }
+        Ok(())
     }
 
     /// Whether a process that is not a zombie is in the folder or below it.
@@ -135,8 +144,19 @@ impl Folder {
 /// Creates a folder that may exist already.
 pub fn make(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        other => other,
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        other => other?,
+    }
+    permit(path, PASSABLE);
+    Ok(())
+}
+
+/// Adds permissions that the agent's umask has removed.
+fn permit(path: &Path, added: u32) {
+    let mode = fs::metadata(path).map(|found| found.permissions().mode());
+    if let Some(mode) = mode.ok().filter(|mode| mode & added != added) {
+        // The folder may belong to another user. Its limits hold even if they cannot be read.
+        let _ = fs::set_permissions(path, fs::Permissions::from_mode(mode | added));
     }
 }
 

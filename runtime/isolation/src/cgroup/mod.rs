@@ -36,6 +36,7 @@ mod limits;
 mod memory;
 mod root;
 mod statistics;
+mod view;
 
 pub use bounds::Bounds;
 pub use device::{Device, DeviceKind};

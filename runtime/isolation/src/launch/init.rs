@@ -4,7 +4,7 @@ use super::attend::Signals;
 use super::program::Program;
 use super::stage::{Role, Stage};
 use super::{Explain, mounts, namespaces, privileges};
-use rustix::process::{DumpableBehavior, Pid, set_child_subreaper, set_dumpable_behavior};
+use rustix::process::{DumpableBehavior, Pid, Signal, set_child_subreaper, set_dumpable_behavior};
 
 pub(super) const ROLE: Role = Role {
     name: c"tepui-init",
@@ -20,6 +20,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // Process 1 adopts orphans anyway. A container may share the host's process ids, though.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
     let spec = stage.spec()?;
+    let stop = spec.stop_signal.map_or(Ok(Signal::TERM), signal_of)?;
     namespaces::enter(&spec)?;
     // The starter gets ready while the mounts are being made.
     let mut program = Program::start(stage)?;
@@ -30,5 +31,20 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // The kernel forgets this setting when a process changes its privileges.
     stage.end_with_parent()?;
     stage.release_files()?;
-    Ok(signals.attend(running.pid, |signal| running.signal(signal)))
+    Ok(signals.attend(running.pid, |signal| {
+        running.signal(if signal == Signal::TERM { stop } else { signal });
+    }))
+}
+
+/// The signal with this number. Images with systemd stop on a real-time signal, which has no name.
+fn signal_of(number: i32) -> Result<Signal, String> {
+    if !(34..=64).contains(&number) {
+        return Signal::from_named_raw(number)
+            .ok_or_else(|| format!("invalid stop signal {number}"));
+    }
+    // SAFETY: the number is a valid signal, and it is only sent to other programs, so it cannot
+    // disturb the C library of this process.
+    #[allow(unsafe_code)]
+    let signal = unsafe { Signal::from_raw_unchecked(number) };
+    Ok(signal)
 }

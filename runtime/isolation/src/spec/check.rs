@@ -31,6 +31,10 @@ impl ContainerSpec {
                 "device files need a root file system of the container's own",
             ),
             (
+                self.stop_signal.is_some() && self.root.is_none(),
+                "a stop signal needs a root file system of the container's own",
+            ),
+            (
                 self.id_map.is_some() && !joins && self.root.is_none(),
                 "an id map needs a root file system of the container's own",
             ),
@@ -64,6 +68,7 @@ impl Mount {
         match self {
             Mount::Bind(Bind { target, .. })
             | Mount::Tmpfs(Tmpfs { target, .. })
+            | Mount::Text { target, .. }
             | Mount::Secret(Secret { target, .. }) => target,
         }
     }

@@ -69,6 +69,8 @@ pub struct ContainerSpec {
     /// runs out, see [`Limits::oom_score_adj`](crate::cgroup::Limits::oom_score_adj). `None` keeps
     /// the agent's value.
     pub oom_score_adj: Option<i16>,
+    /// The number of the signal that the program receives in place of SIGTERM. It needs a `root`.
+    pub stop_signal: Option<i32>,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,
 }

@@ -46,6 +46,13 @@ pub enum Mount {
     Tmpfs(Tmpfs),
     /// A file that exists only in memory.
     Secret(Secret),
+    /// A file that exists only in memory, and that all users can read.
+    Text {
+        /// The absolute path in the container.
+        target: PathBuf,
+        /// What is in the file.
+        text: String,
+    },
 }
 
 /// A file or folder of the host in a container.

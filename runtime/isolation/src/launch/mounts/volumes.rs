@@ -3,7 +3,7 @@
 use super::super::Explain;
 use super::tree::Tree;
 use super::{filesystem, read_only, root};
-use crate::spec::{Bind, Mount, Secret, Tmpfs};
+use crate::spec::{Bind, Mount, Tmpfs};
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
@@ -43,7 +43,8 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
     let opened = mounts.map(|mount| match mount {
         Mount::Bind(bind) => self::bind(bind),
         Mount::Tmpfs(folder) => tmpfs(folder),
-        Mount::Secret(secret) => self::secret(secret),
+        Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, true),
+        Mount::Text { target, text } => in_memory(target, text.as_bytes(), false),
     });
     opened.collect()
 }
@@ -122,23 +123,26 @@ fn tmpfs(folder: &Tmpfs) -> Result<Volume<'_>, String> {
     })
 }
 
-/// Makes a file that exists only in memory.
-fn secret(secret: &Secret) -> Result<Volume<'_>, String> {
-    const NAME: &str = "secret";
-    let what = format_args!("make the secret {}", secret.target.display()).to_string();
+/// Makes a file that exists only in memory. Only the program's user can read a secret.
+fn in_memory<'a>(target: &'a Path, contents: &[u8], is_secret: bool) -> Result<Volume<'a>, String> {
+    let (name, mode) = match is_secret {
+        true => ("secret", 0o400),
+        false => ("file", 0o444),
+    };
+    let what = format!("make the {name} {}", target.display());
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID
         | MountAttrFlags::MOUNT_ATTR_NODEV
         | MountAttrFlags::MOUNT_ATTR_NOEXEC;
     let memory = filesystem("tmpfs", &[("mode", "700")], attributes)?;
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
-    let file = openat(&memory, NAME, flags, Mode::from_raw_mode(0o400)).cannot(&what)?;
+    let file = openat(&memory, name, flags, Mode::from_raw_mode(mode)).cannot(&what)?;
     let mut file = File::from(file);
-    file.write_all(&secret.contents).cannot(&what)?;
-    let copy = match open_tree(&memory, NAME, COPY) {
+    file.write_all(contents).cannot(&what)?;
+    let copy = match open_tree(&memory, name, COPY) {
         // Kernels before 6.15 only copy mounts that have a place.
         Err(Errno::INVAL) => {
             root::hide(&memory).cannot(&what)?;
-            let copy = open_tree(&memory, NAME, COPY);
+            let copy = open_tree(&memory, name, COPY);
             root::remove(&memory).cannot(&what)?;
             copy
         }
@@ -146,9 +150,9 @@ fn secret(secret: &Secret) -> Result<Volume<'_>, String> {
     };
     Ok(Volume {
         mount: copy.cannot(&what)?,
-        target: &secret.target,
+        target,
         access: Access::Read,
-        owned: Some(file.into()),
+        owned: is_secret.then(|| file.into()),
         is_own: false,
     })
 }

@@ -1,0 +1,107 @@
+//! What a container with a root file system of its own sees of its control group. Programs such as
+//! the JVM read their limits there.
+
+use super::group::Group;
+use super::hierarchy::{Controller, Version};
+use crate::spec::{Bind, Mount, Tmpfs};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Where programs look for control groups.
+const TOP: &str = "/sys/fs/cgroup";
+
+/// The hierarchies of version 1 that a container sees, and whether the JVM needs them: it ignores
+/// all limits if one of those is not mounted.
+const SHOWN: [(&str, Option<Controller>, bool); 5] = [
+    ("cpu", Some(Controller::Cpu), true),
+    ("cpuacct", Some(Controller::CpuAccounting), true),
+    ("cpuset", None, true),
+    ("memory", Some(Controller::Memory), true),
+    ("pids", Some(Controller::Pids), false),
+];
+
+impl Group {
+    /// The mounts that show the container its limits, read-only. `None` if the group has no limits
+    /// of its own.
+    #[must_use]
+    pub fn view(&self) -> Option<Vec<Mount>> {
+        let limited = self.with(Controller::Memory);
+        let limited = limited.or_else(|| self.with(Controller::Cpu))?;
+        let top = Path::new(TOP);
+        if limited.version == Version::Two {
+            // The processes are in a folder below this one, which has no limits.
+            return Some(vec![read_only(&limited.path, top)]);
+        }
+        let inherited = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        let mut mounts = vec![empty(top)];
+        for (name, controller, is_needed) in SHOWN {
+            let target = top.join(name);
+            let own = controller.and_then(|controller| self.with(controller));
+            if let Some(own) = own.filter(|own| own.version == Version::One) {
+                mounts.push(read_only(&own.path, &target));
+            } else if is_needed && let Some(source) = folder_in(&inherited, name) {
+                // The container stays in the agent's group here, which may contain groups of
+                // others. It is covered, and so only appears in the list of mounts.
+                mounts.extend([read_only(&source, &target), empty(&target)]);
+            }
+        }
+        Some(mounts)
+    }
+}
+
+/// The folder of a process's group in the hierarchy of version 1 with this name. `groups` is the
+/// `/proc/<pid>/cgroup` of the process.
+fn folder_in(groups: &str, name: &str) -> Option<PathBuf> {
+    let group = groups.lines().find_map(|line| {
+        let (names, path) = line.split_once(':')?.1.split_once(":/")?;
+        names.split(',').any(|one| one == name).then_some(path)
+    })?;
+    let hierarchy = Path::new(TOP).join(name);
+    // If the agent runs in a container, only its own group may be mounted.
+    let folders = [hierarchy.join(group), hierarchy];
+    folders.into_iter().find(|folder| folder.is_dir())
+}
+
+fn read_only(source: &Path, target: &Path) -> Mount {
+    Mount::Bind(Bind {
+        source: source.to_owned(),
+        target: target.to_owned(),
+        read_only: true,
+        ..Bind::default()
+    })
+}
+
+/// A folder that belongs to root of the host, so that the container cannot write to it.
+fn empty(target: &Path) -> Mount {
+    Mount::Tmpfs(Tmpfs {
+        target: target.to_owned(),
+        bytes: 4096,
+        mode: 0o755,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::folder::Folder;
+    use super::*;
+
+    #[test]
+    fn version_2_shows_the_folder_with_the_limits() {
+        let group = |controllers| Group {
+            folders: vec![Folder {
+                path: PathBuf::from("/groups/a"),
+                version: Version::Two,
+                controllers,
+            }],
+            shared: Vec::new(),
+            device_program: None,
+        };
+        assert!(group(Vec::new()).view().is_none());
+        let mounts = group(vec![Controller::Memory]).view().unwrap();
+        let [Mount::Bind(bind)] = &mounts[..] else {
+            panic!("{mounts:?}");
+        };
+        assert_eq!(bind.source, Path::new("/groups/a"));
+        assert!(bind.read_only && bind.target == Path::new(TOP));
+    }
+}
