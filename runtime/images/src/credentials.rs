@@ -84,7 +84,11 @@ impl Credentials {
         Credentials::parse_trusted(&text)
     }
 
-    fn parse_trusted(text: &[u8]) -> Result<Credentials, Error> {
+    /// Parses a `config.json` from the agent's operator. Its credential helpers are used.
+    ///
+    /// # Errors
+    /// If the format is wrong, or a login cannot be decoded.
+    pub fn parse_trusted(text: &[u8]) -> Result<Credentials, Error> {
         let invalid = |reason: &dyn fmt::Display| {
             Error::Credentials(format!("this is no config.json of Docker: {reason}"))
         };

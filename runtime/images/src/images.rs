@@ -88,18 +88,6 @@ impl Images {
         })
     }
 
-    /// Pulls images one after the other, before tasks need them. Returns the failures. The images
-    /// can be evicted like all others.
-    pub async fn pull_ahead(&self, references: &[Reference]) -> Vec<(Reference, Error)> {
-        let mut failures = Vec::new();
-        for reference in references {
-            if let Err(error) = self.pull(reference, PullOptions::default()).image().await {
-                failures.push((reference.clone(), error));
-            }
-        }
-        failures
-    }
-
     /// The folder of the store.
     pub fn folder(&self) -> &Path {
         &self.agent.options.folder

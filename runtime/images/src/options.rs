@@ -1,5 +1,6 @@
 //! Settings and limits.
 
+use crate::credentials::Credentials;
 use std::path::PathBuf;
 use tepui_http::Timeouts;
 
@@ -11,6 +12,8 @@ pub struct Options {
     pub folder: PathBuf,
     /// Docker's `config.json` with credentials for all pulls. Read again for each pull.
     pub docker_config: Option<PathBuf>,
+    /// The credentials for all pulls, if there is no `docker_config`.
+    pub credentials: Option<Credentials>,
     /// Registries that may be used without TLS, as `host` or `host:port`. Loopback is always
     /// allowed.
     pub plain_http: Vec<String>,
@@ -33,6 +36,7 @@ impl Options {
         Options {
             folder: folder.into(),
             docker_config: None,
+            credentials: None,
             plain_http: Vec::new(),
             certificates: None,
             size_max: None,

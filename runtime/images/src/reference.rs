@@ -24,6 +24,17 @@ pub struct Reference {
 }
 
 impl Reference {
+    /// Parses a name. If it has no host, it is in the registry `host`, by default Docker Hub.
+    ///
+    /// # Errors
+    /// If the name or the host is invalid.
+    pub fn with_default_host(text: &str, host: Option<&str>) -> Result<Reference, Error> {
+        parse(text, host.unwrap_or(DOCKER_HUB)).map_err(|reason| Error::Name {
+            name: excerpt(text),
+            reason,
+        })
+    }
+
     /// Host and optional port as written, `docker.io` for Docker Hub.
     pub fn host(&self) -> &str {
         &self.host
@@ -61,14 +72,11 @@ impl FromStr for Reference {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Reference, Error> {
-        parse(text).map_err(|reason| Error::Name {
-            name: excerpt(text),
-            reason,
-        })
+        Reference::with_default_host(text, None)
     }
 }
 
-fn parse(text: &str) -> Result<Reference, String> {
+fn parse(text: &str, default_host: &str) -> Result<Reference, String> {
     if text.len() > TEXT_LENGTH_MAX {
         return Err(format!("it is longer than {TEXT_LENGTH_MAX} bytes"));
     }
@@ -76,7 +84,7 @@ fn parse(text: &str) -> Result<Reference, String> {
         Some((name, digest)) => (name, Some(digest.parse()?)),
         None => (text, None),
     };
-    let (host, path) = split_host(name);
+    let (host, path) = split_host(name).unwrap_or((default_host, name));
     let (path, tag) = match path.split_once(':') {
         Some((path, tag)) => (path, Some(tag)),
         None => (path, None),
@@ -109,11 +117,9 @@ fn parse(text: &str) -> Result<Reference, String> {
 
 /// The part before the first slash is a host only if it has a dot or a port, or is `localhost`.
 /// Otherwise it is the first part of a path, as in `owner/image`.
-fn split_host(name: &str) -> (&str, &str) {
-    match name.split_once('/') {
-        Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
-        _ => (DOCKER_HUB, name),
-    }
+fn split_host(name: &str) -> Option<(&str, &str)> {
+    let parts = name.split_once('/');
+    parts.filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost")
 }
 
 fn check_host(host: &str) -> Result<(), String> {

@@ -5,6 +5,7 @@ mod disk_flags;
 mod fetcher_flags;
 mod isolation_flags;
 mod journal;
+mod mesos_flags;
 mod oversubscription_flags;
 mod recovery_flags;
 mod running;
@@ -45,6 +46,7 @@ use disk_flags::DiskFlags;
 use fetcher_flags::FetcherFlags;
 use isolation_flags::IsolationFlags;
 use journal::open_journal;
+use mesos_flags::MesosFlags;
 use oversubscription_flags::OversubscriptionFlags;
 use recovery_flags::RecoveryFlags;
 use running::{accept_all, run_until_told};
@@ -160,6 +162,8 @@ pub struct Flags {
     pub(crate) isolation: IsolationFlags,
     #[command(flatten)]
     pub(crate) containers: ContainerFlags,
+    #[command(flatten)]
+    pub(crate) of_mesos: MesosFlags,
     /// On SIGTERM kill all containers as well, instead of leaving them to the next agent process.
     #[arg(long = "kill_on_exit", hide = true)]
     pub(crate) kill_on_exit: bool,
@@ -183,7 +187,11 @@ const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let info = flags.info()?;
+    let warnings = flags.of_mesos.check().map_err(Failure::usage)?;
     logging::start(&flags.logging, "agent")?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     process::block_on(2, serve(flags, info))
 }
 
@@ -276,7 +284,8 @@ impl Flags {
         let config = self.config();
         let seccomp_folder = self.containers.seccomp_config_dir.clone();
         let isolation = self.isolation.isolation(seccomp_folder, &run_dir);
-        let (roots, missing) = self.containers.roots(&isolation, work_dir, &self.disk);
+        let roots = self.containers.roots(&isolation, work_dir, &self.disk);
+        let (roots, missing) = roots.map_err(Failure::usage)?;
         let docker = self.containers.docker(work_dir);
         let fetcher = Fetcher::open(self.fetcher.options(work_dir)).map_err(|error| {
             Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))

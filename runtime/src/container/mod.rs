@@ -42,6 +42,7 @@ pub mod proc_fs;
 pub mod reaper;
 mod recipe;
 pub mod recover;
+pub mod registry;
 pub mod roots;
 pub mod run_dir;
 pub mod sandbox;

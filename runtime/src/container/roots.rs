@@ -2,6 +2,7 @@
 
 use super::disk::trash::discard;
 use super::folder::open_folder;
+use super::registry::DefaultRegistry;
 use super::sandbox::WorkDir;
 use super::stop::{DESTROYED, Stop};
 use rustix::fs::CWD;
@@ -10,13 +11,18 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tepui_images::{Credentials, Image, Images, Options, PullOptions, Reference, Step};
 use tepui_isolation::spec::Root;
 use tepui_mesos::v1;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep_until};
 
 /// The folder with what a container writes outside of its mounts.
 const UPPER: &str = "upper";
+
+/// The longest time between two lines about the progress of a pull.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The agent's images, and the root file systems of its containers.
 #[derive(Clone)]
@@ -29,6 +35,7 @@ pub struct Roots {
     trash: PathBuf,
     /// Images that are never deleted.
     kept: Vec<Reference>,
+    registry: DefaultRegistry,
 }
 
 /// The root file system of one container.
@@ -55,6 +62,7 @@ impl Roots {
         options: Result<Options, String>,
         work_dir: &WorkDir,
         kept: Vec<Reference>,
+        registry: DefaultRegistry,
     ) -> Roots {
         let folder = work_dir.root().join("meta/roots");
         let images = options.and_then(|options| {
@@ -70,7 +78,16 @@ impl Roots {
             folder,
             trash: work_dir.trash(),
             kept,
+            registry,
         }
+    }
+
+    /// The name of an image, as registries use it.
+    ///
+    /// # Errors
+    /// When it is no Docker image, or has an invalid name.
+    pub fn reference_of(&self, image: &v1::Image) -> Result<Reference, String> {
+        self.registry.reference(image_name(image)?)
     }
 
     /// The store of images.
@@ -106,7 +123,7 @@ impl Roots {
     /// Whether a container can start with this image without waiting for a registry.
     pub(super) fn is_stored(&self, wanted: &v1::Image) -> bool {
         let found = self.images().and_then(|images| {
-            let reference = reference_of(wanted)?;
+            let reference = self.reference_of(wanted)?;
             Ok(images.has(&reference))
         });
         // If there are no images at all, the start fails soon.
@@ -121,10 +138,9 @@ impl Roots {
         mut output: &File,
         stop: &Stop,
     ) -> Result<Image, String> {
-        let reference = reference_of(wanted)?;
+        let name = image_name(wanted)?;
+        let reference = self.registry.reference(name)?;
         let docker = wanted.docker.as_ref();
-        let name = docker.and_then(|docker| docker.name.as_deref());
-        let name = name.unwrap_or_default();
         let secret = docker.and_then(|docker| docker.config.as_ref()?.value.as_ref());
         let config = secret.and_then(|value| value.data.as_deref());
         let credentials = config.map(Credentials::parse).transpose();
@@ -137,23 +153,28 @@ impl Roots {
             let pull = images.pull(&reference, options);
             let mut progress = pull.progress();
             let mut image = std::pin::pin!(pull.image());
-            let mut ready = 0;
+            let mut ready = None;
+            let mut due = Instant::now() + PROGRESS_INTERVAL;
             loop {
                 tokio::select! {
                     biased;
                     image = &mut image => return image.map_err(|error| error.to_string()),
                     () = stop.requested() => return Err(String::from(DESTROYED)),
+                    () = sleep_until(due) => {}
                     Ok(()) = progress.changed() => {
-                        let now = progress.borrow_and_update().clone();
+                        let now = progress.borrow_and_update();
                         let done = now.layers.iter().filter(|layer| layer.step == Step::Ready);
-                        let done = done.count();
-                        if done > ready || !now.layers.is_empty() && ready == 0 {
-                            ready = done.max(1);
-                            // The sandbox's disk may be full. The pull fails then by itself.
-                            let _ = writeln!(output, "Pulling {name}: {now}");
+                        let done = Some(done.count());
+                        if now.layers.is_empty() || done == ready {
+                            continue;
                         }
+                        ready = done;
                     }
                 }
+                let now = progress.borrow().clone();
+                // The sandbox's disk may be full. The pull fails then by itself.
+                let _ = writeln!(output, "Pulling {name}: {now}");
+                due = Instant::now() + PROGRESS_INTERVAL;
             }
         })
     }
@@ -215,11 +236,11 @@ impl Roots {
     }
 }
 
-/// The name of an image, as registries use it.
+/// The name of an image, as it was written.
 ///
 /// # Errors
-/// When it is no Docker image, or has an invalid name.
-pub fn reference_of(image: &v1::Image) -> Result<Reference, String> {
+/// When it is no Docker image.
+pub fn image_name(image: &v1::Image) -> Result<&str, String> {
     if image
         .r#type
         .is_some_and(|kind| kind != v1::image::Type::Docker)
@@ -227,8 +248,7 @@ pub fn reference_of(image: &v1::Image) -> Result<Reference, String> {
         return Err(String::from("only Docker images are supported"));
     }
     let docker = image.docker.as_ref().ok_or("the image has no name")?;
-    let name = docker.name.as_deref().unwrap_or_default();
-    name.parse().map_err(|error| format!("{error}"))
+    Ok(docker.name.as_deref().unwrap_or_default())
 }
 
 impl RootFs {

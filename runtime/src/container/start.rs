@@ -15,6 +15,7 @@ use super::tree::{Tree, adopters};
 use super::user::User;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::File;
+use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -135,6 +136,10 @@ impl Streams {
     }
 }
 
+/// A line in the `stderr` of a task of the type `DOCKER` that runs without the engine.
+const SUBSTITUTED: &str =
+    "Docker Engine is not available: the agent runs this image in a container of its own";
+
 /// The image that a description asks for.
 pub(super) fn image_of(info: Option<&v1::ContainerInfo>) -> Option<&v1::Image> {
     info?.mesos.as_ref()?.image.as_ref()
@@ -148,6 +153,10 @@ impl Containers {
         // Pull the image before anything else is made, because it may take long.
         let image = image_of(order.container).map(|wanted| {
             let output = open_output(&order.inside.join("stderr"), order.user)?;
+            if order.as_docker {
+                // The task can run without this line if its disk is full.
+                let _ = writeln!(&output, "{SUBSTITUTED}");
+            }
             settings.roots.pull(wanted, &output, order.stop)
         });
         let image = image.transpose()?;

@@ -188,6 +188,11 @@ fn docker_tasks_run_without_an_engine() {
     single["container"] = docker(&image);
     framework.launch(&[single.clone()]);
     framework.until("t", "TASK_FINISHED");
+    let sandboxes = super::sandboxes(&host.path("agent"));
+    assert!(sandboxes.iter().any(|sandbox| {
+        let text = fs::read_to_string(sandbox.join("stderr")).unwrap_or_default();
+        text.contains("Docker Engine is not available")
+    }));
     single["task_id"]["value"] = "none".into();
     single["container"]["docker"]["network"] = "NONE".into();
     framework.launch(&[single]);

@@ -225,6 +225,11 @@ fn a_task_is_killed_while_its_registry_stalls() {
     framework.launch(&[stalled]);
     // The agent is connected, but receives no response.
     let _connection = registry.accept().unwrap();
+    until("the pull reports that it is waiting", || {
+        let sandbox = super::sandboxes(&host.path("agent")).pop()?;
+        let text = fs::read_to_string(sandbox.join("stderr")).ok()?;
+        text.contains("waiting for the registry").then_some(())
+    });
     goes_on(&mut framework);
     kill(&mut framework, "t");
 }

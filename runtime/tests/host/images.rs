@@ -278,6 +278,33 @@ fn pulls_leave_as_much_space_free_as_the_flag_demands() {
 }
 
 #[test]
+fn images_are_pulled_ahead_from_the_default_registry_and_kept() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    image(&registry);
+    let host = Host::start(&[
+        &format!("--docker_registry=http://{}", registry.address),
+        "--pull_images=no/such:1,lib/web:1",
+        r#"--docker_config={"auths":{}}"#,
+        "--task_users=ordinary",
+    ]);
+    until("the image is stored", || {
+        let mut names = fs::read_dir(host.path("agent/images/references")).ok()?;
+        names.next().map(drop)
+    });
+    drop(registry);
+    let prune = json!({ "type": "PRUNE_IMAGES" });
+    assert_eq!(host.call_agent(&prune).status, 200);
+    let mut framework = host.framework(false);
+    let mut task = task("t", "test -e /etc/of-image", &little());
+    task["container"] = container("lib/web:1");
+    framework.launch(&[task]);
+    framework.until("t", "TASK_FINISHED");
+}
+
+#[test]
 fn only_unused_images_are_pruned() {
     if !is_possible() {
         return;

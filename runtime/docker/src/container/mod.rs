@@ -100,6 +100,8 @@ pub struct Container {
 struct Draft {
     body: ContainerCreateBody,
     host: HostConfig,
+    /// The agent's limit, which parameters can only lower.
+    processes_max: Option<u32>,
 }
 
 impl Container {
@@ -119,7 +121,10 @@ impl Container {
                 "this agent does not allow 'privileged' containers",
             ));
         }
-        let mut draft = Draft::default();
+        let mut draft = Draft {
+            processes_max: task.resources.processes_max,
+            ..Draft::default()
+        };
         draft.body.image = Some(image.clone());
         draft.body.labels = Some(labels(task));
         draft.host.privileged = privileged.then_some(true);

@@ -11,7 +11,7 @@ use tepui_mesos::v1::Parameter;
 type Apply = fn(&mut Draft, &str) -> Result<(), String>;
 
 /// The safe parameters.
-const SAFE: [(&str, Apply); 24] = [
+const SAFE: [(&str, Apply); 30] = [
     ("add-host", |draft, value| {
         push(&mut draft.host.extra_hosts, value)
     }),
@@ -33,14 +33,28 @@ const SAFE: [(&str, Apply); 24] = [
         Ok(())
     }),
     ("env", environment),
+    // This gives no more than `user`, which can name any group.
+    ("group-add", |draft, value| {
+        push(&mut draft.host.group_add, value)
+    }),
+    ("hostname", |draft, value| {
+        set(&mut draft.body.hostname, Ok(value.to_owned()))
+    }),
     ("init", |draft, value| {
         set(&mut draft.host.init, boolean(value))
     }),
     ("label", label),
     ("log-driver", log_driver),
     ("log-opt", log_option),
+    ("memory-swappiness", |draft, value| {
+        set(&mut draft.host.memory_swappiness, number(value, 0, 100))
+    }),
     ("net", |_, _| Ok(())),
     ("network", |_, _| Ok(())),
+    ("pids-limit", |draft, value| {
+        let most = draft.processes_max.unwrap_or(u32::MAX);
+        set(&mut draft.host.pids_limit, number(value, 1, most.into()))
+    }),
     ("read-only", |draft, value| {
         set(&mut draft.host.readonly_rootfs, boolean(value))
     }),
@@ -53,7 +67,12 @@ const SAFE: [(&str, Apply); 24] = [
     ("stop-signal", |draft, value| {
         set(&mut draft.body.stop_signal, Ok(value.to_owned()))
     }),
+    // The engine waits this long for the container when it shuts down.
+    ("stop-timeout", |draft, value| {
+        set(&mut draft.body.stop_timeout, number(value, 0, 600))
+    }),
     ("tmpfs", tmpfs),
+    ("tty", terminal),
     ("ulimit", ulimit),
     ("user", |draft, value| {
         set(&mut draft.body.user, Ok(value.to_owned()))
@@ -139,6 +158,24 @@ fn boolean(value: &str) -> Result<bool, String> {
     value
         .parse()
         .map_err(|_| String::from("it must be 'true' or 'false'"))
+}
+
+fn number(value: &str, least: i64, most: i64) -> Result<i64, String> {
+    match value.parse() {
+        Ok(number) if (least..=most).contains(&number) => Ok(number),
+        _ => Err(format!("it must be a number from {least} to {most}")),
+    }
+}
+
+/// The engine sends the output of a terminal without frames. Its client would buffer a line of any
+/// length, and take some bytes for the header of a frame.
+fn terminal(_: &mut Draft, value: &str) -> Result<(), String> {
+    match boolean(value)? {
+        true => Err(String::from(
+            "for a terminal, use 'tty_info' in a container of type MESOS",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// A size with an optional unit, such as `64m`.

@@ -365,6 +365,11 @@ fn safe_parameters_have_their_effect() {
         ("tmpfs", "/run:size=1m"),
         ("cap-drop", "ALL"),
         ("read-only", "true"),
+        ("hostname", "a.example"),
+        ("group-add", "5"),
+        ("memory-swappiness", "0"),
+        ("stop-timeout", "9"),
+        ("tty", "false"),
     ];
     let parameters = parameters.map(|(key, value)| json!({"key": key, "value": value}));
     let body = accepted(json!({"parameters": parameters}), json!({}));
@@ -378,6 +383,10 @@ fn safe_parameters_have_their_effect() {
         (&json!("b"), &json!("7"))
     );
     assert_eq!(body["WorkingDir"], "/w");
+    assert_eq!(body["Hostname"], "a.example");
+    assert_eq!(body["StopTimeout"], 9);
+    assert_eq!(host["GroupAdd"], json!(["5"]));
+    assert_eq!(host["MemorySwappiness"], 0);
     assert_eq!(
         host["Ulimits"],
         json!([{"Name": "nofile", "Soft": 10, "Hard": 20}])
@@ -402,6 +411,22 @@ fn safe_parameters_have_their_effect() {
 }
 
 #[test]
+fn parameters_cannot_raise_the_limit_for_processes() {
+    let resources = Resources {
+        processes_max: Some(50),
+        ..Resources::default()
+    };
+    let limit = |value: &str| {
+        let parameters = json!({"parameters": [{"key": "pids-limit", "value": value}]});
+        let container = docker(parameters, json!({}));
+        let built = build_with(&container, &json!({"value": "x"}), &rules(), &resources);
+        built.ok()?.body.host_config?.pids_limit
+    };
+    let limits = ["7", "50", "51", "0", "-1"].map(limit);
+    assert_eq!(limits, [Some(7), Some(50), None, None, None]);
+}
+
+#[test]
 fn unsafe_parameters_are_refused_by_name() {
     for (key, value, reason) in [
         ("privileged", "true", "use 'privileged'"),
@@ -421,6 +446,8 @@ fn unsafe_parameters_are_refused_by_name() {
         ("ulimit", "RTPRIO=99:99", "delay"),
         ("shm-size", "many", "size"),
         ("env", "HOME", "NAME=VALUE"),
+        ("stop-timeout", "-1", "0 to 600"),
+        ("tty", "true", "tty_info"),
         ("init", "maybe", "'true' or 'false'"),
     ] {
         let refused = refused(

@@ -80,7 +80,10 @@ impl Job {
         match (&self.options.credentials, &self.agent.options.docker_config) {
             (Some(credentials), _) => credentials.login(&self.reference).await,
             (None, Some(path)) => Credentials::read(path)?.login(&self.reference).await,
-            (None, None) => Ok(None),
+            (None, None) => match &self.agent.options.credentials {
+                Some(credentials) => credentials.login(&self.reference).await,
+                None => Ok(None),
+            },
         }
     }
 

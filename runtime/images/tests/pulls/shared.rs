@@ -101,7 +101,7 @@ async fn images_with_common_layers_fetch_them_once() {
 }
 
 #[tokio::test]
-async fn images_are_pulled_ahead_leased_and_pruned() {
+async fn images_are_pulled_leased_and_pruned() {
     let folder = tempfile::tempdir().unwrap();
     let Some(images) = open(options(folder.path())) else {
         return;
@@ -115,9 +115,10 @@ async fn images_are_pulled_ahead_leased_and_pruned() {
     let references = names
         .each_ref()
         .map(|name| name.parse::<Reference>().unwrap());
-    let failures = images.pull_ahead(&references).await;
-    assert_eq!(failures.len(), 1);
-    assert_eq!(failures[0].0, references[3]);
+    for name in &names[..3] {
+        pull(&images, name).await.unwrap();
+    }
+    assert!(pull(&images, &names[3]).await.is_err());
     drop(server);
 
     let image = pull(&images, &names[0]).await.unwrap();

@@ -7,15 +7,19 @@ use crate::container::host_paths::HostPath;
 use crate::container::isolation::Isolation;
 use crate::container::networks::{AgentChildren, PLUGIN_TIMEOUT};
 use crate::container::reaper::Reaper;
+use crate::container::registry::{DefaultRegistry, pull_ahead};
 use crate::container::roots::Roots;
 use crate::container::run_dir::name_of;
 use crate::container::sandbox::WorkDir;
 use clap::{Args, ValueEnum};
+use std::convert::Infallible;
+use std::fmt;
 use std::fs;
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::sync::Arc;
 use tepui_docker::Logins;
-use tepui_images::Options;
+use tepui_images::{Credentials, Options, Reference};
 use tepui_isolation::launch::Part;
 use tepui_isolation::network::{Networks, Settings};
 
@@ -26,6 +30,32 @@ pub(crate) enum Containerizer {
     Docker,
     /// The agent itself.
     Mesos,
+}
+
+/// The value of `--docker_config`.
+#[derive(Clone)]
+pub(super) enum DockerConfig {
+    File(PathBuf),
+    Json(String),
+}
+
+impl FromStr for DockerConfig {
+    // The message of an error here would show the passwords.
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> Result<DockerConfig, Infallible> {
+        Ok(match text.trim_start().starts_with('{') {
+            true => DockerConfig::Json(text.to_owned()),
+            false => DockerConfig::File(text.strip_prefix("file://").unwrap_or(text).into()),
+        })
+    }
+}
+
+/// Without the passwords.
+impl fmt::Debug for DockerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DockerConfig").finish_non_exhaustive()
+    }
 }
 
 /// What containers may ask for.
@@ -80,9 +110,23 @@ pub(crate) struct ContainerFlags {
         value_delimiter = ','
     )]
     pub(super) docker_volumes: Vec<String>,
-    /// Docker's config.json with the credentials for image registries.
-    #[arg(long = "docker_config", env = "TEPUI_DOCKER_CONFIG")]
-    pub(super) docker_config: Option<PathBuf>,
+    /// Docker's config.json with the credentials for image registries: its path, file:///path, or
+    /// the JSON itself.
+    #[arg(
+        long = "docker_config",
+        env = "TEPUI_DOCKER_CONFIG",
+        hide_env_values = true
+    )]
+    pub(super) docker_config: Option<DockerConfig>,
+    /// The registry of images whose names have no host, for example https://registry.example
+    /// [default: Docker Hub]. Docker Engine does not use it.
+    #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
+    #[arg(long = "docker_registry", env = "TEPUI_DOCKER_REGISTRY")]
+    pub(super) docker_registry: Option<DefaultRegistry>,
+    /// Images to pull in the background when the agent starts, and never to delete, for example
+    /// nginx:1.27,alpine:3.20. Docker Engine does not use them.
+    #[arg(long = "pull_images", env = "TEPUI_PULL_IMAGES", value_delimiter = ',')]
+    pub(super) pull_images: Vec<String>,
     /// Image registries to which connections without TLS are allowed: host[:port][,..]. Those on
     /// this host are always allowed.
     #[arg(
@@ -124,13 +168,34 @@ pub(crate) struct ContainerFlags {
 }
 
 impl ContainerFlags {
-    /// Opens the store of images. Also returns what the agent cannot do for containers.
+    /// Opens the store of images, and starts to pull those of `--pull_images`. Also returns what
+    /// the agent cannot do for containers.
     pub(super) fn roots(
         &self,
         isolation: &Isolation,
         work_dir: &WorkDir,
         disk: &DiskFlags,
-    ) -> (Roots, Missing) {
+    ) -> Result<(Roots, Missing), String> {
+        let registry = self.docker_registry.clone().unwrap_or_default();
+        let references = |flag: &str, names: &[String]| {
+            let all = names.iter().map(|name| registry.reference(name));
+            let all: Result<Vec<Reference>, String> = all.collect();
+            all.map_err(|error| format!("--{flag}: {error}"))
+        };
+        let ahead = references("pull_images", &self.pull_images)?;
+        let mut kept = references("image_gc_config", &disk.kept_images())?;
+        kept.extend_from_slice(&ahead);
+        let (docker_config, credentials) = match &self.docker_config {
+            None => (None, None),
+            Some(DockerConfig::File(path)) => (Some(path.clone()), None),
+            Some(DockerConfig::Json(text)) => {
+                let parsed = Credentials::parse_trusted(text.as_bytes());
+                let parsed = parsed.map_err(|error| format!("--docker_config: {error}"))?;
+                (None, Some(parsed))
+            }
+        };
+        let mut plain_http = self.insecure_registries.clone();
+        plain_http.extend(registry.plain_host());
         let needed = [Part::Mounts, Part::Overlay, Part::IdMaps];
         let is_possible = needed
             .iter()
@@ -139,15 +204,21 @@ impl ContainerFlags {
             let own = || work_dir.root().join("images");
             let folder = self.docker_store_dir.clone().unwrap_or_else(own);
             Options {
-                docker_config: self.docker_config.clone(),
-                plain_http: self.insecure_registries.clone(),
+                docker_config,
+                credentials,
+                plain_http,
                 free_min: disk.policy().margin_on(work_dir.root()),
                 ..Options::new(folder)
             }
         });
-        let roots = Roots::open(options, work_dir, disk.kept_images());
+        let roots = Roots::open(options, work_dir, kept, registry);
+        match roots.images() {
+            _ if ahead.is_empty() => {}
+            Ok(images) => drop(tokio::spawn(pull_ahead(images.clone(), ahead))),
+            Err(why) => tracing::warn!("--pull_images has no effect: {why}"),
+        }
         let images = roots.images().err();
-        (roots, isolation.abilities(images))
+        Ok((roots, isolation.abilities(images)))
     }
 
     /// Docker Engine, if the agent may use it.
@@ -157,7 +228,8 @@ impl ContainerFlags {
         }
         let logins = match &self.docker_config {
             None => Logins::default(),
-            Some(path) => {
+            Some(DockerConfig::Json(text)) => Logins::parse(text.as_bytes())?,
+            Some(DockerConfig::File(path)) => {
                 let text = fs::read(path);
                 let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
                 Logins::parse(&text)?

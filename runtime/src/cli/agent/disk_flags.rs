@@ -1,14 +1,13 @@
 //! Flags about the agent's disk.
 
 use crate::container::disk::{ImageRule, Policy};
-use crate::container::roots::reference_of;
+use crate::container::roots::image_name;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 use std::fs;
 use std::str::FromStr;
 use std::time::Duration;
-use tepui_images::Reference;
 use tepui_mesos::{bytes, duration, json, v1};
 
 /// When sandboxes are deleted, and how much space new tasks need.
@@ -58,7 +57,7 @@ pub(crate) struct DiskFlags {
 #[derive(Clone, Debug)]
 pub(super) struct ImageGc {
     rule: ImageRule,
-    kept: Vec<Reference>,
+    kept: Vec<String>,
 }
 
 /// Mesos' format of it.
@@ -98,7 +97,7 @@ impl FromStr for ImageGc {
         let images = config.excluded_images.iter().map(|image| {
             let image: v1::Image = json::decode(image.to_string().as_bytes())
                 .map_err(|error| format!("excluded_images: {error}"))?;
-            reference_of(&image)
+            image_name(&image).map(String::from)
         });
         Ok(ImageGc {
             rule: ImageRule {
@@ -134,7 +133,7 @@ impl DiskFlags {
     }
 
     /// The images that are never deleted.
-    pub(super) fn kept_images(&self) -> Vec<Reference> {
+    pub(super) fn kept_images(&self) -> Vec<String> {
         let config = self.image_gc_config.as_ref();
         config.map_or_else(Vec::new, |config| config.kept.clone())
     }
@@ -162,7 +161,7 @@ mod tests {
             [{"type":"DOCKER","docker":{"name":"nginx"}}]}"#;
         let parsed: ImageGc = config.parse().unwrap();
         assert_eq!(parsed.rule.interval, Duration::from_secs(3600));
-        assert_eq!(parsed.kept, ["nginx".parse().unwrap()]);
+        assert_eq!(parsed.kept, ["nginx"]);
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), config).unwrap();
         let path = file.path().display();

@@ -82,51 +82,17 @@ pub(crate) struct IsolationFlags {
     #[arg(long = "cgroups_enable_cfs", env = "TEPUI_CGROUPS_ENABLE_CFS", num_args = 0..=1,
           default_value_t = false, default_missing_value = "true", require_equals = true)]
     pub(super) cgroups_enable_cfs: bool,
+    /// Mesos' other spelling of the default.
+    #[arg(
+        long = "no-cgroups_enable_cfs",
+        hide = true,
+        conflicts_with = "cgroups_enable_cfs"
+    )]
+    pub(super) no_cgroups_enable_cfs: bool,
     /// The folder for the files of running containers. It should not survive a reboot [default:
     /// /run/tepui for root, otherwise in --work_dir].
     #[arg(long = "runtime_dir", env = "TEPUI_RUNTIME_DIR")]
     pub(super) runtime_dir: Option<PathBuf>,
-    #[command(flatten)]
-    pub(super) of_mesos: MesosFlags,
-}
-
-/// Flags of Mesos that can only add to the isolation that containers have anyway. They are
-/// accepted, so that the command lines of Mesos' agents work.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct MesosFlags {
-    /// Accepted for compatibility with Mesos: all isolators that the host allows are on.
-    #[arg(long, env = "TEPUI_ISOLATION", hide_short_help = true)]
-    pub(super) isolation: Option<String>,
-    /// Accepted for compatibility with Mesos: the best launcher that the host allows is used.
-    #[arg(long, env = "TEPUI_LAUNCHER", hide_short_help = true)]
-    pub(super) launcher: Option<String>,
-    /// Accepted for compatibility with Mesos: the program is its own launcher.
-    #[arg(
-        long = "launcher_dir",
-        env = "TEPUI_LAUNCHER_DIR",
-        hide_short_help = true
-    )]
-    pub(super) launcher_dir: Option<PathBuf>,
-    /// Accepted for compatibility with Mesos: control groups are found where they are mounted.
-    #[arg(
-        long = "cgroups_hierarchy",
-        env = "TEPUI_CGROUPS_HIERARCHY",
-        hide_short_help = true
-    )]
-    pub(super) cgroups_hierarchy: Option<PathBuf>,
-    /// Accepted for compatibility with Mesos: containers never use swap space.
-    #[arg(long = "cgroups_limit_swap", env = "TEPUI_CGROUPS_LIMIT_SWAP", num_args = 0..=1,
-          default_missing_value = "true", require_equals = true, hide_short_help = true)]
-    pub(super) cgroups_limit_swap: Option<bool>,
-    /// Accepted for compatibility with Mesos: the disk usage of tasks is always limited.
-    #[arg(long = "enforce_container_disk_quota", env = "TEPUI_ENFORCE_CONTAINER_DISK_QUOTA",
-          num_args = 0..=1, default_missing_value = "true", require_equals = true,
-          hide_short_help = true)]
-    pub(super) enforce_container_disk_quota: Option<bool>,
-    /// Accepted for compatibility with Mesos: an agent that is root always switches users.
-    #[arg(long = "switch_user", env = "TEPUI_SWITCH_USER", num_args = 0..=1,
-          default_missing_value = "true", require_equals = true, hide_short_help = true)]
-    pub(super) switch_user: Option<bool>,
 }
 
 impl IsolationFlags {

@@ -5,7 +5,6 @@ use super::answer::{encoded, inner, invalid, refused};
 use super::containers;
 use super::paths::PathError;
 use super::{convert, lists, metrics, providers};
-use crate::container::roots::reference_of;
 use crate::http::file_query::{Portion, READ_BYTES_MAX};
 use crate::http::hangup::Hangup;
 use crate::http::refusal::{IntoAnswer, media_headers};
@@ -243,10 +242,11 @@ fn path_refusal(error: &PathError) -> Refusal {
 async fn prune_images(agent: &AgentHttp, call: Call) -> Result<Response, Refusal> {
     // Mesos accepts the call without this field, too.
     let wanted = call.prune_images.unwrap_or_default();
-    let excluded = wanted.excluded_images.iter().map(reference_of);
+    let roots = agent.executors.settings().roots.clone();
+    let excluded = wanted.excluded_images.iter();
+    let excluded = excluded.map(|image| roots.reference_of(image));
     let excluded: Result<Vec<_>, String> = excluded.collect();
     let excluded = excluded.map_err(|error| invalid(&format!("excluded_images: {error}")))?;
-    let roots = agent.executors.settings().roots.clone();
     let pruned = tokio::task::spawn_blocking(move || roots.prune(&excluded)).await;
     match pruned.unwrap_or_else(|panic| Err(panic.to_string())) {
         Ok(()) => Ok(empty(StatusCode::OK)),
