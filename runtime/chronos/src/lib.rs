@@ -30,8 +30,10 @@ use error::Refusal;
 use route::Route;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::time::Wall;
 use tepui_instance::{Instance, Parameters};
-use tepui_jobs::Jobs;
+use tepui_jobs::{Calendar, CatchUp, Jobs};
 
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.
 pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
@@ -96,6 +98,23 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
 pub fn check(job: &Value) -> Result<(), String> {
     let post = read::post(job, &Defaults::default(), changes::now())?;
     post.job.validate().map_err(|error| error.to_string())
+}
+
+/// The first due time of a job, if it is too late to run that. A job that `was_disabled` has
+/// skipped all past due times. A new one still runs those within its epsilon.
+#[must_use]
+pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
+    let now = changes::now();
+    let job = read::post(job, &Defaults::default(), now).ok()?.job;
+    let calendar = Calendar::new(job.trigger.schedule()?, now);
+    let due = calendar.due_times(Wall(0)).next()?;
+    let late = Duration::from_millis(u64::try_from(now.0 - due.0).ok()?);
+    let allowed = match was_disabled {
+        true => Duration::ZERO,
+        false if job.catch_up == CatchUp::Never => job.epsilon,
+        false => return None,
+    };
+    (late > allowed).then(|| calendar.format(due))
 }
 
 async fn answer(State(api): State<Api>, method: Method, uri: Uri, body: Bytes) -> Response {

@@ -49,6 +49,25 @@ fn a_missing_local_time_moves_forward_once() {
 }
 
 #[test]
+fn javas_names_of_zones_are_accepted() {
+    for (name, due) in [
+        ("PST", "2026-07-01T19:00"),
+        ("JST", "2026-07-01T03:00"),
+        ("GMT+08:00", "2026-07-01T04:00"),
+        ("GMT+8", "2026-07-01T04:00"),
+        ("GMT-0330", "2026-07-01T15:30"),
+    ] {
+        assert_due("R/2026-01-01T12:00:00Z/P1D", name, due);
+    }
+    for (short, long) in zone::JAVA_NAMES {
+        assert_eq!(Schedule::parse("R//P1D", short).unwrap().zone(), long);
+    }
+    for name in ["GMT+", "GMT+24", "GMT+8:0", "GMT+08:60", "GMT+-1", "GMT+é1"] {
+        assert!(Schedule::parse("R//P1D", name).is_err(), "{name}");
+    }
+}
+
+#[test]
 fn a_doubled_local_time_runs_once() {
     let times = "2026-10-31T05:30 2026-11-01T05:30 2026-11-02T06:30";
     assert_due("R/2026-10-31T01:30:00/P1D", NEW_YORK, times);

@@ -214,6 +214,11 @@ impl<'a> Draft<'a> {
     /// Each level of the recursion has a longer id, which limits its depth.
     fn put_group(&mut self, group: &GroupUpdate, place: &str) {
         let id = &group.id;
+        // The API would read `/a/versions` as the versions of `/a`.
+        if id.parts().any(|part| part == "versions") {
+            let message = "must not contain the reserved keyword versions: rename that group";
+            self.report(Problem::new("/id", message), place);
+        }
         let before = self.catalog.groups.get(id).map(|info| &info.dependencies);
         let dependencies = group.dependencies.as_ref().or(before);
         let dependencies: BTreeSet<PathId> = dependencies.into_iter().flatten().cloned().collect();

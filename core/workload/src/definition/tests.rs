@@ -114,6 +114,15 @@ fn checks_use_the_inner_port_and_discovery_the_outer() {
     let ports = &task["discovery"]["ports"]["ports"];
     assert_eq!([&ports[0]["number"], &ports[1]["number"]], [9, 31000]);
     assert_eq!(ports[1]["labels"]["labels"][1]["value"], "10000");
+    assert_eq!(task["health_check"]["consecutive_failures"], 4);
+    let mut never_killed = spec.clone();
+    never_killed
+        .health_check
+        .as_mut()
+        .unwrap()
+        .consecutive_failures = 0;
+    let task = launched(never_killed);
+    assert_eq!(task["health_check"]["consecutive_failures"], u32::MAX);
     let network = Network::Host;
     let task = launched(TaskSpec { network, ..spec });
     assert_eq!(task["health_check"]["tcp"]["port"], 31000);

@@ -89,7 +89,12 @@ fn health_check(out: &mut Writer, check: &HealthCheck, spec: &TaskSpec, host_por
     out.double(2, check.delay.as_secs_f64());
     out.double(3, check.interval.as_secs_f64());
     out.double(4, check.timeout.as_secs_f64());
-    out.number(5, check.consecutive_failures);
+    // With zero, the agent would kill the task at the first failure.
+    let failures = match check.consecutive_failures {
+        0 => u32::MAX,
+        count => count,
+    };
+    out.number(5, failures);
     out.double(6, check.grace_period.as_secs_f64());
     let number = |port: &CheckPort| checked_port(*port, spec, host_ports);
     match &check.probe {

@@ -28,6 +28,25 @@ fn a_deployment_that_does_not_move_is_explained_after_three_seconds() {
 }
 
 #[test]
+fn a_wait_goes_on_until_the_scheduler_has_subscribed_to_a_new_leader() {
+    for framework in ["--framework=", "--framework=marathon"] {
+        let mut place = Place::new(Size::Small);
+        place.fake.scheduler = |call| edited(call, "d-2", "d-1");
+        place.fake.on_sleep = Some(|fake, times| match times {
+            1 => fake.cluster = Place::new(Size::Empty).fake.cluster,
+            4 => {
+                fake.cluster = Place::new(Size::Small).fake.cluster;
+                fake.scheduler = |call| edited(call, "No agent has", "Still no agent has");
+            }
+            _ => {}
+        });
+        let ran = place.run(&["restart", "/shop/web", "--yes", "--timeout=5s", framework]);
+        assert_eq!(ran.code, 124, "{}", ran.errors);
+        assert!(ran.errors.contains("Still no agent"), "{}", ran.errors);
+    }
+}
+
+#[test]
 fn a_deployment_that_another_one_replaced_has_failed() {
     let mut place = Place::new(Size::Small);
     place.fake.scheduler = |call| match call.method {

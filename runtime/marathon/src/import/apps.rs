@@ -160,10 +160,10 @@ impl<'a> Import<'a> {
             "{instances} instance{}",
             if instances == 1 { "" } else { "s" }
         );
-        if let Some(here) = self.here.apps.get(id) {
-            let resumes = self.flags.resume && here["instances"] == 0 && instances > 0;
-            let change = json!({ "id": id, "instances": instances });
-            return resumes.then(|| (change, Row::new("app", id, Verdict::Resumed, count)));
+        let here = self.here.apps.get(id);
+        let resumes = |here: &Value| self.flags.resume && here["instances"] == 0 && instances > 0;
+        if !here.is_none_or(resumes) {
+            return None;
         }
         let mut app = app.clone();
         let keys = app.as_object_mut()?;
@@ -171,6 +171,10 @@ impl<'a> Import<'a> {
         keys.retain(|key, value| {
             !STATUS_KEYS.contains(&key.as_str()) && (key != "cmd" || value != "")
         });
+        // The whole definition is sent again: it may have changed since the first import.
+        if here.is_some() {
+            return Some((app, Row::new("app", id, Verdict::Resumed, count)));
+        }
         let mut note = count;
         if self.flags.suspended {
             keys.insert(String::from("instances"), json!(0));
@@ -194,7 +198,7 @@ impl<'a> Import<'a> {
         dry_run: bool,
         rows: &mut Vec<Row>,
     ) -> Result<Vec<Change>, String> {
-        let path = format!("/v2/apps?dryRun={dry_run}");
+        let path = format!("/v2/apps?partialUpdate=false&dryRun={dry_run}");
         let (mut accepted, mut lists) = (Vec::new(), vec![changes]);
         while let Some(mut list) = lists.pop().filter(|list| !list.is_empty()) {
             let body = list.iter().map(|(app, _)| app.clone()).collect();

@@ -59,7 +59,7 @@ impl<'a> Import<'a> {
                 present.insert(name);
             }
             rows.push(match result {
-                Ok(()) => Row::new("job", name, verdict, self.note(job)),
+                Ok(()) => Row::new("job", name, verdict, self.note(name, job, verdict)),
                 Err(reason) => Row::new("job", name, Verdict::Refused, reason),
             });
         }
@@ -81,7 +81,7 @@ impl<'a> Import<'a> {
         self.target.change(Method::POST, path, &job).await
     }
 
-    fn note(&self, job: &Value) -> String {
+    fn note(&self, name: &str, job: &Value, verdict: Verdict) -> String {
         let parents: Vec<&str> = parents(job).collect();
         let mut when = match parents.is_empty() {
             true => job["schedule"].as_str().unwrap_or("once").to_owned(),
@@ -91,10 +91,19 @@ impl<'a> Import<'a> {
         if let Some(zone) = zone.filter(|zone| !zone.is_empty() && parents.is_empty()) {
             when = format!("{when} in {zone}");
         }
-        match self.flags.suspended || is_disabled(job) {
-            true => format!("disabled; {when}"),
-            false => when,
+        if self.flags.suspended || is_disabled(job) {
+            return format!("disabled; {when}");
         }
+        // Chronos moves the start of a schedule after each run, so it has not run a past one.
+        let Some(due) = tepui_chronos::skipped_start(job, verdict == Verdict::Resumed) else {
+            return when;
+        };
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let name = match name.chars().all(is_plain) {
+            true => name.to_owned(),
+            false => format!("'{}'", name.replace('\'', r"'\''")),
+        };
+        format!("{when}; was due at {due}: tepui run --job {name}")
     }
 }
 

@@ -1,7 +1,7 @@
 //! `tepui import`: creates the applications of a Marathon and the jobs of a Chronos here.
 //!
-//! The old schedulers are only read. What exists here already is never replaced, so the command can
-//! be repeated.
+//! The old schedulers are only read. What exists here already is not replaced, so the command can
+//! be repeated. Only `--resume` replaces definitions: those that are suspended here.
 
 mod apps;
 mod definitions;
@@ -38,8 +38,8 @@ pub struct Flags {
     /// Create applications with 0 instances and jobs disabled, so that nothing runs twice.
     #[arg(long)]
     suspended: bool,
-    /// Also start what is suspended here and not in the source: applications get the source's
-    /// number of instances, and jobs are enabled with the source's schedule.
+    /// Also start what is suspended here and not in the source: these applications and jobs
+    /// get the source's whole definition, with its number of instances or its schedule.
     #[arg(long, conflicts_with = "suspended")]
     resume: bool,
     /// Import only applications in this group or with this id, and jobs whose names begin with this

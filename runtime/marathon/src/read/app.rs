@@ -277,4 +277,8 @@ fn refuse_the_rest(json: &Field<'_>, app: &App) {
     if residency.object().is_some() && !app.is_resident() {
         residency.invalid("AppDefinition must contain persistent volumes and define residency");
     }
+    // A task with volumes can only run on their agent, so RELAUNCH_AFTER_TIMEOUT is refused too.
+    residency
+        .at("taskLostBehavior")
+        .choice(&[("WAIT_FOREVER", ())]);
 }

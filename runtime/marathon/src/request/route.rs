@@ -108,6 +108,15 @@ impl Route {
         }
     }
 
+    /// The route for a method other than `GET` and `HEAD`. A group's list of applications can only
+    /// be read, so its path then names a group that is called `apps`.
+    pub fn for_change(self) -> Route {
+        match self {
+            Route::GroupApps(id) => Route::Group(format!("{}/apps", id.trim_end_matches('/'))),
+            other => other,
+        }
+    }
+
     /// The value of the header `Allow`.
     pub fn methods(&self) -> &'static str {
         match self {

@@ -88,9 +88,9 @@ async fn on_any_instance(State(api): State<Arc<Api>>, request: Request, next: Ne
 
 async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Answer {
     let route = Route::of(head.uri.path()).ok_or_else(|| Error::not_found("URI not found"))?;
-    let method = match head.method {
-        Method::HEAD => Method::GET,
-        _ => head.method.clone(),
+    let (method, route) = match head.method {
+        Method::GET | Method::HEAD => (Method::GET, route),
+        _ => (head.method.clone(), route.for_change()),
     };
     let call = &Call::new(api, head, body);
     match (method.as_str(), &route) {

@@ -117,6 +117,12 @@ async fn defaults_are_marathons() {
         .await;
     assert_eq!(resident["upgradeStrategy"]["minimumHealthCapacity"], 0.5);
     assert_eq!(resident["unreachableStrategy"], "disabled");
+    let put = format!("PUT /v2/apps{}", resident["id"].as_str().unwrap());
+    for behavior in ["BAD", "RELAUNCH_AFTER_TIMEOUT"] {
+        let change = json!({ "residency": { "taskLostBehavior": behavior } });
+        let error = api.expect(422, &put, change).await;
+        assert_eq!(error["details"][0]["path"], "/residency/taskLostBehavior");
+    }
 }
 
 #[tokio::test]
@@ -155,6 +161,11 @@ async fn a_partial_update_keeps_the_other_fields() {
     assert_eq!(api.get(&path).await["mem"], 5);
     api.expect(422, put, json!({ "version": first, "instances": 2 }))
         .await;
+    let sized = json!({ "id": "web", "version": first, "instances": 2, "cpus": 1, "mem": 9 });
+    api.expect(422, put, sized).await;
+    let mut whole = api.app("web").await;
+    whole["versionInfo"].take();
+    api.expect(200, put, whole).await;
     api.expect(200, put, json!({ "version": first })).await;
     assert!(contains(
         &api.app("web").await,

@@ -8,6 +8,9 @@ const INVALID: &str = r#"
 /id                      {"id": "Web"}
 /id                      {"id": "/"}
 /id                      {"id": "a/tasks"}
+/id                      {"id": "a/tasks/b"}
+/id                      {"id": "a/versions/b"}
+/id                      {"id": "versions/a/b"}
 /id                      {"id": "/a/."}
 /                        {"cmd": null}
 /                        {"args": ["x"]}

@@ -143,6 +143,27 @@ async fn a_group_is_planned_scaled_and_reverted() {
 }
 
 #[tokio::test]
+async fn accepted_ids_can_be_addressed() {
+    let api = Api::start();
+    for id in ["tasks/a", "a/tasks/b/c", "prod/apps/a", "apps/a"] {
+        let app = json!({ "id": id, "cmd": "x" });
+        api.expect(201, "POST /v2/apps", app).await;
+        assert_eq!(api.app(id).await["id"], format!("/{id}"));
+    }
+    for group in ["prod/apps", "apps"] {
+        let path = format!("/v2/groups/{group}?force=true");
+        api.expect(200, &format!("PUT {path}"), json!({ "scaleBy": 2 }))
+            .await;
+        assert_eq!(api.app(&format!("{group}/a")).await["instances"], 2);
+        api.expect(200, &format!("DELETE {path}"), "").await;
+    }
+    let left = api.get("/v2/groups/apps").await;
+    assert_eq!(ids(&left["*"]), ["/a/tasks/b/c", "/tasks/a"]);
+    api.expect(422, "POST /v2/groups", json!({ "id": "a/versions" }))
+        .await;
+}
+
+#[tokio::test]
 async fn a_stream_has_the_chosen_events_and_ends_with_the_term() {
     let api = Api::start();
     let line = "GET /v2/events?event_type=deployment_success&event_type=event_stream_attached";

@@ -165,3 +165,42 @@ fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
         ],
     );
 }
+
+#[test]
+fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
+    let site = Site::start(1, 0);
+    let (service, cron) = (site.service(&[]), site.cron(&[]));
+    let with = |flag: &str, app: Value, start: &str| {
+        let job = |name, start| {
+            let schedule = format!("R1/{start}/P1D");
+            json!({ "name": name, "command": "true", "schedule": schedule })
+        };
+        let jobs = json!([job("a b", start), job("later", "2099-01-01T00:00Z")]);
+        let (apps_file, jobs_file) = (site.path().join("apps"), site.path().join("jobs"));
+        std::fs::write(&apps_file, json!({ "apps": [app] }).to_string()).unwrap();
+        std::fs::write(&jobs_file, jobs.to_string()).unwrap();
+        let (code, rows) = import(&[
+            &format!("--marathon={}", apps_file.display()),
+            &format!("--chronos={}", jobs_file.display()),
+            &format!("--to_service=http://{}", service.api.0),
+            &format!("--to_cron=http://{}", cron.api.0),
+            flag,
+        ]);
+        assert_eq!(code, Some(0), "{rows:#?}");
+        rows
+    };
+    let old = json!({ "id": "/web", "cmd": "old", "env": { "OLD": "1" } });
+    with("--suspended", old, "2019-01-01T00:00Z");
+    settled(&service.api, "web", 0);
+    let new = json!({ "id": "/web", "cmd": "new", "instances": 2 });
+    let rows = with("--resume", new, "2020-01-01T00:00Z");
+    let overdue = "job a b resumed R1/2020-01-01T00:00Z/P1D; \
+                   was due at 2020-01-01T00:00:00.000Z: tepui run --job 'a b'";
+    assert_rows(&rows, &[overdue, "0 created, 3 resumed"]);
+    assert_eq!(rows.concat().matches("was due").count(), 1, "{rows:#?}");
+    let app = &service.api.get("/v2/apps/web").json()["app"];
+    assert_eq!(
+        [&app["cmd"], &app["env"], &app["instances"]],
+        [&json!("new"), &json!({}), &json!(2)]
+    );
+}

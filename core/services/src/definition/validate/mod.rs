@@ -79,6 +79,22 @@ impl Rules<'_> {
             "/id",
             "must not end with any of the following reserved keywords: restart, tasks, versions",
         );
+        // The API would read `/a/tasks/b` as a task of `/a`, and `/a/versions/b` as a version.
+        self.require(
+            app.id
+                .parts()
+                .rev()
+                .skip(1)
+                .all(|group| group != "versions"),
+            "/id",
+            "must not be within a group named versions: rename that group",
+        );
+        let mut groups = app.id.parts().rev().skip(1);
+        self.require(
+            groups.next() != Some("tasks") || groups.next().is_none(),
+            "/id",
+            "must not have the form /GROUP/tasks/NAME, which names a task: rename the group tasks",
+        );
         self.at_most(app.dependencies.len(), DEPENDENCIES_MAX, "/dependencies");
         let role = &self.config.role;
         if let Some(other) = app.role.as_ref().filter(|other| *other != role) {

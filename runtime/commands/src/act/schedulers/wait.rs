@@ -55,10 +55,7 @@ impl Watch {
         let first = session.now();
         loop {
             match session.view(path) {
-                Err(failure)
-                    if [code::NO_MASTER, code::FAILED].contains(&failure.code)
-                        && session.now().since(first) < OUTAGE_MAX =>
-                {
+                Err(failure) if is_outage(&failure) && session.now().since(first) < OUTAGE_MAX => {
                     self.pause(session)?;
                 }
                 result => return result,
@@ -85,6 +82,19 @@ impl Watch {
             session.hint(format_args!("  {}", session.shown(why)));
             (self.why, self.why_at) = (why.to_string(), Moment(now.0 + REPEAT));
         }
+    }
+}
+
+/// Whether an election can cause this failure.
+fn is_outage(failure: &Failure) -> bool {
+    match failure.code {
+        code::NO_MASTER | code::FAILED => true,
+        // A new leader has no scheduler until that subscribes again. A missing app or job has the
+        // same code, and is final.
+        code::MISSING => ["No scheduler of ", "There is no scheduler of "]
+            .iter()
+            .any(|start| failure.message.starts_with(start)),
+        _ => false,
     }
 }
 
