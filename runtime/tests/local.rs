@@ -223,9 +223,13 @@ fn a_command_outlives_the_leader() {
     };
     kill();
     // `tepui local` starts the master again, and on a slow host it can win the election.
-    while local.leader() == leader {
+    until("another master leads", || {
+        if local.leader() != leader {
+            return Some(());
+        }
         kill();
-    }
+        None
+    });
     until("the framework is back", || {
         let log = fs::read_to_string(folder.path().join("execute.log")).ok()?;
         (log.matches("subscribed as").count() >= 2).then_some(())

@@ -50,7 +50,8 @@ impl Logins {
         let entries = entries.filter(|entries| !entries.is_null());
         let entries: BTreeMap<String, Entry> = entries
             .map_or(Ok(BTreeMap::new()), serde_json::from_value)
-            .map_err(|error| invalid(&error))?;
+            // The error of serde quotes the value, which may be a password.
+            .map_err(|_| invalid(&"an entry has the wrong type"))?;
         let mut logins = BTreeMap::new();
         for (registry, entry) in entries {
             let login = entry
@@ -169,5 +170,10 @@ mod tests {
         );
         let damaged = Logins::parse(br#"{"auths": {"quay.io": {"auth": "!"}}}"#);
         assert!(damaged.unwrap_err().contains("quay.io"));
+        let error = Logins::parse(br#"{"auths": {"x": "dTpQ"}}"#).unwrap_err();
+        assert!(
+            error.contains("wrong type") && !error.contains("dTpQ"),
+            "{error}"
+        );
     }
 }

@@ -41,7 +41,7 @@ impl Config {
             let signal = nix::sys::signal::Signal::from_str(&format!("SIG{name}"));
             signal.ok().map(|signal| signal as i32)
         };
-        number.filter(|number| (1..=SIGNAL_MAX).contains(number))
+        number.filter(|number| matches!(*number, 1..=31 | REAL_TIME_MIN..=SIGNAL_MAX))
     }
 }
 
@@ -152,6 +152,8 @@ mod tests {
             ("SIGTERM", Some(15)),
             ("quit", Some(3)),
             ("9", Some(9)),
+            ("32", None),
+            ("33", None),
             ("SIGRTMIN+3", Some(37)),
             ("SIGRTMIN", Some(34)),
             ("SIGRTMIN+99", None),

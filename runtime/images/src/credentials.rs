@@ -98,7 +98,8 @@ impl Credentials {
         let value: serde_json::Value = serde_json::from_slice(text).map_err(|e| invalid(&e))?;
         let new_form = ["auths", "credHelpers", "credsStore"];
         let config = if new_form.iter().any(|key| value.get(key).is_some()) {
-            serde_json::from_value(value).map_err(|error| invalid(&error))?
+            // The error of serde quotes the value, which may be a password.
+            serde_json::from_value(value).map_err(|_| invalid(&"an entry has the wrong type"))?
         } else {
             // A config.json without logins may have other settings at the top level.
             DockerConfig {

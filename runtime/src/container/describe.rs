@@ -11,6 +11,8 @@ use super::roots::RootFs;
 use super::start::{Order, Parts};
 use super::user::User;
 use super::volumes;
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::slice;
 use tepui_core::model::CommandInfo;
@@ -31,6 +33,9 @@ const OF_NETWORK: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"
 
 /// The longest host name in Linux. The id of a container may be longer.
 const HOSTNAME_BYTES_MAX: usize = 64;
+
+/// How much of the host's `/etc/hosts` is copied for a container without an image.
+const HOSTS_BYTES_MAX: usize = 32 << 10;
 
 impl Containers {
     /// The record of a container.
@@ -287,7 +292,11 @@ impl Containers {
         let given = order.container.and_then(|info| info.hostname.clone());
         let given = given.filter(|name| !name.is_empty());
         let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
-        let files = network.etc_files(&name, &Dns::default())?;
+        let mut files = network.etc_files(&name, &Dns::default())?;
+        if parts.root.is_none() {
+            // The host's programs may need the host's entries. The container's own come first.
+            files.hosts.push_str(&entries_of_host());
+        }
         let files = [files.hosts, files.hostname, files.resolv_conf];
         for (path, text) in OF_NETWORK.into_iter().zip(files) {
             if let Some(root) = &parts.root {
@@ -303,6 +312,28 @@ impl Containers {
         spec.hostname = Some(name);
         Ok(())
     }
+}
+
+/// The lines of the host's `/etc/hosts` that fit in [`HOSTS_BYTES_MAX`]. Empty if it is unreadable.
+fn entries_of_host() -> String {
+    let mut bytes = Vec::new();
+    let file = File::open("/etc/hosts").map(|file| file.take(HOSTS_BYTES_MAX as u64));
+    if file
+        .and_then(|mut file| file.read_to_end(&mut bytes))
+        .is_err()
+    {
+        return String::new();
+    }
+    if bytes.len() == HOSTS_BYTES_MAX {
+        // A part of a line could give an address to the wrong name.
+        bytes.truncate(
+            bytes
+                .iter()
+                .rposition(|byte| *byte == b'\n')
+                .map_or(0, |last| last + 1),
+        );
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// The program that Docker Engine runs without a shell: the image's entrypoint with all that

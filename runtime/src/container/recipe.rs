@@ -37,6 +37,9 @@ const EFFECTIVE_IN_IMAGES: [&str; 13] = [
 pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Result<(), String> {
     const LOW_PORTS: &str = "NET_BIND_SERVICE";
     let linux = info.linux_info.as_deref().filter(|_| spec.id_map.is_some());
+    // A capability that is only in the bounding set is a limit, not a request.
+    let linux = linux
+        .filter(|linux| linux.effective_capabilities.is_some() || linux.capability_info.is_some());
     let Some((mut names, requested)) = linux.map(capabilities).transpose()?.flatten() else {
         return Ok(());
     };
@@ -44,7 +47,6 @@ pub(super) fn check_effect(spec: &ContainerSpec, info: &v1::ContainerInfo) -> Re
     let has_network = spec.namespaces.network != Namespace::Shared;
     let works =
         |name: &str| EFFECTIVE_IN_IMAGES.contains(&name) || has_network && name == LOW_PORTS;
-    // A capability that is only in the bounding set is a limit, not a request.
     names.retain(|name| requested.has(name) && !works(name));
     let advice = match names[..] {
         [] => return Ok(()),

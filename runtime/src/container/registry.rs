@@ -53,7 +53,7 @@ impl DefaultRegistry {
 
 /// Pulls images one after the other, and prevents their eviction. Never returns.
 pub async fn pull_ahead(images: Images, mut missing: Vec<Reference>) {
-    // An image is not evicted while its value exists.
+    // Holding an `Image` prevents its eviction.
     let mut held = Vec::new();
     for tries in 1..=TRIES_MAX {
         for reference in std::mem::take(&mut missing) {

@@ -308,6 +308,16 @@ pub fn inner_path(sandbox: &Path, name: &str) -> PathBuf {
 /// When the disk refuses, or when the path is not a regular file. Anyone who may write to the
 /// sandbox could have created a link to a file of the host, or a pipe that blocks.
 pub fn open_output(path: &Path, user: &User) -> Result<File, String> {
+    open_for_appending(path, Some(user))
+}
+
+/// Like [`open_output`], but a missing file is an error.
+pub(super) fn open_existing_output(path: &Path) -> Result<File, String> {
+    open_for_appending(path, None)
+}
+
+/// Creates a missing file only if there is an `owner` for it.
+fn open_for_appending(path: &Path, owner: Option<&User>) -> Result<File, String> {
     // The path may be one of an open folder, below `/proc/self/fd`, so only its last part is useful
     // in a message.
     let name = path.file_name().unwrap_or_default().display();
@@ -317,13 +327,15 @@ pub fn open_output(path: &Path, user: &User) -> Result<File, String> {
     options
         .append(true)
         .custom_flags(flags.bits().cast_signed());
-    match options.clone().create_new(true).open(path) {
-        Ok(file) => {
-            user.give_file(&file)?;
-            return Ok(file);
+    if let Some(user) = owner {
+        match options.clone().create_new(true).open(path) {
+            Ok(file) => {
+                user.give_file(&file)?;
+                return Ok(file);
+            }
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            Err(error) => return Err(failed(error)),
         }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(failed(error)),
     }
     let file = options.open(path).map_err(failed)?;
     let found = file.metadata().map_err(failed)?;

@@ -6,11 +6,10 @@ use super::launch::Containers;
 use super::nested::token;
 use super::own::TaskContainer;
 use super::pid_file::PidFile;
-use super::sandbox::open_output;
+use super::sandbox::open_existing_output;
 use super::start::wait;
 use super::stop::Stop;
 use super::tree::{Tree, adopters};
-use super::user::User;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -96,7 +95,7 @@ impl Containers {
     /// Appends a line to the `stderr` in a container's sandbox.
     ///
     /// # Errors
-    /// When the disk refuses, or when the task has replaced the file, for example by a link.
+    /// When the disk refuses, or when the task has deleted or replaced the file.
     pub async fn write_stderr(&self, container: &TaskContainer, line: &str) -> Result<(), String> {
         let work_dir = self.settings().work_dir.clone();
         let (sandbox, line) = (container.sandbox.clone(), format!("{line}\n"));
@@ -104,7 +103,8 @@ impl Containers {
             let folder = work_dir
                 .enter(&sandbox)
                 .map_err(|error| error.to_string())?;
-            let mut file = open_output(&path_of(&folder).join("stderr"), &User::default())?;
+            // A new file would belong to the agent's user, so the task could not write to it.
+            let mut file = open_existing_output(&path_of(&folder).join("stderr"))?;
             let written = file.write_all(line.as_bytes());
             written.map_err(|error| error.to_string())
         };
@@ -134,7 +134,10 @@ pub(super) fn program_in_docker(command: &CommandInfo) -> tepui_docker::Program 
     }
 }
 
-/// Kills a program, its supervisor and all that it has started, unless it has ended. Blocks.
+/// Kills a program, its supervisor and its descendants, unless it has ended. Blocks.
+///
+/// An orphan that has left the session and cleared its environment (`setsid env -i`) is not found,
+/// and survives.
 struct KillOnDrop {
     supervisor: Option<Process>,
     /// `NAME=value` in the program's environment.

@@ -25,7 +25,9 @@ pub enum Incoming {
     Http(TcpStream),
 }
 
-/// Listens on `ip:port`, for the current runtime. After a failover all agents connect at once.
+/// Listens on `ip:port`, for the current runtime.
+///
+/// The backlog is large, because all agents reconnect at once after a failover.
 ///
 /// # Errors
 /// Says which port is taken and what to do.

@@ -24,19 +24,21 @@ fn stderr(host: &Host) -> String {
 fn a_check_that_takes_too_long_is_killed_with_all_its_processes() {
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
-    let line = "cd $MESOS_SANDBOX; test -e second && exit; touch second; setsid sleep 771 & \
-                (setsid sleep 772 &); timeout 770 sleep 773; true";
+    let line = "cd $MESOS_SANDBOX; test -e second && exit; setsid sleep 771 & \
+                (setsid sleep 772 &); touch second; timeout 770 sleep 773; true";
     let mut slow = checked("sleep 1000", &json!({ "value": line }));
     slow["health_check"]["timeout_seconds"] = json!(1.0);
     framework.launch(&[slow]);
-    while framework.until("t", "TASK_RUNNING")["healthy"] != true {}
+    until("the task is healthy", || {
+        (framework.until("t", "TASK_RUNNING")["healthy"] == true).then_some(())
+    });
     let runs = |start: &str| {
         host.processes()
             .iter()
             .any(|(_, line)| line.starts_with(start))
     };
     until("only the task's own processes are left", || {
-        (runs("sleep 1000") && !runs("sleep 77")).then_some(())
+        (runs("sleep 1000") && !runs("sleep 77") && !runs("timeout 770")).then_some(())
     });
     let text = stderr(&host);
     assert!(
@@ -78,6 +80,18 @@ fn the_cause_is_not_written_through_a_link() {
             .is_symlink()
     );
     assert_eq!(fs::read_to_string(other).unwrap(), "");
+}
+
+#[test]
+fn the_cause_does_not_create_a_deleted_file_again() {
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    let line = "rm $MESOS_SANDBOX/stderr; false";
+    let mut sick = checked("sleep 1000", &json!({ "value": line }));
+    sick["health_check"]["consecutive_failures"] = json!(1);
+    framework.launch(&[sick]);
+    framework.until("t", "TASK_KILLED");
+    assert!(!sandboxes(&host.path("agent"))[0].join("stderr").exists());
 }
 
 #[test]

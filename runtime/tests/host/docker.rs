@@ -189,10 +189,11 @@ fn docker_tasks_run_without_an_engine() {
     framework.launch(&[single.clone()]);
     framework.until("t", "TASK_FINISHED");
     let sandboxes = super::sandboxes(&host.path("agent"));
-    assert!(sandboxes.iter().any(|sandbox| {
-        let text = fs::read_to_string(sandbox.join("stderr")).unwrap_or_default();
-        text.contains("Docker Engine is not available")
-    }));
+    let own = sandboxes
+        .iter()
+        .find(|sandbox| sandbox.to_string_lossy().contains("/executors/t/"));
+    let text = fs::read_to_string(own.unwrap().join("stderr")).unwrap();
+    assert!(text.contains("Docker Engine is not available"), "{text}");
     single["task_id"]["value"] = "none".into();
     single["container"]["docker"]["network"] = "NONE".into();
     framework.launch(&[single]);

@@ -8,6 +8,7 @@ use super::{Host, is_root, little};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use tepui_isolation::cgroup::Groups;
 
 /// A folder with a shell and other programs.
 pub fn programs() -> tempfile::TempDir {
@@ -147,7 +148,14 @@ fn checks_and_sessions_are_in_the_image() {
 
 #[test]
 fn a_task_reads_its_limits_with_and_without_an_image() {
-    if !is_possible() {
+    if !is_possible() || !available(&["findmnt"]) {
+        return;
+    }
+    let controllers = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
+    let has_memory = controllers.contains("memory")
+        || fs::metadata("/sys/fs/cgroup/memory/memory.limit_in_bytes").is_ok();
+    if !has_memory || !Groups::find("mesos").is_usable() {
+        println!("skipped: needs control groups with the memory controller");
         return;
     }
     let registry = Registry::start();
@@ -206,6 +214,11 @@ fn capabilities_without_effect_in_an_image_are_refused() {
     }
     framework.launch(&[with("works", &["CHOWN"])]);
     framework.until("works", "TASK_FINISHED");
+    let mut bounded = with("bounded", &[]);
+    bounded["container"]["linux_info"] =
+        json!({ "bounding_capabilities": { "capabilities": ["CHOWN", "NET_RAW"] } });
+    framework.launch(&[bounded]);
+    framework.until("bounded", "TASK_FINISHED");
 }
 
 #[test]

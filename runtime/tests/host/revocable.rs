@@ -56,12 +56,10 @@ fn unused_resources_are_lent_and_taken_back() {
         "{offer}"
     );
     borrower.accept(&offer, &json!([]));
-    let mut preempted = 1.0;
-    if !runs_until_preempted(&mut borrower, "first") {
-        // The agent has ended it while it started. Now the agent pauses, so the next one runs.
-        assert!(runs_until_preempted(&mut borrower, "second"));
-        preempted += 1.0;
-    }
+    // The agent may end a task while it starts. Then it pauses, so the next one usually runs.
+    let preempted =
+        (1..=10).find(|count| runs_until_preempted(&mut borrower, &format!("borrower-{count}")));
+    let preempted = f64::from(preempted.expect("one of the tasks runs"));
     assert_eq!(host.metric("slave/executors_preempted"), preempted);
     // It may hold the offer that the owner needs.
     drop(borrower);

@@ -1,6 +1,7 @@
 //! Tasks find their persistent volumes.
 
 use super::support::framework::{Framework, amount, task};
+use super::support::until;
 use super::{Host, little};
 use serde_json::{Value, json};
 
@@ -32,15 +33,17 @@ fn subscribe(host: &Host) -> Framework {
 
 /// Launches a task on the next offer with a volume. Earlier offers are declined.
 fn launch_on_volume(framework: &mut Framework, mut task: Value) {
-    loop {
+    let offer = until("the volume is offered", || {
         let offer = framework.offer();
         if offer["resources"].to_string().contains("persistence") {
-            task["agent_id"] = offer["agent_id"].clone();
-            let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": [task] } });
-            return framework.accept(&offer, &json!([launch]));
+            return Some(offer);
         }
         framework.accept(&offer, &json!([]));
-    }
+        None
+    });
+    task["agent_id"] = offer["agent_id"].clone();
+    let launch = json!({ "type": "LAUNCH", "launch": { "task_infos": [task] } });
+    framework.accept(&offer, &json!([launch]));
 }
 
 #[test]

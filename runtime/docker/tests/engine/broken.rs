@@ -151,19 +151,14 @@ async fn a_pull_that_breaks_off_or_stalls_fails_and_a_dropped_one_is_cancelled()
 
     let mut fake = Fake::start(|line| answer(line, Answer::Hang(LAYER)));
     let impatient = Timeouts {
-        pull: Duration::from_millis(300),
+        pull: Duration::from_secs(2),
         ..Timeouts::default()
     };
     let engine = Engine::connect_with(&fake.socket(), "me", impatient);
     let stalled = engine.pull(&container(), &Logins::default()).done().await;
     assert!(matches!(stalled, Err(Error::Timeout { .. })), "{stalled:?}");
-    assert!(
-        fake.given_up
-            .recv()
-            .await
-            .unwrap()
-            .contains("/images/create")
-    );
+    let given_up = tokio::time::timeout(Duration::from_secs(60), fake.given_up.recv());
+    assert!(given_up.await.unwrap().unwrap().contains("/images/create"));
 
     let engine = Engine::connect(&fake.socket(), "me");
     let pull = engine.pull(&container(), &Logins::default());

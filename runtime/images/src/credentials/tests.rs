@@ -90,3 +90,13 @@ fn invalid_texts_are_rejected() {
         );
     }
 }
+
+#[test]
+fn an_entry_of_the_wrong_type_is_not_quoted() {
+    let error = Credentials::parse(br#"{"auths": {"x": "dTpQ"}}"#).unwrap_err();
+    let error = error.to_string();
+    assert!(
+        error.contains("wrong type") && !error.contains("dTpQ"),
+        "{error}"
+    );
+}

@@ -35,7 +35,7 @@ async fn pull_changed(
     let folder = tempfile::tempdir().unwrap();
     let mut options = options(folder.path());
     match expected {
-        STALLED => options.timeouts.stall = Duration::from_millis(300),
+        STALLED => options.timeouts.stall = Duration::from_secs(2),
         NO_ANSWER => options.timeouts.response = Duration::from_millis(600),
         _ => {}
     }

@@ -111,7 +111,7 @@ pub(crate) struct ContainerFlags {
     )]
     pub(super) docker_volumes: Vec<String>,
     /// Docker's config.json with the credentials for image registries: its path, file:///path, or
-    /// the JSON itself.
+    /// the JSON itself. Prefer a file: `ps` shows JSON on the command line to all users.
     #[arg(
         long = "docker_config",
         env = "TEPUI_DOCKER_CONFIG",

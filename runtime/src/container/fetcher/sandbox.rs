@@ -64,16 +64,21 @@ impl Fetch {
     /// # Errors
     /// Says which file could not be fetched, and why. Files that were fetched before it stay.
     pub(in crate::container) fn fetch(&self, uris: &[Uri]) -> Result<(), String> {
-        self.stop.unless_requested(async {
+        let mut shown = String::new();
+        // One guard for all files, because it lists the whole sandbox at its end.
+        let all = self.room.guard(async {
             for uri in uris {
                 let value = uri.value.as_deref().unwrap_or_default();
                 // The message may be shown to other users: it must not contain a password.
-                let (shown, _) = split_login(value);
-                let fetched = self.room.guard(self.fetch_one(uri, value, &shown)).await;
-                fetched.map_err(|error| format!("Failed to fetch '{shown}': {error}"))?;
+                shown = split_login(value).0;
+                self.fetch_one(uri, value, &shown).await?;
+                // Let the guard measure, also if no file has to be waited for.
+                tokio::task::yield_now().await;
             }
             Ok(())
-        })?
+        });
+        let fetched = self.stop.unless_requested(all)?;
+        fetched.map_err(|error| format!("Failed to fetch '{shown}': {error}"))
     }
 
     async fn fetch_one(&self, uri: &Uri, value: &str, shown: &str) -> Result<(), String> {

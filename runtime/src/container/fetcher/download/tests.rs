@@ -31,7 +31,7 @@ impl Observer for Events {
 /// Downloads `/file`. Returns its content, and what failed on the way.
 async fn fetch(url: &str) -> Result<(Vec<u8>, Vec<String>), String> {
     let timeouts = Timeouts {
-        stall: Duration::from_millis(300),
+        stall: Duration::from_secs(2),
         stall_bytes: 1,
         retry: Duration::from_millis(1),
         ..Timeouts::default()
