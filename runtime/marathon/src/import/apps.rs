@@ -1,5 +1,5 @@
 //! Imports applications and groups. The API here reads the forms of Marathon 0.13 to 1.9, so
-//! definitions are passed on as they are.
+//! definitions are passed on as they are, except for `taskLostBehavior`.
 
 use super::Flags;
 use super::definitions::{Definitions, service_ports};
@@ -71,6 +71,8 @@ impl<'a> Import<'a> {
         }
         self.refuse_taken_ports(&mut changes, rows);
         let mut accepted = self.send(changes, true, rows).await?;
+        let kept = self.keep_definitions(rows);
+        accepted.extend(self.send(kept, true, rows).await?);
         self.refuse_dependents(&mut accepted, rows);
         let accepted = match self.flags.dry_run {
             true => accepted,
@@ -96,6 +98,33 @@ impl<'a> Import<'a> {
         });
     }
 
+    /// Replaces the rows of refused resumes by changes that only set the number of instances. The
+    /// old cluster is stopped by now, so these applications would otherwise run nowhere.
+    fn keep_definitions(&self, rows: &mut Vec<Row>) -> Vec<Change> {
+        let keep = |row: &Row| {
+            let (here, source) = (
+                self.here.apps.get(&row.name)?,
+                self.source.apps.get(&row.name)?,
+            );
+            // A partial update would need a request of its own, and dependencies order the start
+            // only within one request. So the definition here is sent back whole.
+            let mut app = definition_of(here)?;
+            app["instances"] = json!(instances_of(source));
+            let note = format!("kept the definition here: {}", row.note);
+            Some((app, Row::new("app", &row.name, Verdict::Resumed, note)))
+        };
+        let mut kept = Vec::new();
+        rows.retain(|row| {
+            let is_refused = row.kind == "app" && row.verdict == Verdict::Refused;
+            let Some(change) = is_refused.then(|| keep(row)).flatten() else {
+                return true;
+            };
+            kept.push(change);
+            false
+        });
+        kept
+    }
+
     /// An application would start at once if its dependency did not exist.
     fn refuse_dependents(&self, changes: &mut Vec<Change>, rows: &mut Vec<Row>) {
         let is_refused = |row: &&Row| row.kind == "app" && row.verdict == Verdict::Refused;
@@ -103,8 +132,8 @@ impl<'a> Import<'a> {
         let mut latest: BTreeSet<String> = refused.map(|row| row.name.clone()).collect();
         while !latest.is_empty() {
             let refused = std::mem::take(&mut latest);
-            changes.retain(|(_, row)| {
-                let Some(other) = self.source.dependency_among(&row.name, &refused) else {
+            changes.retain(|(app, row)| {
+                let Some(other) = self.source.dependency_among(app, &refused) else {
                     return true;
                 };
                 let note = format!("it depends on {other}, which was refused");
@@ -155,8 +184,8 @@ impl<'a> Import<'a> {
     }
 
     fn change_of(&self, id: &str, app: &Value) -> Option<Change> {
-        let instances = app["instances"].as_u64().unwrap_or(1);
-        let count = format!(
+        let instances = instances_of(app);
+        let mut note = format!(
             "{instances} instance{}",
             if instances == 1 { "" } else { "s" }
         );
@@ -165,20 +194,19 @@ impl<'a> Import<'a> {
         if !here.is_none_or(resumes) {
             return None;
         }
-        let mut app = app.clone();
-        let keys = app.as_object_mut()?;
-        // Marathon 0.13 stores an empty command for an image's own.
-        keys.retain(|key, value| {
-            !STATUS_KEYS.contains(&key.as_str()) && (key != "cmd" || value != "")
-        });
+        let mut app = definition_of(app)?;
+        if self.flags.suspended {
+            app["instances"] = json!(0);
+            note = format!("suspended; {note} in Marathon");
+        }
+        // The API refuses this value, because a task with volumes can only run on their agent.
+        if app["residency"]["taskLostBehavior"] == "RELAUNCH_AFTER_TIMEOUT" {
+            app["residency"]["taskLostBehavior"] = json!("WAIT_FOREVER");
+            note.push_str("; taskLostBehavior is WAIT_FOREVER here, not RELAUNCH_AFTER_TIMEOUT");
+        }
         // The whole definition is sent again: it may have changed since the first import.
         if here.is_some() {
-            return Some((app, Row::new("app", id, Verdict::Resumed, count)));
-        }
-        let mut note = count;
-        if self.flags.suspended {
-            keys.insert(String::from("instances"), json!(0));
-            note = format!("suspended; {note} in Marathon");
+            return Some((app, Row::new("app", id, Verdict::Resumed, note)));
         }
         let volumes = app["container"]["volumes"].as_array().into_iter().flatten();
         if volumes
@@ -215,4 +243,16 @@ impl<'a> Import<'a> {
         }
         Ok(accepted)
     }
+}
+
+fn instances_of(app: &Value) -> u64 {
+    app["instances"].as_u64().unwrap_or(1)
+}
+
+/// The application without its status.
+fn definition_of(app: &Value) -> Option<Value> {
+    let mut keys = app.as_object()?.clone();
+    // Marathon 0.13 stores an empty command for an image's own.
+    keys.retain(|key, value| !STATUS_KEYS.contains(&key.as_str()) && (key != "cmd" || value != ""));
+    Some(Value::Object(keys))
 }

@@ -47,11 +47,16 @@ impl Definitions {
         owners
     }
 
-    /// One of `apps` on which the application `id` depends: by itself or by a group above it.
-    pub fn dependency_among<'a>(&self, id: &str, apps: &'a BTreeSet<String>) -> Option<&'a String> {
+    /// One of `apps` on which `app` depends: by itself or by a group above it.
+    pub fn dependency_among<'a>(
+        &self,
+        app: &Value,
+        apps: &'a BTreeSet<String>,
+    ) -> Option<&'a String> {
+        let id = app["id"].as_str()?;
         let above = id.match_indices('/').map(|(end, _)| &id[..end]);
         let of_groups = above.filter_map(|group| self.groups.get(group));
-        let own = self.apps.get(id).map(|app| &app["dependencies"]);
+        let own = app.get("dependencies");
         let lists = of_groups.chain(own).filter_map(Value::as_array);
         // Marathon answers with absolute ids.
         lists.flatten().filter_map(Value::as_str).find_map(|named| {

@@ -29,7 +29,7 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     // An app that was read and is sent back contains its version, too. Some clients drop
     // `versionInfo`, but they send a complete definition.
     let has = |key| json.value().get(key).is_some_and(|value| !value.is_null());
-    let is_complete = ["id", "cpus", "mem", "instances"].into_iter().all(has)
+    let is_complete = ["cpus", "mem", "instances"].into_iter().all(has)
         && ["cmd", "args", "container"].into_iter().any(has);
     let is_whole = has("versionInfo") || is_complete;
     if !is_whole && let Some(version) = version(json) {

@@ -165,7 +165,11 @@ async fn a_partial_update_keeps_the_other_fields() {
     api.expect(422, put, sized).await;
     let mut whole = api.app("web").await;
     whole["versionInfo"].take();
+    api.expect(200, put, &whole).await;
+    whole.as_object_mut().unwrap().remove("id");
+    whole["mem"] = json!(7);
     api.expect(200, put, whole).await;
+    assert_eq!(api.app("web").await["mem"], 7);
     api.expect(200, put, json!({ "version": first })).await;
     assert!(contains(
         &api.app("web").await,

@@ -204,3 +204,64 @@ fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
         [&json!("new"), &json!({}), &json!(2)]
     );
 }
+
+#[test]
+fn a_refused_resume_starts_the_definition_here() {
+    let site = Site::start(1, 0);
+    let service = site.service(&["--mesos_role=store"]);
+    let with = |flag: &str, mem: u32| {
+        let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });
+        let apps = json!({ "apps": [
+            { "id": "/db", "cmd": "x", "mem": mem,
+              "container": { "type": "MESOS", "volumes": [volume] },
+              "residency": { "taskLostBehavior": "RELAUNCH_AFTER_TIMEOUT" } },
+            { "id": "/port", "cmd": "old", "ports": [10000], "instances": 2 },
+            { "id": "/secret", "cmd": "old", "instances": 3,
+              "secrets": { "s": { "source": "p" } } },
+            { "id": "/web", "cmd": "x", "dependencies": ["/db", "/port", "/secret"] },
+        ]});
+        let file = site.path().join("apps.json");
+        std::fs::write(&file, apps.to_string()).unwrap();
+        let from = format!("--marathon={}", file.display());
+        let to = format!("--to_service=http://{}", service.api.0);
+        import(&[&from, &to, flag])
+    };
+    let create = |id: &str, port: u16| {
+        let app = json!({ "id": id, "cmd": "mended", "ports": [port], "instances": 0 });
+        service.api.post("/v2/apps", &app).expect(201);
+    };
+    create("own", 10000);
+    create("port", 10500);
+    create("secret", 10501);
+    let (code, rows) = with("--suspended", 32);
+    assert_eq!(code, Some(0), "{rows:#?}");
+    let rewritten = "app /db created suspended; 1 instance in Marathon; \
+                     taskLostBehavior is WAIT_FOREVER here";
+    assert_rows(&rows, &[rewritten]);
+    let counts = [("db", 1), ("port", 2), ("secret", 3), ("web", 1)];
+    let before = counts.map(|(id, _)| settled(&service.api, id, 0));
+    settled(&service.api, "own", 0);
+
+    let (code, rows) = with("--resume", 64);
+    assert_eq!(code, Some(0), "{rows:#?}");
+    assert_rows(
+        &rows,
+        &[
+            "app /db resumed kept the definition here: Resident Tasks may not change",
+            "app /port resumed kept the definition here: /own has the service port 10000",
+            "app /secret resumed kept the definition here: secrets:",
+            "app /web resumed 1 instance",
+        ],
+    );
+    for ((id, count), before) in counts.into_iter().zip(before) {
+        let app = &service.api.get(&format!("/v2/apps/{id}")).json()["app"];
+        assert_eq!(app["instances"], count);
+        for key in ["cmd", "mem", "ports", "container", "residency"] {
+            assert_eq!(app[key], before[key], "{id}: {key}");
+        }
+    }
+    // No agent exists, so the deployment stays. Only a single one orders the start.
+    let deployments = service.api.get("/v2/deployments").json();
+    let affected = deployments[0]["affectedApps"].as_array().unwrap();
+    assert_eq!(affected.len(), counts.len(), "{deployments}");
+}
