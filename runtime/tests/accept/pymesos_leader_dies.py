@@ -19,14 +19,18 @@ class Runs(Scheduler):
         self.lock = threading.RLock()
         self.todo = collections.deque((n, 0) for n in range(COUNT))
         self.live, self.done, self.errors, self.returned = {}, {}, [], 0
+        # Launched before the last return. A question about a newer task could overtake its launch.
+        self.doubtful = set()
 
     def reregistered(self, driver, master):
+        with self.lock:
+            self.doubtful = set(self.live)
         self.returned += 1
         self.ask(driver)
 
     def ask(self, driver):
         with self.lock:
-            tasks = [dict(task_id={'value': '%d.%d' % key}) for key in self.live]
+            tasks = [dict(task_id={'value': '%d.%d' % key}) for key in self.live if key in self.doubtful]
         if tasks:
             driver.reconcileTasks(tasks)
 
