@@ -56,7 +56,7 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     let create = json!({ "type": "CREATE", "create": { "volumes": [volume] } });
     framework.accept(&offer, &json!([reserve, create]));
     let mut resources = little();
-    resources.extend([volume, amount("disk", 1.0)]);
+    resources.extend([volume, amount("disk", 2.0)]);
     let line = "head -c 3000000 /dev/urandom > data/file; sleep 1000";
     launch_on_volume(&mut framework, task("first", line, &resources));
     let failed = framework.until("first", "TASK_FAILED");
@@ -68,7 +68,7 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     launch_on_volume(&mut framework, task("second", line, &resources));
     let failed = framework.until("second", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
-    assert!(why.ends_with("exceeds quota (1MB)"), "{why}");
+    assert!(why.ends_with("exceeds quota (2MB)"), "{why}");
 }
 
 #[test]
