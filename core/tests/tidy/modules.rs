@@ -31,6 +31,13 @@ pub fn reached(sources: &BTreeMap<String, String>) -> BTreeMap<String, Reached> 
         }
         reached.insert(path.clone(), how);
         let folder = children_folder(&path);
+        for line in text.lines() {
+            // Test programs share the files of a folder beside their own.
+            let beside = line.strip_prefix("#[path = \"../");
+            if let (Some(file), Some((around, _))) = (beside, folder.rsplit_once('/')) {
+                waiting.push((format!("{around}/{}", file.trim_end_matches("\"]")), how));
+            }
+        }
         for (name, declared) in declared(text) {
             let how = how.min(declared);
             waiting.push((format!("{folder}/{name}.rs"), how));
@@ -42,19 +49,14 @@ pub fn reached(sources: &BTreeMap<String, String>) -> BTreeMap<String, Reached> 
 
 fn is_root(path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').collect();
-    match parts[..] {
-        [_, "build.rs"] | [_, "src", "lib.rs" | "main.rs"] => true,
-        [_, "src", "bin", _] | [_, "tests" | "benches" | "examples", _] => true,
-        [_, "tests" | "benches" | "examples", _, "main.rs"] => true,
-        // The package `benches` has its benchmarks in the folder of its manifest.
-        ["benches", file] => file.ends_with(".rs"),
-        // Packages within a package.
-        [_, _, "src", "lib.rs" | "main.rs"] => true,
-        // A program beside a library.
-        [_, _, "src", _, "main.rs"] => true,
-        [_, inner, "tests" | "examples", _] if inner != "src" => true,
-        [_, "fuzz", "src", "bin", _] => true,
-        [_, inner, "tests", _, "main.rs"] if inner != "src" => true,
+    // Packages nest, so the package's own folder ends where the first of these begins.
+    let targets = ["src", "tests", "benches", "examples", "build.rs"];
+    let start = parts[1..].iter().position(|part| targets.contains(part));
+    match parts[start.map_or(0, |start| start + 1)..] {
+        ["build.rs"] | ["src", "lib.rs" | "main.rs"] | ["src", "bin", _] => true,
+        ["tests" | "benches" | "examples", _] => true,
+        // A program in a folder of its own, also beside a library.
+        ["src" | "tests" | "benches" | "examples", _, "main.rs"] => true,
         _ => false,
     }
 }

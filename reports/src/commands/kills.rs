@@ -9,9 +9,9 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tepui_faults::contain::{Contained, contain};
-use tepui_faults::containers::{self, Outcome};
 use tepui_show::Table;
+use tepui_testkit::contain::{Contained, contain};
+use tepui_testkit::containers::{self, Outcome};
 
 /// What to run.
 #[derive(Args, Debug)]

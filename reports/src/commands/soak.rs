@@ -11,10 +11,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tepui_faults::contain::{Contained, contain};
-use tepui_faults::soak::recovery::Recovery;
-use tepui_faults::soak::{self, Outcome, Seen};
 use tepui_show::{Plot, Shape, Spread, Spreading, Table};
+use tepui_testkit::contain::{Contained, contain};
+use tepui_testkit::soak::recovery::Recovery;
+use tepui_testkit::soak::{self, Outcome, Seen};
 
 /// What to run.
 #[derive(Args, Debug)]

@@ -1,8 +1,8 @@
 //! The daily commands of operators: what runs, what is wrong, why something waits; and how to
 //! change it. They read the JSON API below `/tepui/v1`, which is also what the web interface shows.
 //!
-//! The package has no network of its own. The program implements [`World`], parses a [`Command`],
-//! and calls [`run`].
+//! These commands reach the network only through a [`World`]. [`daily`] implements it for real
+//! clusters, and tests with samples. [`exec`] and [`execute`] speak Mesos' APIs instead.
 //!
 //! | module | contents |
 //! |---|---|
@@ -23,18 +23,23 @@
 )]
 
 mod act;
+mod agents;
 mod changes;
 mod check;
 mod command;
 mod completion;
 mod contexts;
+pub mod daily;
 mod events;
+pub mod exec;
+pub mod execute;
 mod failure;
 mod files;
 mod find;
 mod leader;
 mod list;
 mod logs;
+mod output;
 mod program;
 mod raw;
 mod search;
@@ -45,9 +50,11 @@ mod table;
 mod text;
 mod things;
 mod top;
+mod waiting;
 mod why;
 mod world;
 
+pub use agents::leader_page;
 pub use command::{Command, run};
 pub use failure::{EXIT_CODES, code};
 pub use text::{command as command_line, plain};

@@ -4,10 +4,13 @@
 //! [`Http`] sends single requests. Each step has a time limit, TLS trusts the host's certificate
 //! authorities, and [`Proxies`] come from the environment. A [`Failure`] says whether the same
 //! request may succeed later; repeating it is the caller's part.
+//!
+//! [`server`] has what all HTTP servers of Tepui share.
 
 mod client;
 mod failure;
 mod proxy;
+pub mod server;
 mod timeouts;
 mod tls;
 mod url;

@@ -43,3 +43,6 @@ pub use answer::{
     Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Text, answer,
 };
 pub use percent::encoded;
+
+/// The label by which a framework tells the resources of its next task, so that `why` can use them.
+pub const ASKS_FOR_LABEL: &str = "tepui.asks_for";

@@ -1,10 +1,10 @@
 //! `tepui dns` and `tepui haproxy`: the processes through which clients find tasks.
 
-use super::flags::{EndWithParent, Logging};
-use super::process::{self, Signals};
-use super::{Failure, logging};
 use clap::Args;
 use std::process::ExitCode;
+use tepui_base::cli::flags::{EndWithParent, Logging};
+use tepui_base::cli::process::{self, Signals};
+use tepui_base::cli::{Failure, logging};
 use tepui_discovery::{dns, haproxy};
 
 #[derive(Debug, Args)]

@@ -4,9 +4,6 @@ mod cluster;
 mod folder;
 mod ports;
 
-use super::flags::{EndWithParent, Logging};
-use super::process::{self, Ending, Signals, TerminalSignals, WorkDirLock};
-use super::{Failure, detect, logging, report};
 use clap::Args;
 use cluster::Cluster;
 use ports::Ports;
@@ -15,6 +12,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
+use tepui_agent::cli::detect;
+use tepui_base::cli::flags::{EndWithParent, Logging};
+use tepui_base::cli::process::{self, Ending, Signals, TerminalSignals, WorkDirLock};
+use tepui_base::cli::{Failure, logging, report};
 use tepui_core::allocator::AgentOrder;
 use tepui_isolation::cgroup::Bounds;
 

@@ -1,66 +1,20 @@
-//! The command line: one binary, one subcommand for each role. Flags have Mesos' names, with
-//! underscores. Each can also be set by an environment variable `TEPUI_<FLAG>` or `MESOS_<FLAG>`.
+//! The command line: one binary, one subcommand for each role.
 
-pub mod agent;
-mod agents;
-mod daily;
-pub mod detect;
 mod discovery;
-pub mod exec;
-pub mod execute;
-pub mod flags;
-mod limits;
-pub mod local;
-mod log_lines;
-pub mod logging;
-pub mod master;
-pub mod masters;
-pub mod measure;
-pub mod output;
-pub mod process;
-pub mod schedulers;
+mod local;
+mod masters;
 #[cfg(feature = "tools")]
 mod tools;
-mod waiting;
 
-use crate::container::keeper;
-use crate::net::find::Masters;
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::env::var_os;
 use std::ffi::OsStr;
-use std::fmt::Display;
-use std::io::Write;
 use std::process::ExitCode;
+use tepui_agent::container::keeper;
+use tepui_base::cli::{Failure, logging, report};
+use tepui_commands::{daily, exec, execute};
 use tepui_isolation::launch::{HELPER, helper};
-
-/// Why a command ended before its work was done.
-#[derive(Debug)]
-pub struct Failure {
-    /// What went wrong, where, and what to do about it.
-    pub message: String,
-    /// The process' exit code, never 0.
-    pub code: u8,
-}
-
-impl Failure {
-    /// An invalid flag or variable. The exit code is the one that clap uses for its own errors.
-    #[must_use]
-    pub fn usage(message: impl Into<String>) -> Failure {
-        Failure {
-            message: message.into(),
-            code: 2,
-        }
-    }
-
-    /// An error while the command runs.
-    #[must_use]
-    pub fn run(message: impl Into<String>) -> Failure {
-        Failure {
-            message: message.into(),
-            code: 1,
-        }
-    }
-}
+use tepui_schedulers::cli as schedulers;
 
 /// A cluster kernel for Linux hosts: Mesos' two-level scheduling around one pure, simulated core.
 #[derive(Debug, Parser)]
@@ -73,11 +27,11 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one master.
-    Master(Box<master::Flags>),
+    Master(Box<tepui_master::cli::Flags>),
     /// Show the masters of a cluster; add, remove and replace them; save and rescue their registry.
     Masters(Box<masters::Flags>),
     /// Run one agent on this host.
-    Agent(Box<agent::Flags>),
+    Agent(Box<tepui_agent::cli::Flags>),
     /// Run one instance of the scheduler that keeps services running, with Marathon's API.
     Service(Box<schedulers::service::Flags>),
     /// Run one instance of the scheduler that runs jobs on time, with Chronos' API.
@@ -87,7 +41,7 @@ enum Command {
     /// Keep HAProxy's configuration up to date as tasks come and go.
     Haproxy(Box<discovery::HaproxyFlags>),
     /// Copy applications from a running Marathon, and jobs from a running Chronos.
-    Import(Box<tepui_marathon::import::Flags>),
+    Import(Box<tepui_schedulers::marathon::import::Flags>),
     /// Run a whole cluster on this host, as separate processes.
     Local(Box<local::Flags>),
     /// Run one command on a cluster, show its output and exit with its status.
@@ -101,7 +55,7 @@ enum Command {
     Tools(tools::Command),
     /// Measure real clusters on this host.
     #[command(hide = true)]
-    Measure(Box<measure::Flags>),
+    Measure(Box<tepui_measure::cli::Flags>),
 }
 
 /// Runs the process: parses the arguments, runs the subcommand, reports what failed.
@@ -126,45 +80,24 @@ pub fn main() -> ExitCode {
         });
     }
     finish(match arguments_given().command {
-        Command::Master(flags) => master::run(&flags),
+        Command::Master(flags) => tepui_master::cli::run(&flags),
         Command::Masters(flags) => masters::run(&flags),
-        Command::Agent(flags) => agent::run(&flags),
+        Command::Agent(flags) => tepui_agent::cli::run(&flags),
         Command::Service(flags) => schedulers::service::run(&flags),
         Command::Cron(flags) => schedulers::cron::run(&flags),
         Command::Dns(flags) => discovery::dns(*flags),
         Command::Haproxy(flags) => discovery::haproxy(*flags),
-        Command::Import(flags) => Ok(ExitCode::from(tepui_marathon::import::run(&flags))),
+        Command::Import(flags) => Ok(ExitCode::from(tepui_schedulers::marathon::import::run(
+            &flags,
+        ))),
         Command::Local(flags) => local::run(&flags),
         Command::Execute(flags) => execute::run(&flags),
         Command::Exec(flags) => exec::run(&flags),
-        Command::Measure(flags) => measure::run(&flags),
-        Command::Daily(command) => daily::run(&command),
+        Command::Measure(flags) => tepui_measure::cli::run(&flags),
+        Command::Daily(command) => daily::run(&command, Arguments::command),
         #[cfg(feature = "tools")]
         Command::Tools(command) => Ok(tools::run(command)),
     })
-}
-
-/// Prints a message to standard error. `eprintln!` would panic if standard error was closed, for
-/// example with the terminal, and this process must still finish its work or clean up.
-fn report(message: impl Display) {
-    let _ = writeln!(std::io::stderr(), "tepui: {message}");
-}
-
-/// Requests a page from one master after another until one answers.
-async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, String> {
-    let mut failures = Vec::new();
-    for address in masters.addresses() {
-        let answer = match masters.target(address.clone()).find().await {
-            Ok(found) => crate::http::client::get(&found, path).await,
-            Err(error) => Err(error.to_string()),
-        };
-        match answer {
-            Ok(answer) if answer.status.is_success() => return Ok(answer.body.to_vec()),
-            Ok(answer) => failures.push(format!("{address} answers {} to {path}", answer.status)),
-            Err(error) => failures.push(error),
-        }
-    }
-    Err(failures.join("; "))
 }
 
 /// The commands that Mesos has too. Their flags are also read from Mesos' variables.

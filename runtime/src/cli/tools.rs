@@ -1,10 +1,11 @@
 //! The simulator and the planner, which have command lines of their own.
 
-use super::{leader_page, process};
-use crate::net::find::Masters;
 use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
+use tepui_base::cli::process;
+use tepui_base::net::find::Masters;
+use tepui_commands::leader_page;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {

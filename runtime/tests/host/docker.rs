@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
-use tepui_faults::docker::Engine;
+use tepui_testkit::docker::Engine;
 
 pub fn docker(image: &str) -> Value {
     json!({ "type": "DOCKER", "docker": { "image": image } })

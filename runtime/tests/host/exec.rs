@@ -18,7 +18,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use tepui_faults::docker::Engine;
+use tepui_testkit::docker::Engine;
 
 fn exec(host: &Host, arguments: &[&str]) -> Command {
     let mut command = tepui();

@@ -2,7 +2,7 @@
 //! does with thousands of them.
 
 use super::is_root;
-use tepui_faults::containers::{self, Options};
+use tepui_testkit::containers::{self, Options};
 
 #[test]
 fn no_container_is_lost_when_anything_is_killed() {

@@ -3,7 +3,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-#[path = "../../images/tests/pulls/server.rs"]
+#[path = "../../agent/images/tests/pulls/server.rs"]
 #[allow(dead_code, reason = "other tests need the rest")]
 mod server;
 
@@ -39,7 +39,7 @@ use support::client::{Answer, Request, ask};
 use support::framework::{Framework, amount};
 use support::pair::Pair;
 use support::{http_json, processes_with, until};
-use tepui_faults::registry as installed;
+use tepui_testkit::registry as installed;
 
 /// A master and an agent with everything they keep in one folder.
 struct Host {

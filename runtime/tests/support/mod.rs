@@ -24,7 +24,7 @@ pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Different ports that are free now.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    tepui_faults::ports::free_ports(count).expect("free ports")
+    tepui_testkit::ports::free_ports(count).expect("free ports")
 }
 
 /// The binary under test.
@@ -164,7 +164,7 @@ pub fn processes_with(text: &str) -> Vec<(u32, String)> {
 
 /// The children of `pid` that have ended and were not reaped.
 pub fn zombies_of(pid: u32) -> Vec<u32> {
-    let all = tepui_runtime::container::proc_fs::Process::all().unwrap();
+    let all = tepui_agent::container::proc_fs::Process::all().unwrap();
     let zombies = all.iter().filter(|p| p.parent == pid && p.zombie);
     zombies.map(|p| p.pid).collect()
 }
@@ -175,7 +175,7 @@ pub fn http_get(address: &str, path: &str) -> Option<Vec<u8>> {
         .enable_all()
         .build()
         .unwrap();
-    let answer = runtime.block_on(tepui_runtime::http::client::get(address, path));
+    let answer = runtime.block_on(tepui_base::http::client::get(address, path));
     let answer = answer.ok()?;
     answer.status.is_success().then(|| answer.body.to_vec())
 }

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
-use tepui_faults::cluster::{Cluster, Plan};
-use tepui_faults::framework::{Framework, Received};
+use tepui_testkit::cluster::{Cluster, Plan};
+use tepui_testkit::framework::{Framework, Received};
 
 /// How long a task may take to reach a state.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -4,7 +4,7 @@ use super::driver::{Driver, Work};
 use crate::commands::Error;
 use std::fs;
 use std::time::{Duration, Instant};
-use tepui_faults::left::processes_with;
+use tepui_testkit::left::processes_with;
 
 /// How long the CPU time is measured.
 const TIME: Duration = Duration::from_secs(20);

@@ -6,7 +6,7 @@ use crate::commands::Error;
 use serde_json::json;
 use std::collections::VecDeque;
 use std::time::Instant;
-use tepui_faults::registry::{Builder, Registry, available};
+use tepui_testkit::registry::{Builder, Registry, available};
 
 /// How many containers may run at the same time when many are launched.
 const AT_ONCE: usize = 64;

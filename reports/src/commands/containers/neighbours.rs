@@ -7,7 +7,7 @@ use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
-use tepui_faults::ports::free_ports;
+use tepui_testkit::ports::free_ports;
 
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(2);

@@ -9,8 +9,8 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use tempfile::TempDir;
-use tepui_runtime::container::sandbox::WorkDir;
-use tepui_runtime::http::agent::paths;
+use tepui_agent::container::sandbox::WorkDir;
+use tepui_agent::http::paths;
 
 const SECRET: &str = "outside";
 

@@ -2,9 +2,6 @@
 
 use super::ports::Ports;
 use super::{Flags, folder};
-use crate::cli::schedulers::CRON;
-use crate::cli::{Failure, report};
-use crate::http::client;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -12,6 +9,9 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
+use tepui_base::cli::{Failure, report};
+use tepui_base::http::client;
+use tepui_schedulers::cli::CRON;
 use tokio::process::{Child, Command};
 
 /// The pause between two checks whether the cluster has started.

@@ -1,10 +1,10 @@
 //! The ports of a local cluster.
 
 use super::Flags;
-use crate::cli::Failure;
-use crate::cli::schedulers::{CRON, Kind, SERVICE};
-use crate::net::listener::for_many_clients;
 use std::net::{IpAddr, SocketAddr, TcpListener};
+use tepui_base::cli::Failure;
+use tepui_base::net::listener::for_many_clients;
+use tepui_schedulers::cli::{CRON, Kind, SERVICE};
 
 /// How many ports are tried to find free ones for the agents. They start after the masters' ports.
 const PORTS_TRIED_MAX: u16 = 2_000;

@@ -1,10 +1,10 @@
 //! Adds and removes masters: repeats each request until the leader reports that the change is done.
 
 use super::{Cluster, PAUSE, show};
-use crate::cli::Failure;
-use crate::cli::master::Member;
-use crate::http::masters::{Progress, Reply, Wanted};
 use std::time::Instant;
+use tepui_base::cli::Failure;
+use tepui_master::cli::Member;
+use tepui_master::http::masters::{Progress, Reply, Wanted};
 
 pub(super) fn add(master: &Member) -> Wanted {
     Wanted::Add {

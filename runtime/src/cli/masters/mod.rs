@@ -4,22 +4,24 @@
 mod change;
 mod rescue;
 
-use super::process;
-use super::{Failure, daily};
-use crate::http::client;
-use crate::http::masters::Masters;
-use crate::net::address;
+use clap::CommandFactory;
 use clap::{Args, Subcommand};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::cli::Failure;
+use tepui_base::cli::process;
+use tepui_base::http::client;
+use tepui_base::net::address;
+use tepui_commands::daily;
+use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
 use tepui_show::say;
 use tokio::task::JoinSet;
 
-use super::master::{Member, member};
+use tepui_master::cli::{Member, member};
 
 /// Flags of `tepui masters`.
 #[derive(Clone, Debug, Args)]
@@ -129,7 +131,10 @@ fn master_address(text: &str) -> Result<String, String> {
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let Some(command) = &flags.command else {
         let shown = Box::new(flags.shown.clone());
-        return daily::run(&tepui_commands::Command::Masters(shown));
+        return daily::run(
+            &tepui_commands::Command::Masters(shown),
+            super::Arguments::command,
+        );
     };
     match command {
         Command::Rescue {

@@ -1,26 +1,26 @@
 //! Saves the masters' registry, and makes the first master of a new cluster from it.
 
 use super::Cluster;
-use crate::cli::Failure;
-use crate::cli::master::owner;
-use crate::cli::master::{JOURNAL_BYTES, Member, records};
-use crate::cli::process::WorkDirLock;
-use crate::disk::replaced::{self, Content};
-use crate::disk::{DiskError, Wal, peek};
-use crate::driver::Clock;
-use crate::node::fresh_rng;
 use std::fs;
 use std::io::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
+use tepui_base::cli::Failure;
+use tepui_base::cli::process::WorkDirLock;
+use tepui_base::disk::replaced::{self, Content};
+use tepui_base::disk::{DiskError, Wal, peek};
+use tepui_base::driver::Clock;
+use tepui_base::node::fresh_rng;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Incarnation, Recovered, Snapshot, Write, rescue};
 use tepui_core::master::rescue::{Rescued, registry};
 use tepui_core::model::MasterInfo;
 use tepui_core::wire;
+use tepui_master::cli::owner;
+use tepui_master::cli::{JOURNAL_BYTES, Member, records};
 use tepui_show::say;
 use tokio::sync::Notify;
 

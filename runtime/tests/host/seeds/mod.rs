@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use tepui_faults::docker::Engine;
+use tepui_testkit::docker::Engine;
 
 const RESOURCES: &str = "cpus:32;mem:32768;disk:32768;ports:[31000-31999]";
 

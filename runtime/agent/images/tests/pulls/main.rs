@@ -1,0 +1,60 @@
+//! Pulls from a real registry, and from a fake one with controlled faults.
+
+mod broken;
+mod crash;
+mod fake;
+mod login;
+mod real;
+mod server;
+mod shared;
+
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tepui_images::{Error, Image, Images, Options, PullOptions, Timeouts};
+use tepui_testkit::registry as installed;
+
+/// Short pauses. A test that waits for a time limit shortens that one.
+fn options(folder: &Path) -> Options {
+    let mut options = Options::new(folder.join("store"));
+    options.free_min = 0;
+    options.timeouts = Timeouts {
+        connect: Duration::from_secs(5),
+        retry: Duration::from_millis(5),
+        ..Timeouts::default()
+    };
+    options
+}
+
+/// A store in `folder`, unless the tests do not run as root.
+fn open(options: Options) -> Option<Images> {
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: images need root");
+        return None;
+    }
+    // A process that another test is starting has a copy of a former store's lock for a moment.
+    if let Ok(lock) = File::open(options.folder.join("lock")) {
+        let start = Instant::now();
+        while lock.try_lock().is_err() {
+            assert!(start.elapsed() < Duration::from_secs(60), "still locked");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        lock.unlock().unwrap();
+    }
+    Some(Images::open(options).unwrap())
+}
+
+async fn pull(images: &Images, name: &str) -> Result<Image, Error> {
+    images
+        .pull(&name.parse()?, PullOptions::default())
+        .image()
+        .await
+}
+
+async fn refresh(images: &Images, name: &str) -> Result<Image, Error> {
+    let options = PullOptions {
+        refresh: true,
+        ..PullOptions::default()
+    };
+    images.pull(&name.parse()?, options).image().await
+}

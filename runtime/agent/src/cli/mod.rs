@@ -1,0 +1,481 @@
+//! `tepui agent`.
+
+mod container_flags;
+pub mod detect;
+mod disk_flags;
+mod fetcher_flags;
+mod isolation_flags;
+mod journal;
+mod mesos_flags;
+mod oversubscription_flags;
+mod recovery_flags;
+mod running;
+mod texts;
+mod variables;
+
+use crate::container::disk::{self, Figures, quota};
+use crate::container::fetcher::Fetcher;
+use crate::container::isolation::Isolator;
+use crate::container::nested::Nested;
+use crate::container::run_dir::RunDir;
+use crate::container::sandbox::WorkDir;
+use crate::container::secrets;
+use crate::container::settings::Settings;
+use crate::container::{
+    Containers, Reaper, environment, keeper, oversubscription, proc_fs, volumes,
+};
+use crate::http;
+use crate::http::executor::{ExecutorApi, Streams};
+use crate::node::agent::{AgentPorts, Host, forward_reports};
+use crate::node::executor::{Resumed, resume_all};
+use crate::node::history::{AgentHistory, SharedHistory};
+use clap::Args;
+use container_flags::ContainerFlags;
+use disk_flags::DiskFlags;
+use fetcher_flags::FetcherFlags;
+use isolation_flags::IsolationFlags;
+use journal::open_journal;
+use mesos_flags::MesosFlags;
+use oversubscription_flags::OversubscriptionFlags;
+use recovery_flags::RecoveryFlags;
+use running::{accept_all, run_until_told};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
+use tepui_base::cli::limits::Limits;
+use tepui_base::cli::process::{self, Signals, WorkDirLock};
+use tepui_base::cli::{Failure, logging};
+use tepui_base::disk::Wal;
+use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_base::http::browser::Guard;
+use tepui_base::net::find::Masters;
+use tepui_base::net::listener::{InboundNames, listen};
+use tepui_base::net::{FrameRoom, Links};
+use tepui_base::node::fresh_rng;
+use tepui_base::verbosity::Verbosity;
+use tepui_core::agent::{AgentNode, Config, Recovered};
+use tepui_core::durable::WriteSequence;
+use tepui_core::model::{AgentInfo, Domain};
+use tepui_core::resources::{Attributes, Resources, Role};
+use tepui_mesos::duration;
+use tokio::sync::Notify;
+use variables::Variables;
+
+/// Flags of `tepui agent`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(flatten)]
+    pub(crate) listen: Listen,
+    /// The port to listen on.
+    #[arg(long, env = "TEPUI_PORT", default_value_t = 5051)]
+    pub(crate) port: u16,
+    /// How to find the leader: host:port[,host:port..] of any masters,
+    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
+    #[arg(long, env = "TEPUI_MASTER")]
+    pub(crate) master: Masters,
+    /// The resources to offer, for example cpus:4;mem:4096;ports:[31000-32000] (mem and disk in
+    /// MiB), in Mesos' JSON format, or file:///path of a file with either. Those that are not
+    /// listed are detected.
+    #[arg(long, env = "TEPUI_RESOURCES", default_value = "")]
+    pub(crate) resources: String,
+    /// The role for which resources are reserved that name none. * reserves nothing.
+    #[arg(long = "default_role", env = "TEPUI_DEFAULT_ROLE", default_value = "*",
+          value_parser = Role::new)]
+    pub(crate) default_role: Role,
+    /// Attributes by which frameworks select agents, for example rack:r1;zone:a.
+    #[arg(long, env = "TEPUI_ATTRIBUTES", default_value = "")]
+    pub(crate) attributes: String,
+    /// The host's region and zone, as Mesos' DomainInfo in JSON.
+    #[arg(long, env = "TEPUI_DOMAIN", value_parser = domain)]
+    pub(crate) domain: Option<Domain>,
+    /// The folder for checkpoints and the tasks' sandboxes.
+    #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
+    pub(crate) work_dir: PathBuf,
+    /// How long an executor may take to register after its container has started, before it is
+    /// killed [default: 1mins]. The time for its image and its files does not count.
+    #[arg(
+        long = "executor_registration_timeout",
+        env = "TEPUI_EXECUTOR_REGISTRATION_TIMEOUT",
+        value_parser = duration::parse
+    )]
+    pub(crate) executor_registration_timeout: Option<Duration>,
+    /// How long an executor may take to register again after the agent has restarted
+    /// [default: 2secs].
+    #[arg(
+        long = "executor_reregistration_timeout",
+        env = "TEPUI_EXECUTOR_REREGISTRATION_TIMEOUT",
+        value_parser = duration::parse
+    )]
+    pub(crate) executor_reregistration_timeout: Option<Duration>,
+    /// How long an executor may take to shut down before it is killed [default: 5secs].
+    #[arg(
+        long = "executor_shutdown_grace_period",
+        env = "TEPUI_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
+        value_parser = duration::parse
+    )]
+    pub(crate) executor_shutdown_grace_period: Option<Duration>,
+    /// How long an executor waits for its agent to restart before it shuts down.
+    #[arg(
+        long = "recovery_timeout",
+        env = "TEPUI_RECOVERY_TIMEOUT",
+        default_value = "15mins",
+        value_parser = duration::parse
+    )]
+    pub(crate) recovery_timeout: Duration,
+    /// The time between heartbeats to clients that are attached to a container's output.
+    #[arg(
+        long = "http_heartbeat_interval",
+        env = "TEPUI_HTTP_HEARTBEAT_INTERVAL",
+        default_value = "30secs",
+        value_parser = duration::parse
+    )]
+    pub(crate) http_heartbeat_interval: Duration,
+    /// The time between heartbeats to executors. The default is Mesos', because some executors fail
+    /// at events that they do not know.
+    #[arg(
+        long = "executor_heartbeat_interval",
+        env = "TEPUI_EXECUTOR_HEARTBEAT_INTERVAL",
+        default_value = "30mins",
+        value_parser = duration::parse
+    )]
+    pub(crate) executor_heartbeat_interval: Duration,
+    /// Environment variables for executors and tasks, as a JSON object of strings. Mesos' own
+    /// variables and a default PATH are set too. The agent's environment is not inherited.
+    #[arg(
+        long = "executor_environment_variables",
+        env = "TEPUI_EXECUTOR_ENVIRONMENT_VARIABLES",
+        default_value = "{}",
+        value_parser = Variables::parse
+    )]
+    pub(crate) executor_environment_variables: Variables,
+    #[command(flatten)]
+    pub(crate) recovery: RecoveryFlags,
+    #[command(flatten)]
+    pub(crate) disk: DiskFlags,
+    #[command(flatten)]
+    pub(crate) oversubscription: OversubscriptionFlags,
+    #[command(flatten)]
+    pub(crate) fetcher: FetcherFlags,
+    #[command(flatten)]
+    pub(crate) isolation: IsolationFlags,
+    #[command(flatten)]
+    pub(crate) containers: ContainerFlags,
+    #[command(flatten)]
+    pub(crate) of_mesos: MesosFlags,
+    /// On SIGTERM kill all containers as well, instead of leaving them to the next agent process.
+    #[arg(long = "kill_on_exit", hide = true)]
+    pub(crate) kill_on_exit: bool,
+    #[command(flatten)]
+    pub(crate) logging: Logging,
+    #[command(flatten)]
+    pub(crate) limits: Limits,
+    #[command(flatten)]
+    pub(crate) wire: WireVersion,
+    #[command(flatten)]
+    pub(crate) parent: EndWithParent,
+}
+
+/// The shortest time between heartbeats. If a flag asks for less, this is used.
+const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
+
+/// Runs one agent until a signal stops it.
+///
+/// # Errors
+/// When a flag is wrong, or the node cannot start or go on.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    flags.wire.apply();
+    let info = flags.info()?;
+    let warnings = flags.of_mesos.check().map_err(Failure::usage)?;
+    logging::start(&flags.logging, "agent")?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    process::block_on(2, serve(flags, info))
+}
+
+impl Flags {
+    /// The `AgentInfo` that the agent registers with.
+    fn info(&self) -> Result<AgentInfo, Failure> {
+        let attributes = Attributes::parse(&self.attributes)
+            .map_err(|error| Failure::usage(format!("--attributes: {error}")))?;
+        Ok(AgentInfo {
+            id: None,
+            hostname: self.listen.host_name(),
+            ip: self.listen.advertised_ip(),
+            port: self.listen.advertise_port.unwrap_or(self.port),
+            resources: self.detect_resources()?,
+            attributes,
+            domain: self.domain.clone(),
+        })
+    }
+
+    fn detect_resources(&self) -> Result<Resources, Failure> {
+        let gpus = self.isolation.gpus().len();
+        let (text, role) = (&self.resources, &self.default_role);
+        let resources = detect::resources(text, role, (&self.work_dir, gpus))?;
+        let offered = resources.scalar("gpus").to_f64();
+        match gpus > 0 && offered > gpus as f64 {
+            true => Err(Failure::usage(format!(
+                "--resources: it lists {offered} GPUs, but tasks can use {gpus}: see \
+                 --nvidia_gpu_devices"
+            ))),
+            false => Ok(resources),
+        }
+    }
+
+    fn config(&self) -> Config {
+        let mut config = Config {
+            masters: self.master.addresses().to_vec(),
+            reconfiguration_policy: self.recovery.policy(),
+            ..Config::default()
+        };
+        let set = |place: &mut Duration, flag: Option<Duration>| *place = flag.unwrap_or(*place);
+        set(
+            &mut config.executor_registration_timeout,
+            self.executor_registration_timeout,
+        );
+        set(
+            &mut config.executor_reregistration_timeout,
+            self.executor_reregistration_timeout,
+        );
+        set(
+            &mut config.executor_shutdown_grace,
+            self.executor_shutdown_grace_period,
+        );
+        config
+    }
+
+    /// The `host:port` at which others reach the agent.
+    fn address(&self) -> String {
+        let port = self.listen.advertise_port.unwrap_or(self.port);
+        format!("{}:{port}", self.listen.advertised_host())
+    }
+
+    /// The IP address under which tasks can be reached. They share the host's network, so it is the
+    /// host's.
+    fn task_ip(&self) -> IpAddr {
+        self.listen.advertise_ip.unwrap_or(match self.listen.ip {
+            IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+            IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+            ip => ip,
+        })
+    }
+
+    /// Which requests from browsers are allowed. Requests from the masters' web pages are, because
+    /// the web interface also reads data from agents.
+    fn guard(&self) -> Guard {
+        let mut names = self.listen.names();
+        for address in self.master.addresses() {
+            names.add_master(address);
+        }
+        Guard::new(names, true)
+    }
+
+    /// The settings that are the same for all containers of the agent.
+    fn settings(
+        &self,
+        work_dir: &WorkDir,
+        (run_dir, reaper): (RunDir, Reaper),
+        history: &SharedHistory,
+        ended: mpsc::Sender<PathBuf>,
+    ) -> Result<Settings, Failure> {
+        let config = self.config();
+        let seccomp_folder = self.containers.seccomp_config_dir.clone();
+        let isolation = self.isolation.isolation(seccomp_folder, &run_dir);
+        let roots = self.containers.roots(&isolation, work_dir, &self.disk);
+        let (roots, missing) = roots.map_err(Failure::usage)?;
+        let docker = self.containers.docker(work_dir);
+        let fetcher = Fetcher::open(self.fetcher.options(work_dir)).map_err(|error| {
+            Failure::usage(format!("--fetcher_cache_dir cannot be used: {error}"))
+        })?;
+        Ok(Settings {
+            work_dir: work_dir.clone(),
+            run_dir,
+            endpoint: self.endpoint(),
+            variables: environment::of_all(&self.executor_environment_variables.0),
+            isolation: Arc::new(isolation),
+            missing,
+            fetcher: Arc::new(fetcher),
+            roots,
+            docker: docker.map_err(|error| Failure::usage(format!("--docker_config: {error}")))?,
+            networks: self.containers.networks(work_dir, reaper),
+            host_paths: self.containers.host_path_volumes.clone(),
+            sandbox_directory: self.containers.sandbox_directory.clone(),
+            disk_watch_interval: self.isolation.container_disk_watch_interval,
+            disk_policy: self.disk.policy(),
+            ended,
+            shutdown_grace: config.executor_shutdown_grace,
+            recovery_timeout: self.recovery_timeout,
+            reregistration_timeout: config.executor_reregistration_timeout,
+            history: history.clone(),
+        })
+    }
+
+    /// The API for executors.
+    fn executors(&self, node: &Handle<AgentNode>, history: &SharedHistory) -> ExecutorApi {
+        ExecutorApi {
+            node: node.clone(),
+            links: Links::default(),
+            names: InboundNames::default(),
+            history: history.clone(),
+            ip: self.task_ip(),
+            streams: Streams::default(),
+            heartbeat: self.executor_heartbeat_interval.max(HEARTBEAT_MIN),
+            bodies: self.limits.bodies(),
+        }
+    }
+
+    /// The [`AgentPorts`] that carry out what the agent's state machine requests.
+    fn ports(
+        &self,
+        journal: Wal,
+        containers: &Containers,
+        executors: &ExecutorApi,
+        frames: &FrameRoom,
+    ) -> AgentPorts {
+        AgentPorts {
+            journal,
+            host: Host::new(containers.clone(), executors.clone()),
+            found: self.master.clone(),
+            masters: Links::default(),
+            frames: frames.clone(),
+            node: executors.node.clone(),
+            told: WriteSequence::default(),
+            history: executors.history.clone(),
+        }
+    }
+
+    /// The HTTP endpoints, except those for executors.
+    fn pages(
+        &self,
+        containers: &Containers,
+        executors: &ExecutorApi,
+        began: Instant,
+        disk: Arc<Figures>,
+    ) -> http::AgentHttp {
+        http::AgentHttp {
+            node: executors.node.clone(),
+            work_dir: containers.settings().work_dir.clone(),
+            history: executors.history.clone(),
+            flags: Arc::new(self.as_text(containers.settings())),
+            masters: self.master.clone(),
+            address: self.address(),
+            log_file: self.logging.log_file("agent"),
+            logging: Verbosity::default(),
+            executors: containers.clone(),
+            nested: Nested::new(containers.clone()),
+            disk,
+            recovery_secs: began.elapsed().as_secs_f64(),
+            heartbeat: self.http_heartbeat_interval.max(HEARTBEAT_MIN),
+            bodies: executors.bodies.clone(),
+            record_bytes_max: self.limits.record_bytes,
+            backlog_bytes_max: self.limits.backlog_bytes,
+        }
+    }
+
+    /// Starts what watches over containers in the background.
+    fn watch(&self, containers: &Containers, node: &Handle<AgentNode>) {
+        tokio::spawn(containers.clone().remove_docker_orphans());
+        // Executors that do not find the agent end by themselves within this time. If one has not,
+        // the keeper ends it.
+        let patience = self.recovery_timeout + self.config().executor_shutdown_grace;
+        tokio::spawn(keeper::keep(containers.clone(), patience, node.clone()));
+        if containers.settings().isolation.has(Isolator::Disk) {
+            let interval = self.isolation.container_disk_watch_interval;
+            tokio::spawn(quota::enforce(interval, containers.clone(), node.clone()));
+        }
+        let lent = self.oversubscription.options();
+        tokio::spawn(oversubscription::run(
+            lent,
+            containers.clone(),
+            node.clone(),
+        ));
+    }
+
+    /// The `host:port` at which executors, which run on this host, reach the agent.
+    fn endpoint(&self) -> String {
+        let ip = match self.listen.ip {
+            IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+            IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+            ip => ip,
+        };
+        SocketAddr::new(ip, self.port).to_string()
+    }
+}
+
+async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
+    let clock = Clock::start();
+    let mut signals = Signals::listen(&flags.parent)?;
+    let _lock = WorkDirLock::take(&flags.work_dir)?;
+    let listener = listen(flags.listen.ip, flags.port);
+    let listener = listener.map_err(Failure::run)?;
+    let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
+    let given = flags.isolation.runtime_dir.as_deref();
+    let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;
+    let secrets_dir = flags.containers.secrets_dir.clone();
+    secrets::start(&run_dir.key_file(), secrets_dir).map_err(failed)?;
+    let reaper = Reaper::start().map_err(failed)?;
+    volumes::finish_wiping(work_dir.root(), &info.resources);
+    let history = SharedHistory::default();
+    let began = Instant::now();
+    let (released, ended) = mpsc::channel();
+    let settings = flags.settings(&work_dir, (run_dir, reaper.clone()), &history, released)?;
+    let (containers, reports) = Containers::new(settings, reaper);
+    let progress = Arc::new(Notify::new());
+    let (journal, writes) = open_journal(&work_dir, &progress)?;
+    *history.lock() = AgentHistory::replay(&writes);
+    let Some(info) = flags.recovery.describe(info, &writes) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let recovered = Recovered {
+        writes,
+        live_containers: Vec::new(),
+        boot_id: proc_fs::boot_id().map_err(failed)?,
+    };
+    let (node, inputs) = Handle::queue();
+    let executors = flags.executors(&node, &history);
+    let frames = flags.limits.frames();
+    let ports = flags.ports(journal, &containers, &executors, &frames);
+    let rng = fresh_rng("agent").map_err(failed)?;
+    let mut machine = AgentNode::recover(flags.config(), rng, info, clock.now(), recovered);
+    let mut former = containers.find_former().await.map_err(failed)?;
+    let resumed = Resumed::all(&mut machine, &mut former, &containers, &executors);
+    for container_id in containers.adopt(former).await {
+        machine.add_live_container(container_id);
+    }
+    tokio::spawn(resume_all(resumed, node.clone()));
+    tokio::spawn(flags.recovery.clone().clean_up(node.clone()));
+    let mut node_loop = NodeLoop::new(machine, ports);
+    tokio::spawn(forward_reports(reports, node.clone()));
+    flags.watch(&containers, &node);
+    let policy = flags.disk.policy();
+    let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
+    let pages = flags.pages(&containers, &executors, began, disk);
+    let router = http::router(&pages, &executors);
+    let served = flags.limits.serve(router, flags.guard());
+    let accepting = tokio::spawn(accept_all(listener, frames, served));
+    tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
+    let ended = run_until_told(&mut signals, &node, node_loop.run(clock, inputs, progress)).await;
+    accepting.abort();
+    if flags.kill_on_exit {
+        containers.destroy_all().await;
+    }
+    if containers.count() == 0 {
+        containers.settings().run_dir.remove();
+    }
+    match ended {
+        Ended::Stopped | Ended::Done => {
+            tracing::info!(containers = containers.count(), "agent stopped");
+            Ok(ExitCode::SUCCESS)
+        }
+        Ended::Failed(message) => Err(Failure::run(message)),
+    }
+}
+
+#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
+fn failed(error: std::io::Error) -> Failure {
+    Failure::run(format!("cannot start: {error}"))
+}

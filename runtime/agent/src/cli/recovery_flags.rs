@@ -1,0 +1,102 @@
+//! Flags about what a restarted agent does with the tasks of its former process.
+
+use clap::{Args, ValueEnum};
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_core::agent::{AgentNode, Checkpoint, Input, ReconfigurationPolicy, Write};
+use tepui_core::model::AgentInfo;
+
+/// How often, and with which pauses, to check whether the agent has registered. Without a leader,
+/// its tasks are ended after half a minute.
+const REGISTRATION_TRIES: usize = 300;
+const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);
+
+/// What to do with the tasks that still run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Recover {
+    /// Continue with them.
+    Reconnect,
+    /// End them, remove the agent from its cluster, and exit.
+    Cleanup,
+}
+
+/// Which changes of the agent's description are accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Policy {
+    /// None.
+    Equal,
+    /// More resources, more attributes, and a first domain.
+    Additive,
+}
+
+/// What a restarted agent does.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RecoveryFlags {
+    /// What to do with the tasks of a former agent process: reconnect continues with them; cleanup
+    /// ends them, removes the agent from the cluster, and exits.
+    #[arg(long, env = "TEPUI_RECOVER", default_value = "reconnect")]
+    pub(super) recover: Recover,
+    /// Which changes of this agent's resources and attributes are accepted while its tasks may
+    /// still run: equal accepts none, additive accepts more of them.
+    #[arg(
+        long = "reconfiguration_policy",
+        env = "TEPUI_RECONFIGURATION_POLICY",
+        default_value = "equal"
+    )]
+    pub(super) reconfiguration_policy: Policy,
+}
+
+impl RecoveryFlags {
+    /// The flags by their names in Mesos.
+    pub(super) fn texts(&self) -> [(&'static str, String); 2] {
+        let recover = self.recover.to_possible_value();
+        let policy = self.reconfiguration_policy.to_possible_value();
+        [("recover", recover), ("reconfiguration_policy", policy)].map(|(name, value)| {
+            (
+                name,
+                value.map_or_else(String::new, |v| v.get_name().to_owned()),
+            )
+        })
+    }
+
+    /// The description with which the agent starts. To end the tasks of a former process, it must
+    /// be the former one. `None` if there is nothing to end.
+    pub(super) fn describe(&self, info: AgentInfo, writes: &[Write]) -> Option<AgentInfo> {
+        if self.recover == Recover::Reconnect {
+            return Some(info);
+        }
+        let former = Checkpoint::replay(writes);
+        let Some(before) = former.info.filter(|_| former.agent_id.is_some()) else {
+            tracing::info!("there is no former agent to clean up after");
+            return None;
+        };
+        Some(AgentInfo {
+            ip: info.ip,
+            port: info.port,
+            ..AgentInfo::clone(&before)
+        })
+    }
+
+    /// Shuts the agent down for good, if that is its only purpose. First gives it time to register,
+    /// so that frameworks are notified of the end of their tasks.
+    pub(super) async fn clean_up(self, node: Handle<AgentNode>) {
+        if self.recover == Recover::Reconnect {
+            return;
+        }
+        for _ in 0..REGISTRATION_TRIES {
+            let registered = node.inspect(|node| node.registered_with().is_some());
+            if registered.await != Some(false) {
+                break;
+            }
+            tokio::time::sleep(REGISTRATION_PAUSE).await;
+        }
+        node.input(Input::Shutdown).await;
+    }
+
+    pub(super) fn policy(&self) -> ReconfigurationPolicy {
+        match self.reconfiguration_policy {
+            Policy::Equal => ReconfigurationPolicy::Equal,
+            Policy::Additive => ReconfigurationPolicy::Additive,
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! What an agent does once it has started: it runs its node, and serves connections.
+
+use tepui_base::cli::process::{Ending, Signals};
+use tepui_base::driver::{Ended, Handle};
+use tepui_base::http;
+use tepui_base::net::FrameRoom;
+use tepui_base::net::listener::{Incoming, accept};
+use tepui_core::agent::{AgentNode, Input};
+use tokio::net::TcpListener;
+
+/// Runs the node until it ends by itself, or a signal ends it.
+pub(super) async fn run_until_told(
+    signals: &mut Signals,
+    node: &Handle<AgentNode>,
+    running: impl Future<Output = Ended>,
+) -> Ended {
+    let mut running = std::pin::pin!(running);
+    loop {
+        tokio::select! {
+            ended = &mut running => return ended,
+            told = signals.next() => match told {
+                // Do not wait until the queue accepts this input: the queue may be full, and only
+                // the running node empties it.
+                Ending::Retire => {
+                    let node = node.clone();
+                    tokio::spawn(async move { node.input(Input::Shutdown).await });
+                }
+                Ending::Stop => return tokio::join!(node.stop(), running).1,
+            },
+        }
+    }
+}
+
+/// Accepts connections and serves them.
+pub(super) async fn accept_all(listener: TcpListener, frames: FrameRoom, served: http::Served) {
+    accept(listener, frames, move |incoming| {
+        let served = served.clone();
+        async move {
+            match incoming {
+                Incoming::Native(hello, _) => {
+                    tracing::warn!(kind = ?hello.kind, "refused a connection: this is an agent");
+                }
+                Incoming::Http(stream) => http::serve(stream, served).await,
+            }
+        }
+    })
+    .await;
+}

@@ -1,0 +1,106 @@
+//! Ends containers that need more disk space than they have requested.
+
+use super::usage::UNCOUNTED;
+use crate::container::end::limitation;
+use crate::container::launch::Containers;
+use std::collections::BTreeSet;
+use std::mem;
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_core::agent::{AgentNode, Input};
+use tepui_core::model::{Reason, Termination};
+use tepui_mesos::v1::DiskStatistics;
+
+/// Checks all containers from time to time, until the node ends. They are measured every
+/// `interval`.
+pub async fn enforce(interval: Duration, containers: Containers, node: Handle<AgentNode>) {
+    // The containers with a volume that seemed too large, and is measured again.
+    let mut suspects = BTreeSet::new();
+    loop {
+        // The results come from the background: look for them more often.
+        tokio::time::sleep(interval / 3).await;
+        let measuring = containers.clone();
+        let measured = tokio::task::spawn_blocking(move || measuring.disk_statistics()).await;
+        let former = mem::take(&mut suspects);
+        for (container_id, disks) in measured.unwrap_or_default() {
+            let is_suspect = former.contains(&container_id);
+            let mut volumes = disks.iter().filter(|disk| disk.persistence.is_some());
+            if is_suspect {
+                if volumes.any(|disk| disk.used_bytes.is_none() || exceeded(disk).is_some()) {
+                    suspects.insert(container_id.clone());
+                }
+            } else if volumes.any(|disk| exceeded(disk).is_some()) {
+                // A volume outlives its tasks: the result may be older than this container.
+                suspects.insert(container_id.clone());
+                let (measuring, id) = (containers.clone(), container_id.clone());
+                let again = move || measuring.measure_volumes_again(&id);
+                let _ = tokio::task::spawn_blocking(again).await;
+            }
+            let is_current = |disk: &&DiskStatistics| is_suspect || disk.persistence.is_none();
+            let Some(why) = disks.iter().filter(is_current).find_map(exceeded) else {
+                continue;
+            };
+            tracing::info!(%container_id, "ends a container: {}", why.message);
+            if !node.input(Input::End { container_id, why }).await {
+                return;
+            }
+        }
+    }
+}
+
+/// The reason to end a container, in Mesos' words.
+fn exceeded(disk: &DiskStatistics) -> Option<Termination> {
+    let (used, limit) = (disk.used_bytes?, disk.limit_bytes?);
+    if used <= limit {
+        return None;
+    }
+    let megabytes = |bytes: u64| bytes.div_ceil(1 << 20);
+    if used == UNCOUNTED {
+        let message = format!(
+            "There are more files or nested folders than can be measured for the quota ({}MB)",
+            megabytes(limit)
+        );
+        let disk = ("disk", megabytes(limit) as f64);
+        return Some(limitation(Reason::ContainerLimitationDisk, message, disk));
+    }
+    let volume = disk
+        .persistence
+        .as_ref()
+        .and_then(|volume| volume.id.as_deref());
+    let volume = volume.map_or_else(String::new, |id| format!(" for volume '{id}'"));
+    let (used, limit) = (megabytes(used), megabytes(limit));
+    let message = format!("Disk usage ({used}MB) exceeds quota ({limit}MB){volume}");
+    Some(limitation(
+        Reason::ContainerLimitationDisk,
+        message,
+        ("disk", used as f64),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_mesos::v1::resource::disk_info::Persistence;
+
+    #[test]
+    fn only_those_above_their_quota_are_ended() {
+        let disk = |used_bytes, id: Option<&str>| DiskStatistics {
+            limit_bytes: Some(10 << 20),
+            used_bytes,
+            persistence: id.map(|id| Persistence {
+                id: Some(id.to_owned()),
+                ..Persistence::default()
+            }),
+            ..DiskStatistics::default()
+        };
+        let message = |disk| exceeded(&disk).map(|why| why.message);
+        assert_eq!(message(disk(Some(10 << 20), None)), None);
+        assert_eq!(message(disk(None, None)), None);
+        assert_eq!(
+            message(disk(Some((10 << 20) + 1), Some("data"))).unwrap(),
+            "Disk usage (11MB) exceeds quota (10MB) for volume 'data'"
+        );
+        let uncounted = message(disk(Some(UNCOUNTED), None)).unwrap();
+        assert!(uncounted.starts_with("There are more files"), "{uncounted}");
+    }
+}

@@ -1,0 +1,248 @@
+//! Ends an agent's containers when the agent is gone.
+//!
+//! Each agent starts a keeper, a small process that outlives it. An agent holds the lock on the
+//! folder with the files of its containers for as long as it lives, and its keeper waits for that
+//! lock. The kernel releases the lock however the agent ended. Then containers that must not
+//! outlive their agent are ended at once, and the others if no agent has come back in time, or if
+//! the agent's work directory was deleted.
+//!
+//! A restarted agent ends the keeper of the previous one, but only after it has recovered its
+//! containers. So an agent that always fails before that does not keep its containers alive.
+
+use super::Containers;
+use super::proc_fs::Process;
+use super::reaper::{Child, Reaper};
+use super::run_dir::RunDir;
+use super::sandbox::touch;
+use super::settings::Settings;
+use super::tree::adopters;
+use rustix::process::{Signal, setsid};
+use std::ffi::OsString;
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tepui_base::driver::Handle;
+use tepui_core::agent::AgentNode;
+use tepui_isolation::network::{Networks, OwnChildren};
+
+/// The subcommand of a keeper. Its argument is how many milliseconds it waits for an agent. It runs
+/// in the folder with the files of containers.
+pub const KEEPER: &str = "keeper";
+
+/// The folder for the agent's own files, in its work directory. Without it, the work directory was
+/// deleted, at least as far as possible.
+const META: &str = "meta";
+
+/// The keeper's log, in the agent's work directory.
+const LOG: &str = "meta/keeper.log";
+
+/// The path of this program. `current_exe` would name a deleted file after the binary was replaced.
+const BINARY: &str = "/proc/self/exe";
+
+/// The file that names the keeper in charge, by its pid and start time.
+const IN_CHARGE: &str = "keeper";
+
+/// The file that tells how the networks of containers are managed.
+const NETWORKS: &str = "networks";
+
+/// How often a keeper checks the containers that outlive their agent.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause before a keeper that ended by itself is replaced.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often to check whether the agent has recovered its containers.
+const RECOVERY_POLL: Duration = Duration::from_millis(20);
+
+/// Serves [`KEEPER`].
+///
+/// # Errors
+/// When the files of containers cannot be read.
+pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
+    let millis = arguments
+        .next()
+        .and_then(|text| text.to_str()?.parse().ok());
+    let patience = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
+    // An agent that ended very early has not written this file, and had no containers.
+    let networks = fs::read(NETWORKS).ok();
+    let networks = networks.map(|bytes| serde_json::from_slice(&bytes));
+    let networks = networks.transpose()?;
+    let networks = networks.map(|settings| Networks::new(settings, Arc::new(OwnChildren)));
+    let run_dir = RunDir::at(std::env::current_dir()?);
+    let work_dir = run_dir.work_dir()?;
+    // Start a session, so that this process does not end with the agent's terminal.
+    let _ = setsid();
+    let me = identity(std::process::id());
+    let mut away_since = None;
+    loop {
+        let lock = match run_dir.lock() {
+            // The agent ended in order, and had no containers.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            lock => lock?,
+        };
+        if in_charge().is_some_and(|other| identity(other.pid) != me) {
+            // This keeper's agent died before it had recovered its containers, so the former keeper
+            // stays in charge.
+            return Ok(());
+        }
+        fs::write(IN_CHARGE, &me)?;
+        let away = away_since.get_or_insert_with(Instant::now).elapsed();
+        let overdue = away >= patience || !work_dir.join(META).exists();
+        let left = end_containers(&run_dir, networks.as_ref(), overdue)?;
+        if overdue {
+            eprintln!("no agent came back within {patience:?}: all containers ended but {left}");
+        }
+        if left == 0 {
+            run_dir.remove();
+        }
+        if overdue || left == 0 {
+            return Ok(());
+        }
+        // Release the lock, so that an agent can come back.
+        drop(lock);
+        std::thread::sleep(LOOK_INTERVAL.min(patience.saturating_sub(away)));
+    }
+}
+
+/// Ends the containers that may not go on without an agent: all of them, if no agent comes back.
+/// Returns how many are left.
+fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> io::Result<usize> {
+    let adopters = adopters(std::process::id());
+    let (mut left, mut was_nested) = (0, false);
+    for (id, file) in run_dir.all()? {
+        let tree = file.tree(&id);
+        let is_kept = file.fields.outlives_agent && !all && file.is_of_this_boot();
+        if is_kept && file.process().is_some() {
+            left += 1;
+            continue;
+        }
+        // Once a container's first process has ended, its other processes must end as well.
+        let has_ended = !file.is_of_this_boot() || tree.kill(&adopters).is_ok();
+        if is_kept || !has_ended {
+            // The files of a container that has ended stay: an agent that comes back reports how it
+            // ended.
+            left += 1;
+            continue;
+        }
+        if let Some(group) = &tree.group {
+            // An empty group that is left is removed by a later agent.
+            let _ = group.remove();
+        }
+        let detached = networks.map_or(Ok(()), |networks| networks.detach(&id));
+        if let Err(error) = detached {
+            eprintln!("{id} is still attached to networks: {error}");
+        }
+        touch(&file.fields.sandbox);
+        run_dir.forget(&id);
+        was_nested |= file.fields.outer.is_some();
+    }
+    if was_nested {
+        run_dir.remove_unused_groups()?;
+    }
+    Ok(left)
+}
+
+/// Identifies a process by its pid and start time.
+fn identity(pid: u32) -> String {
+    let start = Process::read(pid).map_or(0, |process| process.start_ticks);
+    format!("{pid} {start}")
+}
+
+/// The living keeper in charge of the folder in which this process runs.
+fn in_charge() -> Option<Process> {
+    named_in(Path::new(IN_CHARGE))
+}
+
+fn named_in(path: &Path) -> Option<Process> {
+    let text = fs::read_to_string(path).ok()?;
+    let pid = text.split(' ').next()?.parse().ok()?;
+    Process::read(pid).filter(|process| !process.zombie && identity(pid) == text)
+}
+
+/// Keeps a keeper running for as long as the agent `node` runs.
+pub async fn keep(containers: Containers, patience: Duration, node: Handle<AgentNode>) {
+    let (reaper, settings) = (containers.reaper(), containers.settings());
+    let run_dir = &settings.run_dir;
+    for orphan in run_dir.orphans().into_iter().filter(RunDir::is_free) {
+        // Its keeper was killed. This one ends at once.
+        if let Err(error) = start(&reaper, settings, &orphan, Duration::ZERO) {
+            tracing::warn!(%error, "cannot remove {}", orphan.root().display());
+        }
+    }
+    loop {
+        let started =
+            write_networks(settings).and_then(|()| start(&reaper, settings, run_dir, patience));
+        match started {
+            Err(error) => tracing::error!(%error, "cannot start the keeper of the containers"),
+            Ok(child) => {
+                if !has_recovered(&node).await {
+                    return;
+                }
+                if let Err(error) = put_in_charge(run_dir, child.pid) {
+                    tracing::error!(%error, "cannot put the keeper in charge");
+                }
+                let status = child.exited.await;
+                tracing::warn!(
+                    ?status,
+                    "the keeper of the containers ended; starting another"
+                );
+            }
+        }
+        tokio::time::sleep(RESTART_PAUSE).await;
+    }
+}
+
+fn write_networks(settings: &Settings) -> io::Result<()> {
+    let networks = serde_json::to_vec(settings.networks.settings())?;
+    fs::write(settings.run_dir.root().join(NETWORKS), networks)
+}
+
+/// Starts a keeper for the containers in `run_dir`.
+fn start(
+    reaper: &Reaper,
+    settings: &Settings,
+    run_dir: &RunDir,
+    patience: Duration,
+) -> io::Result<Child> {
+    let log = settings.work_dir.root().join(LOG);
+    let log = OpenOptions::new().create(true).append(true).open(log)?;
+    let mut command = Command::new(BINARY);
+    command
+        .arg0("tepui")
+        .args([KEEPER, &patience.as_millis().to_string()])
+        .env_clear()
+        .current_dir(run_dir.root())
+        .process_group(0)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(log);
+    reaper.spawn(&mut command)
+}
+
+/// Waits until the agent has recovered its containers. False if the agent ends first.
+async fn has_recovered(node: &Handle<AgentNode>) -> bool {
+    loop {
+        let stage = node
+            .inspect(|node| (node.is_recovering(), node.is_over()))
+            .await;
+        match stage {
+            None | Some((_, true)) => return false,
+            Some((false, false)) => return true,
+            Some((true, false)) => tokio::time::sleep(RECOVERY_POLL).await,
+        }
+    }
+}
+
+/// Ends the keeper of the former agent, and puts the new one in charge.
+fn put_in_charge(run_dir: &RunDir, pid: u32) -> io::Result<()> {
+    let path = run_dir.root().join(IN_CHARGE);
+    if let Some(former) = named_in(&path).filter(|former| former.pid != pid) {
+        // The keeper may have ended already.
+        let _ = former.signal(Signal::KILL);
+    }
+    fs::write(path, identity(pid))
+}

@@ -1,0 +1,437 @@
+//! The containers of tasks whose executor is part of the agent: command tasks, and groups of tasks.
+//!
+//! A command task's container is that of its executor. Each task of a group has a container of its
+//! own, which is nested in the executor's.
+
+use super::docker;
+use super::end::{Ended, Watched, kill};
+use super::kind::{Kind, Program, nested_id};
+use super::launch::{Containers, Report};
+use super::nested::{Entry, Name, Nested, NestedError, Started};
+use super::networks::requested;
+use super::prepare::Prepared;
+use super::recover::FormerContainer;
+use super::sandbox::open_output;
+use super::share::Share;
+use super::start::{Begun, Order, Outer, Streams};
+use super::stop::Stop;
+use super::table::Run;
+use super::tree::Tree;
+use rustix::process::Signal;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_core::agent::ContainerLaunch;
+use tepui_core::executor::CommandExecutor;
+use tepui_core::ids::{ContainerId, TaskId};
+use tepui_core::model::TaskInfo;
+use tepui_docker::Running;
+use tepui_isolation::cgroup::Group;
+use tokio::sync::watch;
+
+/// A task's container that was started.
+#[derive(Clone, Debug)]
+pub struct TaskContainer {
+    /// The name of its files.
+    pub id: String,
+    /// Its processes.
+    pub tree: Tree,
+    /// Its folder.
+    pub sandbox: PathBuf,
+    /// Set if it is a container of Docker Engine.
+    pub docker: Option<Running>,
+    /// Receives how it ended, once none of its processes is left.
+    pub ended: watch::Receiver<Option<Ended>>,
+}
+
+impl From<Entry> for TaskContainer {
+    fn from(entry: Entry) -> TaskContainer {
+        TaskContainer {
+            id: entry.id,
+            tree: entry.tree,
+            sandbox: entry.sandbox,
+            docker: None,
+            ended: entry.ended,
+        }
+    }
+}
+
+impl TaskContainer {
+    /// Asks its program to end.
+    pub fn terminate(&self) {
+        let Some(running) = self.docker.clone() else {
+            self.tree.signal(Signal::TERM);
+            return;
+        };
+        // Images of Docker may ask for another signal. The caller decides when to kill
+        // the container.
+        tokio::spawn(async move {
+            if let Err(error) = running.stop(Duration::MAX).await {
+                tracing::warn!("{error}");
+            }
+        });
+    }
+
+    /// Kills all its processes, in the background.
+    pub fn kill(&self) {
+        tokio::spawn(kill(self.tree.clone()));
+    }
+}
+
+/// Whether the agent's own executor for groups runs these tasks. `None` for a framework's executor,
+/// which has a container of its own.
+#[must_use]
+pub fn is_for_groups(launch: &ContainerLaunch) -> Option<bool> {
+    match Kind::of(launch).program {
+        Program::Command => Some(false),
+        Program::Groups => Some(true),
+        Program::Custom(_) => None,
+    }
+}
+
+/// The name of a task's container in the agent's API.
+#[must_use]
+pub fn name_of(launch: &ContainerLaunch, task_id: &TaskId, in_group: bool) -> Name {
+    let own = launch.container_id.to_string();
+    match in_group {
+        false => vec![own],
+        true => vec![own, nested_id(&launch.container_id, task_id)],
+    }
+}
+
+/// What a task of a group may use, if it has limits of its own.
+fn own_share(task: &TaskInfo, kind: &Kind) -> Option<Share> {
+    let linux = kind.container.as_ref()?.linux_info.as_ref()?;
+    let has_limits = linux.share_cgroups == Some(false);
+    has_limits.then(|| Share::of_task(task, &task.resources))
+}
+
+impl Containers {
+    /// Adds the container of an executor that is part of this process. `in_groups` is true for the
+    /// executor of task groups.
+    pub fn open_own(
+        &self,
+        launch: &ContainerLaunch,
+        executor: Handle<CommandExecutor>,
+        in_groups: bool,
+    ) {
+        if in_groups {
+            // Clients expect a pid. That of a command task's executor is the pid of the task.
+            let mut history = self.settings().history.lock();
+            history.set_pid(&launch.container_id, std::process::id());
+        }
+        let run = Run::Own {
+            executor,
+            processes: None,
+            group: None,
+        };
+        let sandbox = self.settings().work_dir.sandbox(launch);
+        let granted = launch.resources.clone().into();
+        self.table()
+            .open(&launch.container_id, sandbox, run, granted);
+    }
+
+    /// Creates the sandbox of an executor for groups.
+    ///
+    /// # Errors
+    /// Says why it cannot be created.
+    pub async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
+        let (containers, launch) = (self.clone(), Arc::clone(launch));
+        let kind = Kind::of(&launch);
+        let make = move || containers.make(&launch, &kind, &Stop::default()).map(drop);
+        self.in_turn(false, &Stop::default(), make).await
+    }
+
+    /// Starts the container of a task. `stop` cancels the start.
+    ///
+    /// # Errors
+    /// Says why it cannot be started.
+    pub async fn start_task(
+        &self,
+        launch: &Arc<ContainerLaunch>,
+        task: &Arc<TaskInfo>,
+        stop: &Stop,
+        in_group: bool,
+    ) -> Result<TaskContainer, String> {
+        let mut kind = Kind::of_task(task);
+        Share::of_task(task, &task.resources).gpus()?;
+        if !in_group {
+            // A command task's container is that of its executor.
+            let share = Share::of_task(task, &launch.resources);
+            self.table().grant(&launch.container_id, share);
+        }
+        if docker::is_asked(kind.container.as_ref()) {
+            let containers = self.clone();
+            let (id, of_docker) = (launch.container_id.clone(), kind.clone());
+            let other = move || containers.without_engine(id.as_str(), &of_docker);
+            match self.in_turn(false, stop, other).await? {
+                None => return self.start_docker(launch, task, kind, stop).await,
+                Some(other) => kind = other,
+            }
+        }
+        let fetches = self.must_fetch(&kind);
+        let (containers, launch, task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
+        let own_stop = stop.clone();
+        let start = move || match in_group {
+            false => containers.start_single(&launch, &task, &kind, &own_stop),
+            true => containers.start_inner(&launch, &task, &kind, &own_stop),
+        };
+        self.in_turn(fetches, stop, start).await
+    }
+
+    fn start_single(
+        &self,
+        launch: &ContainerLaunch,
+        task: &TaskInfo,
+        kind: &Kind,
+        stop: &Stop,
+    ) -> Result<TaskContainer, String> {
+        let prepared = self.make(launch, kind, stop)?;
+        let id = &launch.container_id;
+        let share = Share::of_task(task, &launch.resources);
+        let order = Order {
+            share: Some(&share),
+            ..self.order(launch, (task, kind), &prepared, stop)?
+        };
+        let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
+        let pid = self.store_pid(id, &tree);
+        if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
+            self.show_networks(launch, &attached);
+        }
+        let is_wanted = self.table().set_processes(id, &tree);
+        let running = self.follow(id, &tree, prepared.sandbox, Watched::Child(child));
+        if !is_wanted {
+            tokio::spawn(kill(tree));
+            return Err(String::from("the container was destroyed meanwhile"));
+        }
+        let (containers, container_id) = (self.clone(), id.clone());
+        let started = Report::Started { container_id, pid };
+        tokio::spawn(async move { containers.report(started).await });
+        Ok(running)
+    }
+
+    fn start_inner(
+        &self,
+        launch: &ContainerLaunch,
+        task: &TaskInfo,
+        kind: &Kind,
+        stop: &Stop,
+    ) -> Result<TaskContainer, String> {
+        let name = name_of(launch, &task.task_id, true);
+        let nested = Nested::new(self.clone());
+        nested.forget_ended(&name);
+        let entered = nested.enter(&name, stop, || {
+            let prepared = self.make_inner(launch, (task, kind), stop)?;
+            let (outer, network) = self.surroundings(launch)?;
+            let around = self.settings().work_dir.sandbox(launch);
+            let share = own_share(task, kind);
+            let order = Order {
+                id: &name[1],
+                name: name.clone(),
+                outer: Outer {
+                    group: outer.as_ref(),
+                    network: network.as_deref(),
+                    sandbox: Some(&around),
+                },
+                share: share.as_ref(),
+                ..self.order(launch, (task, kind), &prepared, stop)?
+            };
+            let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
+            Ok(Started {
+                id: name[1].clone(),
+                sandbox: prepared.sandbox,
+                tree,
+                outer,
+                session: None,
+                share,
+                is_task: true,
+                watched: Watched::Child(child),
+            })
+        });
+        entered
+            .map(TaskContainer::from)
+            .map_err(|error| match error {
+                NestedError::Failed(message) => message,
+                _ => String::from("a container of this task runs already"),
+            })
+    }
+
+    /// Takes over the control group around a task of a former agent. Call this before any other
+    /// task of the executor is started, or that task would replace the group.
+    pub fn resume_surroundings(&self, launch: &ContainerLaunch, former: &FormerContainer) {
+        if let Some(outer) = &former.file.fields.outer {
+            self.table().set_group(&launch.container_id, outer.clone());
+        }
+    }
+
+    /// Continues with the container of a task that a former agent has started.
+    ///
+    /// # Errors
+    /// When a container of this name runs already.
+    pub async fn resume_task(
+        &self,
+        launch: &ContainerLaunch,
+        task: &TaskInfo,
+        FormerContainer { id, file }: &FormerContainer,
+    ) -> Result<TaskContainer, String> {
+        let watched = file.process().map_or(Watched::Gone, Watched::Found);
+        self.resume_terminal(id, file);
+        let (tree, fields) = (file.tree(id), &file.fields);
+        let sandbox = fields.sandbox.clone();
+        let [outermost, rest @ ..] = fields.name.as_slice() else {
+            return Err(String::from("its file has no name"));
+        };
+        let outermost = ContainerId::new(outermost).map_err(|error| error.to_string())?;
+        if rest.is_empty() {
+            let share = Share::of_task(task, &launch.resources);
+            self.table().grant(&outermost, share);
+            self.store_pid(&outermost, &tree);
+            if fields.common.is_docker {
+                let _ = self.table().set_processes(&outermost, &tree);
+                return self.resume_docker(id, file).await;
+            }
+            return match self.table().set_processes(&outermost, &tree) {
+                true => Ok(self.follow(&outermost, &tree, sandbox, watched)),
+                false => Err(String::from("its executor has ended")),
+            };
+        }
+        self.restore_limits(&outermost);
+        let started = Started {
+            id: id.to_owned(),
+            sandbox,
+            tree,
+            outer: fields.outer.clone(),
+            session: None,
+            share: own_share(task, &Kind::of_task(task)),
+            is_task: true,
+            watched,
+        };
+        let nested = Nested::new(self.clone());
+        let entered = nested.enter(&fields.name, &Stop::default(), || Ok(started));
+        let entered = entered.map(TaskContainer::from);
+        entered.map_err(|error| format!("{error:?}"))
+    }
+
+    /// The container of a task, without its limits.
+    fn order<'a>(
+        &self,
+        launch: &'a ContainerLaunch,
+        (task, kind): (&'a TaskInfo, &'a Kind),
+        prepared: &'a Prepared,
+        stop: &'a Stop,
+    ) -> Result<Order<'a>, String> {
+        let sandbox = &prepared.sandbox;
+        Ok(Order {
+            id: launch.container_id.as_str(),
+            name: name_of(launch, &task.task_id, false),
+            outer: Outer::default(),
+            share: None,
+            volumes: Some(&task.resources),
+            outlives_agent: launch.checkpoint,
+            container: kind.container.as_ref(),
+            command: kind
+                .run
+                .as_ref()
+                .or(task.command.as_ref())
+                .ok_or("the task has no command")?,
+            as_docker: kind.as_docker,
+            user: &prepared.user,
+            variables: self.variables(launch, sandbox),
+            fixed: vec![("MESOS_TASK_ID", task.task_id.to_string())],
+            sandbox,
+            inside: sandbox,
+            visits: None,
+            stop,
+        })
+    }
+
+    /// The control group and the network namespace that the tasks of an executor for groups share.
+    /// They are created for the first task.
+    fn surroundings(
+        &self,
+        launch: &ContainerLaunch,
+    ) -> Result<(Option<Group>, Option<PathBuf>), String> {
+        let id = &launch.container_id;
+        let settings = self.settings();
+        // Several tasks may start at the same time.
+        let _only = self.group_turn(id);
+        let group = match self.table().group(id) {
+            Some(group) => Some(group),
+            None => {
+                let share = self.needed(&launch.executor);
+                let share = share.unwrap_or_else(|| launch.resources.clone().into());
+                self.reclaim_gpus(&share);
+                let cgroups_root = settings.isolation.cgroups_root();
+                settings.run_dir.announce(id.as_str(), cgroups_root)?;
+                let created = settings.isolation.group(id.as_str(), None, Some(&share))?;
+                self.table().grant(id, share);
+                created.map(|group| self.table().set_group(id, group))
+            }
+        };
+        let joins = requested(Kind::of(launch).container.as_ref(), Some(&launch.resources))?;
+        let network = match self.network_of(id.as_str()) {
+            None if !joins.is_empty() => {
+                let attached = settings.networks.attach(id.as_str(), &joins)?;
+                self.show_networks(launch, &attached);
+                Some(attached.namespace)
+            }
+            network => network,
+        };
+        Ok((group, network))
+    }
+
+    /// Waits for the end of a command task's container in the background.
+    fn follow(
+        &self,
+        id: &ContainerId,
+        tree: &Tree,
+        sandbox: PathBuf,
+        watched: Watched,
+    ) -> TaskContainer {
+        let (end, ended) = watch::channel(None);
+        let (containers, own_id, own) = (self.clone(), id.clone(), tree.clone());
+        tokio::spawn(async move {
+            let id = own_id;
+            let ended = containers
+                .ended(id.as_str(), (&own, None), watched, Vec::new)
+                .await;
+            containers.dismantle(id.as_str()).await;
+            // The executor may have ended.
+            let _ = end.send(Some(ended));
+        });
+        TaskContainer {
+            id: id.to_string(),
+            tree: tree.clone(),
+            sandbox,
+            docker: None,
+            ended,
+        }
+    }
+
+    /// Ends what is left of an executor that was part of this process, and reports its end.
+    /// `status` is `None` if it was stopped.
+    pub async fn close_own(&self, id: &ContainerId, status: Option<i32>) {
+        // Usually its task has ended, and the control group is empty.
+        let is_left = |tree: &Tree| tree.is_populated() != Some(false);
+        if let Some(tree) = self.tree(id).filter(is_left) {
+            kill(tree).await;
+        }
+        let message = match status {
+            Some(status) => format!("exited with status {status}"),
+            None => String::from("the agent has stopped it"),
+        };
+        let ended = Ended {
+            status,
+            limit: None,
+        };
+        self.over(id, Some(ended), &message).await;
+        self.remove_docker(id.as_str());
+    }
+
+    /// The files for the output of a container that has no client.
+    pub(super) fn files(&self, prepared: &Prepared) -> Result<Streams, String> {
+        let output = |name| open_output(&prepared.sandbox.join(name), &prepared.user);
+        Ok(Streams::to_files(output("stdout")?, output("stderr")?))
+    }
+}

@@ -1,0 +1,187 @@
+//! The containers of executors, and the stage that each has reached.
+//!
+//! The lock is private and covers lookups only. Every method returns what its caller needs to act
+//! on, so that the lock is never held during another call or a wait.
+
+use super::share::Share;
+use super::stop::Stop;
+use super::tree::Tree;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use tepui_base::driver::Handle;
+use tepui_core::executor::CommandExecutor;
+use tepui_core::ids::ContainerId;
+use tepui_isolation::cgroup::Group;
+
+/// The stage that a container has reached.
+#[derive(Clone, Debug)]
+pub(super) enum Run {
+    /// The container has no process yet.
+    Starting(Stop),
+    /// The container's first process was started.
+    Running(Tree),
+    /// The container's executor is part of this process.
+    Own {
+        executor: Handle<CommandExecutor>,
+        /// The processes of its task, if it runs a single one. Other tasks have nested containers.
+        processes: Option<Tree>,
+        /// The control group around the nested containers of its tasks.
+        group: Option<Group>,
+    },
+}
+
+impl Run {
+    fn tree(&self) -> Option<&Tree> {
+        match self {
+            Run::Starting(_) => None,
+            Run::Running(tree) => Some(tree),
+            Run::Own { processes, .. } => processes.as_ref(),
+        }
+    }
+
+    fn group(&self) -> Option<&Group> {
+        match self {
+            Run::Own {
+                group: Some(group), ..
+            } => Some(group),
+            _ => self.tree()?.group.as_ref(),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Container {
+    sandbox: PathBuf,
+    run: Run,
+    /// The resources that its limits allow.
+    granted: Share,
+}
+
+/// The containers of an agent's executors.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    containers: Mutex<BTreeMap<ContainerId, Container>>,
+}
+
+impl Table {
+    fn containers(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Container>> {
+        self.containers.lock()
+    }
+
+    /// Adds a container, whose limits will allow `granted`.
+    ///
+    /// # Panics
+    /// When there is already a container with that id.
+    pub(super) fn open(&self, id: &ContainerId, sandbox: PathBuf, run: Run, granted: Share) {
+        let container = Container {
+            sandbox,
+            run,
+            granted,
+        };
+        let former = self.containers().insert(id.clone(), container);
+        assert!(former.is_none(), "{id:?} was launched twice");
+    }
+
+    /// Stores the first process of a container. False if the container is to end or has ended: then
+    /// the caller must end it.
+    #[must_use]
+    pub(super) fn set_running(&self, id: &ContainerId, tree: Tree) -> bool {
+        match self.containers().get_mut(id) {
+            None => false,
+            Some(known) => {
+                // The processes are stored even if the container is to end: the caller ends them
+                // through the table.
+                let is_to_end = matches!(&known.run, Run::Starting(stop) if stop.is_requested());
+                known.run = Run::Running(tree);
+                !is_to_end
+            }
+        }
+    }
+
+    /// Stores the processes of an own executor's only task. False if the container has ended: then
+    /// the caller must end them.
+    #[must_use]
+    pub(super) fn set_processes(&self, id: &ContainerId, tree: &Tree) -> bool {
+        let mut containers = self.containers();
+        match containers.get_mut(id).map(|container| &mut container.run) {
+            Some(Run::Own { processes, .. }) => {
+                *processes = Some(tree.clone());
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Stores the control group around the tasks of an own executor. Returns the stored one if
+    /// there is one already.
+    pub(super) fn set_group(&self, id: &ContainerId, new: Group) -> Group {
+        let mut containers = self.containers();
+        match containers.get_mut(id).map(|container| &mut container.run) {
+            Some(Run::Own { group, .. }) => group.get_or_insert(new).clone(),
+            _ => new,
+        }
+    }
+
+    /// The processes of a container.
+    pub(super) fn tree(&self, id: &ContainerId) -> Option<Tree> {
+        self.containers().get(id)?.run.tree().cloned()
+    }
+
+    /// The control group of a container, or the one around its tasks.
+    pub(super) fn group(&self, id: &ContainerId) -> Option<Group> {
+        self.containers().get(id)?.run.group().cloned()
+    }
+
+    /// The stage of a container.
+    pub(super) fn get(&self, id: &ContainerId) -> Option<Run> {
+        Some(self.containers().get(id)?.run.clone())
+    }
+
+    /// As [`Table::get`], for a container that must end. If it has no process yet, its start is
+    /// cancelled.
+    pub(super) fn stop(&self, id: &ContainerId) -> Option<Run> {
+        // The lock is held until the request is made, or the start could go on in between.
+        let containers = self.containers();
+        let run = &containers.get(id)?.run;
+        if let Run::Starting(stop) = run {
+            stop.request();
+        }
+        Some(run.clone())
+    }
+
+    /// Removes a container, and returns its sandbox.
+    pub(super) fn close(&self, id: &ContainerId) -> Option<PathBuf> {
+        Some(self.containers().remove(id)?.sandbox)
+    }
+
+    /// All containers.
+    pub(super) fn ids(&self) -> Vec<ContainerId> {
+        self.containers().keys().cloned().collect()
+    }
+
+    /// The sandbox of a container.
+    pub(super) fn sandbox(&self, id: &ContainerId) -> Option<PathBuf> {
+        Some(self.containers().get(id)?.sandbox.clone())
+    }
+
+    /// Whether the limits of a running container do not allow these resources yet. The agent itself
+    /// limits the disk, also without a control group.
+    pub(super) fn needs_more(&self, id: &ContainerId, needed: &Share) -> bool {
+        let containers = self.containers();
+        let container = containers.get(id);
+        container.is_some_and(|container| needed.exceeds(&container.granted))
+    }
+
+    /// The resources that the limits of a container allow.
+    pub(super) fn granted(&self, id: &ContainerId) -> Option<Share> {
+        Some(self.containers().get(id)?.granted.clone())
+    }
+
+    /// Stores the resources that the limits of a container allow now.
+    pub(super) fn grant(&self, id: &ContainerId, share: Share) {
+        if let Some(container) = self.containers().get_mut(id) {
+            container.granted = share;
+        }
+    }
+}

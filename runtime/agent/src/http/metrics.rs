@@ -1,0 +1,216 @@
+//! `/metrics/snapshot` of an agent, with Mesos' names.
+
+use super::AgentHttp;
+use super::state::used;
+use crate::container::disk::Figures;
+use crate::node::history::{AgentHistory, ExecutorEntry, TaskEntry};
+use axum::extract::{RawQuery, State};
+use axum::response::Response;
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::atomic::Ordering;
+use tepui_base::histogram::OF_AGENT;
+use tepui_base::http::prometheus;
+use tepui_base::http::reply::{Parameters, json};
+use tepui_core::model::TaskState;
+use tepui_core::resources::{Resources, Value};
+
+/// Answers `/metrics/snapshot`.
+pub async fn snapshot(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
+    let asked = Parameters::of(query.as_deref());
+    if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
+        return refused;
+    }
+    json(&all(&agent).await, asked.jsonp())
+}
+
+/// Answers `/metrics`.
+pub async fn for_prometheus(State(agent): State<AgentHttp>) -> Response {
+    prometheus::answer(&all(&agent).await, &OF_AGENT, "")
+}
+
+/// Every metric by its name.
+pub async fn all(agent: &AgentHttp) -> BTreeMap<String, f64> {
+    let inspected = agent
+        .node
+        .inspect(|node| (node.registered_with().is_some(), node.revocable().clone()));
+    let (registered, revocable) = inspected.await.unwrap_or_default();
+    let mut metrics = BTreeMap::new();
+    let mut add = |name: &str, value: f64| {
+        metrics.insert(name.to_owned(), value);
+    };
+    {
+        let history = agent.history.lock();
+        add("slave/registered", f64::from(u8::from(registered)));
+        add(
+            "slave/uptime_secs",
+            history
+                .started_at
+                .elapsed()
+                .map_or(0.0, |age| age.as_secs_f64()),
+        );
+        add("slave/frameworks_active", history.frameworks.len() as f64);
+        of_executors(&history, &mut add);
+        of_tasks(&history, &mut add);
+        of_resources(&history, &revocable, &mut add);
+        let counts = &history.counts;
+        add("slave/valid_status_updates", counts.valid_updates as f64);
+        add(
+            "slave/invalid_status_updates",
+            counts.invalid_updates as f64,
+        );
+        add(
+            "slave/valid_framework_messages",
+            counts.valid_messages as f64,
+        );
+        add("slave/container_launch_errors", counts.launch_errors as f64);
+        add("slave/executors_preempted", counts.preempted as f64);
+        add(
+            "containerizer/fetcher/task_fetches_succeeded",
+            counts.fetches_succeeded as f64,
+        );
+        add(
+            "containerizer/fetcher/task_fetches_failed",
+            counts.fetches_failed as f64,
+        );
+    }
+    // Mesos' tools expect these metrics, but this agent does not count the events: most of them
+    // cannot happen here.
+    for name in NEVER {
+        add(name, 0.0);
+    }
+    let (total, used) = agent.executors.settings().fetcher.cache_bytes();
+    add("containerizer/fetcher/cache_size_total_bytes", total as f64);
+    add("containerizer/fetcher/cache_size_used_bytes", used as f64);
+    of_disk(&agent.disk, &mut add);
+    add("slave/recovery_time_secs", agent.recovery_secs);
+    of_host(&mut add);
+    metrics
+}
+
+const NEVER: [&str; 8] = [
+    "containerizer/mesos/container_destroy_errors",
+    "containerizer/mesos/provisioner/bind/remove_rootfs_errors",
+    "containerizer/mesos/provisioner/remove_container_errors",
+    "resource_provider_manager/events/disconnect",
+    "resource_provider_manager/events/subscribe",
+    "resource_provider_manager/subscribed",
+    "slave/invalid_framework_messages",
+    "slave/recovery_errors",
+];
+
+fn of_disk(figures: &Figures, add: &mut impl FnMut(&str, f64)) {
+    for (name, figure) in [
+        ("gc/path_removals_failed", &figures.failed),
+        ("gc/path_removals_pending", &figures.pending),
+        ("gc/path_removals_succeeded", &figures.succeeded),
+        (
+            "slave/executor_directory_max_allowed_age_secs",
+            &figures.max_age_secs,
+        ),
+    ] {
+        add(name, figure.load(Ordering::Relaxed) as f64);
+    }
+}
+
+fn executors(history: &AgentHistory) -> impl Iterator<Item = &ExecutorEntry> {
+    history
+        .frameworks
+        .values()
+        .flat_map(|framework| framework.executors.values())
+}
+
+fn of_executors(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
+    let (mut registering, mut running, mut terminating) = (0.0, 0.0, 0.0);
+    for executor in executors(history) {
+        let place = match (executor.terminating, executor.pid) {
+            (true, _) => &mut terminating,
+            (false, None) => &mut registering,
+            (false, Some(_)) => &mut running,
+        };
+        *place += 1.0;
+    }
+    add("slave/executors_registering", registering);
+    add("slave/executors_running", running);
+    add("slave/executors_terminating", terminating);
+    add(
+        "slave/executors_terminated",
+        history.counts.executors_terminated as f64,
+    );
+}
+
+fn of_tasks(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
+    let mut living: BTreeMap<TaskState, f64> = BTreeMap::new();
+    for task in executors(history).flat_map(|executor| executor.tasks.values()) {
+        *living.entry(TaskEntry::state(task)).or_default() += 1.0;
+    }
+    let living = |state| living.get(&state).copied().unwrap_or(0.0);
+    add("slave/tasks_staging", living(TaskState::Staging));
+    add("slave/tasks_starting", living(TaskState::Starting));
+    add("slave/tasks_running", living(TaskState::Running));
+    add("slave/tasks_killing", living(TaskState::Killing));
+    let ended = |state| history.counts.ended(state) as f64;
+    add("slave/tasks_finished", ended(TaskState::Finished));
+    add("slave/tasks_failed", ended(TaskState::Failed));
+    add("slave/tasks_killed", ended(TaskState::Killed));
+    add("slave/tasks_lost", ended(TaskState::Lost));
+    add("slave/tasks_gone", ended(TaskState::Gone));
+}
+
+/// The total of one scalar resource, counting either only revocable or only non-revocable amounts.
+fn amount(resources: &Resources, name: &str, revocable: bool) -> f64 {
+    let of_name = |item: &&tepui_core::resources::Resource| {
+        item.name() == name && item.kind.revocable == revocable
+    };
+    let amounts = resources
+        .iter()
+        .filter(of_name)
+        .map(|item| match &item.value {
+            Value::Scalar(scalar) => scalar.to_f64(),
+            _ => 0.0,
+        });
+    // The sum of an empty iterator is -0.0. Adding 0.0 makes it 0.0.
+    amounts.sum::<f64>() + 0.0
+}
+
+fn of_resources(history: &AgentHistory, revocable: &Resources, add: &mut impl FnMut(&str, f64)) {
+    let used = used(history);
+    let all = history
+        .info
+        .as_ref()
+        .map(|info| info.resources.clone())
+        .unwrap_or_default();
+    let all = all.checked_add(revocable).unwrap_or(all);
+    for name in ["cpus", "gpus", "mem", "disk"] {
+        for (infix, revocable) in [("", false), ("revocable_", true)] {
+            let total = amount(&all, name, revocable);
+            let used = amount(&used, name, revocable);
+            let share = if total > 0.0 { used / total } else { 0.0 };
+            add(&format!("slave/{name}_{infix}total"), total);
+            add(&format!("slave/{name}_{infix}used"), used);
+            add(&format!("slave/{name}_{infix}percent"), share);
+        }
+    }
+}
+
+/// The host's number of CPUs, load and memory.
+pub fn of_host(add: &mut impl FnMut(&str, f64)) {
+    let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    add("system/cpus_total", cpus as f64);
+    let loads = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let mut loads = loads
+        .split_ascii_whitespace()
+        .map(|text| text.parse().unwrap_or(0.0));
+    for name in ["system/load_1min", "system/load_5min", "system/load_15min"] {
+        add(name, loads.next().unwrap_or(0.0));
+    }
+    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    for (name, field) in [
+        ("system/mem_free_bytes", "MemFree:"),
+        ("system/mem_total_bytes", "MemTotal:"),
+    ] {
+        let line = memory.lines().find_map(|line| line.strip_prefix(field));
+        let kilobytes = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok());
+        add(name, kilobytes.unwrap_or(0.0) * 1024.0);
+    }
+}

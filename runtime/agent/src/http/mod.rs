@@ -1,0 +1,140 @@
+//! What an agent serves: the v1 executor and operator APIs, Mesos' classic pages such as `/state`,
+//! and files; each with and without the prefix that Mesos' agents have.
+
+mod answer;
+mod containers;
+mod convert;
+pub mod executor;
+mod files;
+mod lists;
+mod metrics;
+mod model;
+mod operator;
+pub mod paths;
+mod providers;
+mod state;
+
+use crate::container::Containers;
+use crate::container::disk::Figures;
+use crate::container::nested::Nested;
+use crate::container::sandbox::WorkDir;
+use crate::http::executor::ExecutorApi;
+use crate::node::history::SharedHistory;
+use axum::Router;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::{any, get};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_base::http::body::Bodies;
+use tepui_base::net::find::Masters;
+use tepui_base::verbosity::Verbosity;
+use tepui_core::agent::AgentNode;
+use tepui_core::invariant::Cost;
+
+/// The state that all handlers share.
+#[derive(Clone, Debug)]
+pub struct AgentHttp {
+    /// The agent's state machine.
+    pub node: Handle<AgentNode>,
+    /// The folder that contains the agent's files.
+    pub work_dir: WorkDir,
+    /// Records of what runs and ran on this agent.
+    pub history: SharedHistory,
+    /// The agent's flags, as text.
+    pub flags: Arc<BTreeMap<String, String>>,
+    /// How the agent finds the masters.
+    pub masters: Masters,
+    /// The `host:port` under which others reach the agent.
+    pub address: String,
+    /// The agent's log file, if it logs to one.
+    pub log_file: Option<PathBuf>,
+    /// How much is logged.
+    pub logging: Verbosity,
+    /// The containers of executors.
+    pub executors: Containers,
+    /// All other containers: nested and standalone ones.
+    pub nested: Nested,
+    /// Figures about the removal of old sandboxes.
+    pub disk: Arc<Figures>,
+    /// How long the agent took to recover its state when it started, in seconds.
+    pub recovery_secs: f64,
+    /// The interval of the heartbeats in streams of a container's output.
+    pub heartbeat: Duration,
+    /// Reads the bodies of calls.
+    pub bodies: Bodies,
+    /// The largest record of a streaming call, in bytes.
+    pub record_bytes_max: usize,
+    /// How many bytes of a container's output may wait for a client that attached to it, before
+    /// that client is disconnected.
+    pub backlog_bytes_max: usize,
+}
+
+impl AgentHttp {
+    /// The agent's libprocess address, e.g. `slave(1)@10.0.0.7:5051`.
+    #[must_use]
+    pub fn pid(&self) -> String {
+        format!("slave(1)@{}", self.address)
+    }
+}
+
+/// Mesos' prefix for an agent's endpoints.
+const PREFIX: &str = "/slave(1)";
+
+/// All that an agent serves.
+pub fn router(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
+    let apis = |prefix: &str| {
+        let at = |path: &str| format!("{prefix}{path}");
+        let executors = Router::new()
+            .route(&at("/api/v1/executor"), any(executor::serve))
+            .with_state(executors.clone());
+        Router::new()
+            .route(&at("/api/v1"), any(operator::serve))
+            .route(&at("/api/v1/operator"), any(operator::serve))
+            .route(&at("/health"), get(health))
+            .route(&at("/state"), get(state::state))
+            .route(&at("/state.json"), get(state::state))
+            .route(&at("/containers"), get(state::containers))
+            .route(&at("/monitor/statistics"), get(state::statistics))
+            .route(&at("/monitor/statistics.json"), get(state::statistics))
+            .route(&at("/flags"), get(state::flags))
+            .with_state(agent.clone())
+            .merge(executors)
+    };
+    let files = [
+        ("/files/browse", get(files::browse)),
+        ("/files/read", get(files::read)),
+        ("/files/download", get(files::download)),
+        ("/files/debug", get(files::debug)),
+    ];
+    let mut router: Router<AgentHttp> = Router::new();
+    for (path, handler) in files {
+        router = router
+            .route(path, handler.clone())
+            .route(&format!("{path}.json"), handler);
+    }
+    router
+        .route("/version", get(state::version))
+        .route("/metrics", get(metrics::for_prometheus))
+        .route("/metrics/snapshot", get(metrics::snapshot))
+        .route("/metrics/snapshot.json", get(metrics::snapshot))
+        .route("/debug/invariants", get(invariants))
+        .with_state(agent.clone())
+        .merge(apis(""))
+        .merge(apis(PREFIX))
+        .fallback(async || tepui_base::http::reply::not_found())
+}
+
+async fn health() -> axum::http::StatusCode {
+    axum::http::StatusCode::OK
+}
+
+async fn invariants(State(agent): State<AgentHttp>) -> Response {
+    let violations = agent.node.inspect(|agent| agent.check(Cost::Linear)).await;
+    violations.map_or_else(tepui_base::http::ending, |found| {
+        tepui_base::http::invariants(&found)
+    })
+}

@@ -1,0 +1,147 @@
+//! The agent's ports.
+
+mod host;
+mod report;
+
+pub use host::Host;
+
+use crate::container::launch::Report;
+use crate::container::secrets;
+use crate::node::history::SharedHistory;
+use std::ops::ControlFlow;
+use tepui_base::disk::Wal;
+use tepui_base::driver::{Ended, Handle, Ports};
+use tepui_base::net::dial::{Call, dial};
+use tepui_base::net::find::Masters;
+use tepui_base::net::{FrameRoom, Kind, Links};
+use tepui_core::agent::{AgentNode, Effect, Input, Notice, Write};
+use tepui_core::durable::WriteSequence;
+use tepui_core::ids::Peer;
+use tepui_core::message::agent;
+use tepui_core::time::Now;
+use tokio::sync::mpsc;
+
+/// Performs an agent's effects.
+#[derive(Debug)]
+pub struct AgentPorts {
+    /// The journal with the agent's state.
+    pub journal: Wal,
+    /// The agent's containers and their executors.
+    pub host: Host,
+    /// Where masters are found.
+    pub found: Masters,
+    /// Connections to masters.
+    pub masters: Links<agent::ToMaster>,
+    /// The memory for long frames that arrive, which all connections share.
+    pub frames: FrameRoom,
+    /// Where inputs go.
+    pub node: Handle<AgentNode>,
+    /// The last write that was reported to the state machine as durable.
+    pub told: WriteSequence,
+    /// The agent's state as the HTTP API shows it.
+    pub history: SharedHistory,
+}
+
+impl Ports<AgentNode> for AgentPorts {
+    fn perform(&mut self, _now: Now, effect: Effect) -> ControlFlow<Ended> {
+        match effect {
+            Effect::Connect { peer, address } => {
+                let call = Call {
+                    kind: Kind::Agent,
+                    peer,
+                    connected: |peer| Input::Connected { peer },
+                    disconnected: |peer| Input::Disconnected { peer },
+                    to_input: |peer, message| Input::FromMaster {
+                        peer,
+                        message: secrets::sealed(message),
+                    },
+                    room: self.frames.clone(),
+                };
+                // The connection's tokio task ends by itself, so its handle is not needed.
+                let target = self.found.target(address);
+                drop(dial(target, call, &self.masters, self.node.clone()));
+            }
+            Effect::Close {
+                peer: peer @ Peer::Outbound(_),
+            } => self.masters.close(peer),
+            Effect::ToMaster { peer, message } => {
+                let message = report::fitted(secrets::opened(message));
+                self.masters.send(peer, message);
+            }
+            Effect::Close { .. }
+            | Effect::ToExecutor { .. }
+            | Effect::Launch(_)
+            | Effect::Destroy { .. }
+            | Effect::WipeVolumes { .. } => self.host.perform(effect),
+            Effect::Persist { sequence, write } => {
+                self.history.lock().apply(&write);
+                let starts_over = matches!(write, Write::Snapshot(_));
+                self.journal.append(sequence, &write, starts_over);
+            }
+            Effect::Notice(notice) => tell(&notice),
+            Effect::Exit => return ControlFlow::Break(Ended::Done),
+            Effect::Halt(fatal) => return ControlFlow::Break(Ended::Failed(fatal.to_string())),
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn flush(&mut self) {
+        self.journal.flush();
+    }
+
+    fn persisted(&mut self) -> Result<Option<Input>, Ended> {
+        let durable = self.journal.durable();
+        let up_to = durable.map_err(|error| Ended::Failed(error.to_string()))?;
+        if up_to <= self.told {
+            return Ok(None);
+        }
+        self.told = up_to;
+        Ok(Some(Input::Persisted { up_to }))
+    }
+}
+
+fn tell(notice: &Notice) {
+    match notice {
+        Notice::Probe(_) => tracing::debug!("{notice}"),
+        Notice::Refused { .. }
+        | Notice::StaleLeader { .. }
+        | Notice::LostMaster(_)
+        | Notice::NoMaster { .. }
+        | Notice::Room { left: false } => {
+            tracing::warn!("{notice}");
+        }
+        _ => tracing::info!("{notice}"),
+    }
+}
+
+/// Forwards reports about containers to the agent's state machine, until the node ends.
+pub async fn forward_reports(mut reports: mpsc::Receiver<Report>, node: Handle<AgentNode>) {
+    while let Some(report) = reports.recv().await {
+        let input = match report {
+            Report::Started { container_id, pid } => Input::ContainerStarted { container_id, pid },
+            Report::Exited {
+                container_id,
+                status,
+                message,
+                limit,
+            } => {
+                if let Some(termination) = limit {
+                    let container_id = container_id.clone();
+                    let limited = Input::ContainerLimited {
+                        container_id,
+                        termination,
+                    };
+                    node.input(limited).await;
+                }
+                Input::ContainerExited {
+                    container_id,
+                    status,
+                    message,
+                }
+            }
+        };
+        if !node.input(input).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Performs effects on containers and on the connections of their executors, in the order in which
+//! the state machine emitted them.
+//!
+//! Most of them take no time and are performed at once. Some wait for a disk or for the host's
+//! database of users, which may be slow. These are performed on another thread, so that the agent
+//! still answers its master. That thread also performs the effects that arrive meanwhile.
+
+use crate::container::Containers;
+use crate::http::executor::ExecutorApi;
+use crate::node::executor;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use tepui_base::driver::Handle;
+use tepui_core::agent::{AgentNode, Effect, Input};
+use tepui_core::ids::ContainerId;
+
+/// Performs the effects on containers and executors.
+#[derive(Clone, Debug)]
+pub struct Host {
+    containers: Containers,
+    api: ExecutorApi,
+    turns: Turns<Effect>,
+}
+
+impl Host {
+    /// `containers` are those of the agent. Call [`Host::perform`] from one thread only, as
+    /// otherwise the effects have no order.
+    #[must_use]
+    pub fn new(containers: Containers, api: ExecutorApi) -> Host {
+        Host {
+            containers,
+            api,
+            turns: Turns::default(),
+        }
+    }
+
+    /// Performs an effect after all before it. Does not block.
+    pub fn perform(&self, effect: Effect) {
+        let may_block = match &effect {
+            Effect::WipeVolumes { .. } => true,
+            Effect::ToExecutor { event, .. } => self.containers.needs_update(event),
+            _ => false,
+        };
+        match self.turns.admit(effect, may_block) {
+            Turn::Now(effect) => self.perform_now(effect),
+            Turn::Later => {}
+            Turn::Elsewhere => {
+                let host = self.clone();
+                tokio::task::spawn_blocking(move || {
+                    while let Some(effect) = host.turns.next() {
+                        host.perform_now(effect);
+                    }
+                });
+            }
+        }
+    }
+
+    fn perform_now(&self, effect: Effect) {
+        match effect {
+            Effect::Close { peer } => self.api.links.close(peer),
+            Effect::ToExecutor { peer, event } => match self.containers.update(&event) {
+                Ok(()) => self.api.links.send(peer, event),
+                Err((container_id, message)) => self.update_failed(container_id, &message),
+            },
+            Effect::Launch(launch) => {
+                executor::launch(launch, self.containers.clone(), self.api.clone());
+            }
+            Effect::Destroy { container_id } => self.containers.destroy(&container_id),
+            Effect::WipeVolumes { volumes } => self.containers.wipe(&volumes),
+            _ => unreachable!("not an effect on this host"),
+        }
+    }
+
+    fn update_failed(&self, container_id: ContainerId, message: &str) {
+        let node: Handle<AgentNode> = self.api.node.clone();
+        let failed = Input::ContainerUpdateFailed {
+            container_id,
+            message: format!("Failed to update resources for container: {message}"),
+        };
+        // Do not wait here: the node's queue may be full.
+        tokio::spawn(async move { node.input(failed).await });
+    }
+}
+
+/// Items that are handled in order, on the thread that they come from or on another one.
+#[derive(Clone, Debug)]
+struct Turns<T> {
+    /// `None` while no other thread handles items.
+    waiting: Arc<Mutex<Option<VecDeque<T>>>>,
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Turns<T> {
+        Turns {
+            waiting: Arc::default(),
+        }
+    }
+}
+
+/// Which thread handles an item.
+#[derive(Debug, PartialEq, Eq)]
+enum Turn<T> {
+    /// The caller, at once.
+    Now(T),
+    /// The other thread, which handles earlier items.
+    Later,
+    /// Another thread, which the caller must start. It handles what [`Turns::next`] returns until
+    /// that is `None`.
+    Elsewhere,
+}
+
+impl<T> Turns<T> {
+    fn admit(&self, item: T, may_block: bool) -> Turn<T> {
+        let mut waiting = self.waiting.lock();
+        match &mut *waiting {
+            Some(queue) => {
+                queue.push_back(item);
+                Turn::Later
+            }
+            None if may_block => {
+                *waiting = Some(VecDeque::from([item]));
+                Turn::Elsewhere
+            }
+            None => Turn::Now(item),
+        }
+    }
+
+    fn next(&self) -> Option<T> {
+        let mut waiting = self.waiting.lock();
+        let next = waiting.as_mut()?.pop_front();
+        if next.is_none() {
+            *waiting = None;
+        }
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_overtakes_what_waits_for_a_disk() {
+        let turns = Turns::default();
+        assert_eq!(turns.admit(1, false), Turn::Now(1));
+        assert_eq!(turns.admit(2, true), Turn::Elsewhere);
+        assert_eq!(turns.next(), Some(2));
+        // The other thread still handles 2.
+        assert_eq!(turns.admit(3, false), Turn::Later);
+        assert_eq!(turns.admit(4, true), Turn::Later);
+        assert_eq!(
+            [turns.next(), turns.next(), turns.next()],
+            [Some(3), Some(4), None]
+        );
+        assert_eq!(turns.admit(5, false), Turn::Now(5));
+    }
+}

@@ -1,0 +1,479 @@
+//! The agent's own executors, for command tasks and for groups of tasks. They run inside the
+//! agent's process. The tasks have containers, which outlive the agent if their framework has
+//! checkpointing enabled. A restarted agent makes the executors anew, and they continue with their
+//! tasks.
+
+pub mod checks;
+
+use crate::container::Ended as ContainerEnd;
+use crate::container::launch::Containers;
+use crate::container::nested::Name;
+use crate::container::own::{TaskContainer, is_for_groups, name_of};
+use crate::container::recover::FormerContainer;
+use crate::container::stop::Stop;
+use crate::http::executor::ExecutorApi;
+use checks::Checks;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_base::node::fresh_rng;
+use tepui_core::agent::{
+    AgentNode, ContainerLaunch, FormerExecutor, Input as AgentInput, KillRecord,
+};
+use tepui_core::executor::{CommandExecutor, Config, Effect, Identity, Input, Mode, ResumedTask};
+use tepui_core::ids::{Peer, TaskId};
+use tepui_core::model::{TaskInfo, TaskState};
+use tepui_core::rng::Rng;
+use tepui_core::time::Now;
+use tokio::sync::{Notify, OnceCell, mpsc};
+use tokio::task::JoinHandle;
+
+/// The exit status of a process that SIGKILL has ended.
+const KILLED: i32 = 128 + 9;
+
+/// Launches an executor: the agent's own one, or that of a framework, which has a container of its
+/// own.
+pub fn launch(launch: Arc<ContainerLaunch>, containers: Containers, agent: ExecutorApi) {
+    let Some(in_groups) = is_for_groups(&launch) else {
+        containers.launch(launch);
+        return;
+    };
+    let (node, inputs) = Handle::queue();
+    containers.open_own(&launch, node.clone(), in_groups);
+    let own = OwnExecutor::new(launch, in_groups, containers, agent, node);
+    tokio::spawn(async move {
+        match own.prepare().await {
+            Ok(()) => own.run(inputs, Vec::new()).await,
+            Err(message) => {
+                let id = &own.launch.container_id;
+                own.containers.failed(id, &message).await;
+            }
+        }
+    });
+}
+
+/// An executor of the agent's former process, which continues when [`Resumed::run`] is called.
+#[derive(Debug)]
+pub struct Resumed {
+    own: OwnExecutor,
+    inputs: mpsc::Receiver<Event<CommandExecutor>>,
+    tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+}
+
+impl Resumed {
+    /// Takes over the agent's own executors that must survive its restart, and their containers
+    /// among `found`. Call this before the agent's first input.
+    #[must_use]
+    pub fn all(
+        machine: &mut AgentNode,
+        found: &mut BTreeMap<Name, FormerContainer>,
+        containers: &Containers,
+        agent: &ExecutorApi,
+    ) -> Vec<Resumed> {
+        let mut resumed = Vec::new();
+        for former in machine.former_executors() {
+            let FormerExecutor { launch, tasks } = former;
+            let Some(in_groups) = is_for_groups(&launch).filter(|_| launch.checkpoint) else {
+                continue;
+            };
+            let launch = Arc::new(launch);
+            let with_containers = tasks.into_iter().map(|mut task| {
+                let former = found.remove(&name_of(&launch, &task.info.task_id, in_groups));
+                // The journal lacks the kills that the executor decided on, for example after
+                // failed health checks.
+                let run_dir = &containers.settings().run_dir;
+                if former
+                    .as_ref()
+                    .is_some_and(|own| run_dir.is_killed(&own.id))
+                {
+                    task.kill.get_or_insert(KillRecord { grace: None });
+                }
+                (task, former)
+            });
+            // The agent launches tasks again that it has not heard of.
+            let known = with_containers
+                .filter(|(task, found)| found.is_some() || task.reported != TaskState::Staging);
+            let tasks: Vec<_> = known.collect();
+            machine.add_live_container(launch.container_id.clone());
+            let (node, inputs) = Handle::queue();
+            containers.open_own(&launch, node.clone(), in_groups);
+            let own = OwnExecutor::new(launch, in_groups, containers.clone(), agent.clone(), node);
+            for former in tasks.iter().filter_map(|(_, former)| former.as_ref()) {
+                containers.resume_surroundings(&own.launch, former);
+                // Only a container proves that the former agent has completed the executor's
+                // sandbox. `set` fails if it was called for an earlier task.
+                let _ = own.prepared.set(Ok(()));
+            }
+            resumed.push(Resumed { own, inputs, tasks });
+        }
+        resumed
+    }
+
+    /// Continues with the tasks, in the background.
+    pub fn run(self) {
+        tokio::spawn(self.own.run(self.inputs, self.tasks));
+    }
+}
+
+/// A task as its executor's ports see it.
+#[derive(Clone, Debug)]
+struct TaskEntry {
+    /// Cancels its start.
+    stop: Stop,
+    /// Its container, once it was started.
+    container: Option<TaskContainer>,
+    /// Whether its container was sent SIGKILL.
+    is_forced: bool,
+}
+
+/// An executor in the agent's process. A queue replaces its connection to the agent.
+#[derive(Clone, Debug)]
+struct OwnExecutor {
+    launch: Arc<ContainerLaunch>,
+    in_groups: bool,
+    containers: Containers,
+    agent: ExecutorApi,
+    node: Handle<CommandExecutor>,
+    checks: Checks,
+    tasks: Arc<Mutex<BTreeMap<TaskId, TaskEntry>>>,
+    /// The result of [`OwnExecutor::prepare`].
+    prepared: Arc<OnceCell<Result<(), String>>>,
+}
+
+impl OwnExecutor {
+    fn new(
+        launch: Arc<ContainerLaunch>,
+        in_groups: bool,
+        containers: Containers,
+        agent: ExecutorApi,
+        node: Handle<CommandExecutor>,
+    ) -> OwnExecutor {
+        OwnExecutor {
+            checks: Checks::new(containers.clone(), node.clone()),
+            launch,
+            in_groups,
+            containers,
+            agent,
+            node,
+            tasks: Arc::default(),
+            prepared: Arc::default(),
+        }
+    }
+
+    /// Creates the sandbox of an executor for groups, unless that was done.
+    async fn prepare(&self) -> Result<(), String> {
+        if !self.in_groups {
+            return Ok(());
+        }
+        let prepare = || self.containers.prepare_own(&self.launch);
+        self.prepared.get_or_init(prepare).await.clone()
+    }
+
+    /// Runs the executor until all its tasks have ended and their updates were acknowledged, or
+    /// until it is stopped. Then removes its container.
+    async fn run(
+        self,
+        inputs: mpsc::Receiver<Event<CommandExecutor>>,
+        tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+    ) {
+        let id = self.launch.container_id.clone();
+        let containers = self.containers.clone();
+        let status = match fresh_rng("executor") {
+            Ok(rng) => self.run_machine(inputs, tasks, &rng).await,
+            Err(error) => {
+                tracing::error!(container_id = %id, "an executor cannot start: {error}");
+                None
+            }
+        };
+        containers.close_own(&id, status).await;
+    }
+
+    async fn run_machine(
+        self,
+        inputs: mpsc::Receiver<Event<CommandExecutor>>,
+        tasks: Vec<(ResumedTask, Option<FormerContainer>)>,
+        rng: &Rng,
+    ) -> Option<i32> {
+        let clock = Clock::start();
+        let identity = Identity {
+            framework_id: self.launch.framework_id.clone(),
+            executor_id: self.launch.executor_id.clone(),
+            container_id: self.launch.container_id.clone(),
+        };
+        let mode = match self.in_groups {
+            true => Mode::Groups,
+            false => Mode::Single,
+        };
+        let mut machine = CommandExecutor::new(self.config(), identity, mode, rng, clock.now());
+        machine.resume(clock.now(), tasks.iter().map(|(task, _)| task.clone()));
+        for (task, former) in tasks {
+            self.resume(task, former);
+        }
+        let (said, to_say) = mpsc::unbounded_channel();
+        let speaking = tokio::spawn(speak(to_say, self.agent.clone()));
+        let ports = OwnPorts {
+            own: self,
+            said,
+            peers: BTreeMap::new(),
+        };
+        let mut node_loop = NodeLoop::new(machine, ports);
+        let ended = node_loop.run(clock, inputs, Arc::new(Notify::new())).await;
+        let (_, ports) = node_loop.into_parts();
+        ports.close(speaking).await;
+        (ended == Ended::Done).then_some(0)
+    }
+
+    fn config(&self) -> Config {
+        let settings = self.containers.settings();
+        Config {
+            shutdown_grace: settings.shutdown_grace,
+            recovery_timeout: settings.recovery_timeout,
+            ..Config::default()
+        }
+    }
+
+    fn insert(&self, task_id: &TaskId) -> Stop {
+        let stop = Stop::default();
+        let entry = TaskEntry {
+            stop: stop.clone(),
+            container: None,
+            is_forced: false,
+        };
+        self.tasks.lock().insert(task_id.clone(), entry);
+        stop
+    }
+
+    /// Starts a task, and reports its end.
+    fn start(&self, task: Arc<TaskInfo>) {
+        let (own, stop) = (self.clone(), self.insert(&task.task_id));
+        tokio::spawn(async move {
+            let starting = async {
+                own.prepare().await?;
+                let (containers, launch) = (&own.containers, &own.launch);
+                containers
+                    .start_task(launch, &task, &stop, own.in_groups)
+                    .await
+            };
+            let started = starting.await;
+            own.follow(&task, started, Duration::ZERO).await;
+        });
+    }
+
+    /// Continues with a task that a former agent has launched.
+    fn resume(&self, task: ResumedTask, former: Option<FormerContainer>) {
+        let Some(former) = former else {
+            if task.reported == TaskState::Starting {
+                // The agent ended before the task's container was started.
+                self.start(task.info);
+            } else {
+                let own = self.clone();
+                let gone = Err(String::from("its container is gone"));
+                tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
+            }
+            return;
+        };
+        self.insert(&task.info.task_id);
+        let own = self.clone();
+        tokio::spawn(async move {
+            let resuming = own.containers.resume_task(&own.launch, &task.info, &former);
+            let container = resuming.await;
+            // A task that has ended meanwhile is judged by its exit status.
+            let age = former.file.process().and_then(|process| process.age());
+            own.follow(&task.info, container, age.unwrap_or_default())
+                .await;
+        });
+    }
+
+    /// Reports the start and the end of a task's container, which has run for `age` already.
+    async fn follow(&self, task: &TaskInfo, started: Result<TaskContainer, String>, age: Duration) {
+        let task_id = task.task_id.clone();
+        let (status, message) = match started {
+            Err(message) => (None, message),
+            Ok(container) => {
+                let ended = self.until_end(task, container, age).await;
+                if let Some(termination) = ended.limit {
+                    let task_id = task_id.clone();
+                    let limited = Input::Limited {
+                        task_id,
+                        termination,
+                    };
+                    self.node.input(limited).await;
+                }
+                // A supervisor that is killed stores no status, and only its parent receives one.
+                let is_forced = self
+                    .tasks
+                    .lock()
+                    .get(&task_id)
+                    .is_some_and(|own| own.is_forced);
+                let status = ended.status.or(is_forced.then_some(KILLED));
+                (status, describe(status))
+            }
+        };
+        self.tasks.lock().remove(&task_id);
+        let exited = Input::ProcessExited {
+            task_id,
+            status,
+            message,
+        };
+        self.node.input(exited).await;
+    }
+
+    async fn until_end(
+        &self,
+        task: &TaskInfo,
+        mut container: TaskContainer,
+        age: Duration,
+    ) -> ContainerEnd {
+        let task_id = task.task_id.clone();
+        if let Some(mut watch) = self.checks.enter(task, &container) {
+            watch.completion = watch.completion.map(|most| most.saturating_sub(age));
+            let task_id = task_id.clone();
+            self.node.input(Input::Watch { task_id, watch }).await;
+        }
+        if let Some(entry) = self.tasks.lock().get_mut(&task_id) {
+            entry.container = Some(container.clone());
+        }
+        let pid = container.tree.root;
+        let started = Input::ProcessStarted {
+            task_id: task_id.clone(),
+            pid,
+        };
+        self.node.input(started).await;
+        let ended = container.ended.wait_for(Option::is_some).await;
+        self.checks.forget(&task_id);
+        let ended = ended.ok().and_then(|ended| ended.clone());
+        // The sender is gone only while the agent ends.
+        ended.unwrap_or(ContainerEnd {
+            status: None,
+            limit: None,
+        })
+    }
+
+    fn signal(&self, task_id: &TaskId, force: bool) {
+        let container = self.tasks.lock().get_mut(task_id).and_then(|entry| {
+            entry.is_forced |= force;
+            entry.container.clone()
+        });
+        let Some(container) = container else {
+            return;
+        };
+        if self.launch.checkpoint {
+            self.containers
+                .settings()
+                .run_dir
+                .mark_killed(&container.id);
+        }
+        match force {
+            true => container.kill(),
+            false => container.terminate(),
+        }
+    }
+}
+
+fn describe(status: Option<i32>) -> String {
+    match status {
+        Some(status) if status > 128 => format!("terminated with signal {}", status - 128),
+        Some(status) => format!("exited with status {status}"),
+        None => String::from("Command ended, but its exit status is not known"),
+    }
+}
+
+/// Forwards an executor's messages to the agent, in order.
+async fn speak(mut to_say: mpsc::UnboundedReceiver<AgentInput>, agent: ExecutorApi) {
+    while let Some(input) = to_say.recv().await {
+        if !agent.node.input(input).await {
+            return;
+        }
+    }
+}
+
+#[derive(Debug)]
+struct OwnPorts {
+    own: OwnExecutor,
+    said: mpsc::UnboundedSender<AgentInput>,
+    /// The agent's name for each of the executor's connections, by the name that the executor uses.
+    peers: BTreeMap<Peer, Peer>,
+}
+
+impl Ports<CommandExecutor> for OwnPorts {
+    fn perform(&mut self, _now: Now, effect: Effect) -> ControlFlow<Ended> {
+        match effect {
+            Effect::Connect { peer } => self.connect(peer),
+            Effect::Close { peer } => {
+                if let Some(theirs) = self.peers.remove(&peer) {
+                    self.disconnect(theirs);
+                }
+            }
+            Effect::ToAgent { peer, message } => {
+                if let Some(peer) = self.peers.get(&peer).copied() {
+                    let message = self.own.agent.located(message);
+                    self.say(AgentInput::FromExecutor { peer, message });
+                }
+            }
+            Effect::Start { task } => self.own.start(task),
+            Effect::Cancel { task_id } => {
+                if let Some(entry) = self.own.tasks.lock().get(&task_id) {
+                    entry.stop.request();
+                }
+            }
+            Effect::Signal { task_id, force } => self.own.signal(&task_id, force),
+            Effect::Check { task_id, kind } => self.own.checks.run_check(&task_id, kind),
+            Effect::Exit => return ControlFlow::Break(Ended::Done),
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl OwnPorts {
+    fn say(&self, input: AgentInput) {
+        // The receiver is gone only when the agent ends.
+        let _ = self.said.send(input);
+    }
+
+    fn connect(&mut self, peer: Peer) {
+        let theirs = self.own.agent.names.next();
+        self.peers.insert(peer, theirs);
+        let mut requests = self.own.agent.links.open(theirs);
+        let node = self.own.node.clone();
+        tokio::spawn(async move {
+            node.input(Input::Connected { peer }).await;
+            while let Some(event) = requests.queue.recv().await {
+                if !node.input(Input::FromAgent { peer, event }).await {
+                    return;
+                }
+            }
+            node.input(Input::Disconnected { peer }).await;
+        });
+    }
+
+    fn disconnect(&self, theirs: Peer) {
+        self.own.agent.links.close(theirs);
+        self.say(AgentInput::Disconnected { peer: theirs });
+    }
+
+    /// Cancels the start of tasks, closes all connections, and returns when the last messages were
+    /// sent.
+    async fn close(self, speaking: JoinHandle<()>) {
+        let starting = self.own.tasks.lock().clone();
+        starting.values().for_each(|task| task.stop.request());
+        for peer in self.peers.values() {
+            self.disconnect(*peer);
+        }
+        // Dropping the ports closes the queue to the agent, which ends `speaking`.
+        drop(self);
+        // That tokio task never panics. If it did, there would be nothing left to send.
+        let _ = speaking.await;
+    }
+}
+
+/// Continues with the executors of the agent's former process, unless the agent cannot go on.
+pub async fn resume_all(resumed: Vec<Resumed>, node: Handle<AgentNode>) {
+    // The agent decides with its first input whether it can go on.
+    node.input(AgentInput::Tick).await;
+    if node.inspect(AgentNode::is_over).await == Some(false) {
+        resumed.into_iter().for_each(Resumed::run);
+    }
+}

@@ -1,0 +1,179 @@
+//! Groups of flags that several subcommands share.
+
+use crate::format;
+use crate::http::browser::{Authority, Names};
+use crate::net::address;
+use clap::Args;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use tepui_core::model::Domain;
+use tepui_core::wire::{self, Format};
+use tepui_mesos::convert::agent::domain_to_core;
+use tepui_mesos::json;
+
+/// Reads a domain in Mesos' format: JSON, or `file://` and the path of a file with the JSON.
+///
+/// # Errors
+/// When the text is not a domain. The message shows what it must be.
+pub fn domain(text: &str) -> Result<Domain, String> {
+    let held = match text.strip_prefix("file://") {
+        Some(path) => std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?,
+        None => String::from(text),
+    };
+    let info = json::decode(held.as_bytes()).map_err(|error| error.to_string())?;
+    domain_to_core(&info).ok_or_else(|| {
+        String::from(
+            "a domain is {\"fault_domain\":{\"region\":{\"name\":..},\"zone\":{\"name\":..}}}",
+        )
+    })
+}
+
+/// Where a master or an agent listens and how others reach it.
+#[derive(Clone, Debug, Args)]
+pub struct Listen {
+    /// The address to listen on.
+    #[arg(long, env = "TEPUI_IP", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
+    pub ip: IpAddr,
+    /// The address at which other nodes and clients reach this one, if it is not --ip.
+    #[arg(long = "advertise_ip", env = "TEPUI_ADVERTISE_IP")]
+    pub advertise_ip: Option<IpAddr>,
+    /// The port at which other nodes and clients reach this one, if it is not --port.
+    #[arg(long = "advertise_port", env = "TEPUI_ADVERTISE_PORT")]
+    pub advertise_port: Option<u16>,
+    /// The host's name in offers, /state and web pages [default: the advertised address].
+    #[arg(long, env = "TEPUI_HOSTNAME")]
+    pub hostname: Option<String>,
+    /// More names by which clients and browsers reach this node, for example of a proxy or a DNS
+    /// alias: host[:port][,..]. *.example.com allows all names below example.com. The node's own
+    /// names and all IP addresses are always allowed.
+    #[arg(
+        long = "allowed_hosts",
+        env = "TEPUI_ALLOWED_HOSTS",
+        value_delimiter = ',',
+        value_parser = allowed_host
+    )]
+    pub allowed_hosts: Vec<Authority>,
+}
+
+/// Parses one value of `--allowed_hosts`.
+pub fn allowed_host(text: &str) -> Result<Authority, String> {
+    Authority::read(text).ok_or_else(|| format!("'{text}' must be HOST or HOST:PORT"))
+}
+
+impl Listen {
+    /// The host name or address under which others reach this node: the advertised address, or else
+    /// the one to listen on. If that is a wildcard such as 0.0.0.0, to which others cannot connect,
+    /// it is this host's name.
+    #[must_use]
+    pub fn advertised_host(&self) -> String {
+        let ip = self.advertise_ip.unwrap_or(self.ip);
+        if !ip.is_unspecified() {
+            return match ip {
+                IpAddr::V4(ip) => ip.to_string(),
+                IpAddr::V6(ip) => format!("[{ip}]"),
+            };
+        }
+        address::host_name().unwrap_or_else(|| String::from("localhost"))
+    }
+
+    /// The IP address under which others reach this node. Empty if it listens on a wildcard address
+    /// such as 0.0.0.0.
+    #[must_use]
+    pub fn advertised_ip(&self) -> String {
+        let ip = self.advertise_ip.unwrap_or(self.ip);
+        let named = (!ip.is_unspecified()).then(|| ip.to_string());
+        named.unwrap_or_default()
+    }
+
+    /// All host names under which others may reach this node.
+    #[must_use]
+    pub fn names(&self) -> Names {
+        let mut names = Names::of_host();
+        names.add(&self.host_name());
+        names.add(&self.advertised_host());
+        names.allow(&self.allowed_hosts);
+        names
+    }
+
+    /// This host's name as frameworks and users see it.
+    #[must_use]
+    pub fn host_name(&self) -> String {
+        self.hostname
+            .clone()
+            .unwrap_or_else(|| self.advertised_host())
+    }
+}
+
+/// How much is logged, how and where.
+#[derive(Clone, Debug, Args)]
+pub struct Logging {
+    /// The least severe messages to log.
+    #[arg(long = "logging_level", env = "TEPUI_LOGGING_LEVEL", default_value = "INFO",
+          value_parser = ["DEBUG", "INFO", "WARNING", "ERROR"], ignore_case = true)]
+    pub logging_level: String,
+    /// One line of text for each message, or one JSON object.
+    #[arg(long = "logging_format", env = "TEPUI_LOGGING_FORMAT", default_value = "text",
+          value_parser = ["text", "json"])]
+    pub logging_format: String,
+    /// Log into a file in this folder instead of standard error.
+    #[arg(long = "log_dir", env = "TEPUI_LOG_DIR")]
+    pub log_dir: Option<PathBuf>,
+}
+
+impl Logging {
+    /// The path of the log file for the node `name`. `None` without `--log_dir`.
+    #[must_use]
+    pub fn log_file(&self, name: &str) -> Option<PathBuf> {
+        let folder = self.log_dir.as_ref()?;
+        Some(folder.join(format!("{name}.log")))
+    }
+}
+
+/// For tests of clusters that are being upgraded.
+#[derive(Clone, Debug, Args)]
+pub struct WireVersion {
+    /// Only for tests: send and store what the release with this version of the wire format does.
+    #[arg(long = "wire_version", env = "TEPUI_WIRE_VERSION", hide_short_help = true,
+          value_parser = wire_format)]
+    pub wire_version: Option<Format>,
+}
+
+impl WireVersion {
+    /// If the flag is given, this process sends and stores data in the wire format of that release.
+    pub fn apply(&self) {
+        if let Some(format) = &self.wire_version {
+            format::set(format.clone());
+        }
+    }
+}
+
+fn wire_format(text: &str) -> Result<Format, String> {
+    let format = text.parse().ok().and_then(Format::of_version);
+    format.ok_or_else(|| {
+        let (former, present) = (Format::former().version(), wire::VERSION);
+        format!("'{text}' must be {former} or {present}")
+    })
+}
+
+/// For processes that must not outlive the process that started them.
+#[derive(Clone, Debug, Args)]
+pub struct EndWithParent {
+    /// End as if by SIGTERM when the process that started this one is gone.
+    #[arg(long = "end_with_parent", hide = true)]
+    pub end_with_parent: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_is_a_region_and_a_zone() {
+        let text = r#"{"fault_domain":{"region":{"name":"r"},"zone":{"name":"z"}}}"#;
+        let read = domain(text).unwrap();
+        assert_eq!((read.region.as_str(), read.zone.as_str()), ("r", "z"));
+        for bad in ["", "{}", "r", r#"{"fault_domain":{"region":{"name":"r"}}}"#] {
+            assert!(domain(bad).is_err(), "{bad}");
+        }
+    }
+}

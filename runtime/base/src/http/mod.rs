@@ -1,0 +1,34 @@
+//! HTTP on the same port: what the endpoints of masters and agents share, and requests to them.
+
+pub mod amounts;
+pub mod client;
+pub mod download;
+pub mod file_query;
+pub mod process;
+pub mod prometheus;
+pub mod records;
+pub mod refusal;
+pub mod reply;
+pub mod version;
+
+pub use tepui_http::server::{Served, body, browser, connections, ending, gzip, hangup, serve};
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use tepui_core::invariant::Violation;
+
+/// The answer of `/debug/invariants`.
+pub fn invariants(violations: &[Violation]) -> Response {
+    let list: Vec<Value> = violations
+        .iter()
+        .map(|violation| json!({ "id": violation.invariant, "found": violation.found }))
+        .collect();
+    let status = if list.is_empty() {
+        StatusCode::OK
+    } else {
+        StatusCode::INTERNAL_SERVER_ERROR
+    };
+    (status, Json(json!({ "violations": list }))).into_response()
+}

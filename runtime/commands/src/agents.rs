@@ -1,0 +1,141 @@
+//! Finds out where an agent answers.
+
+use serde_json::Value;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_base::net::find::Masters;
+use tepui_core::ids::AgentId;
+
+/// How long to wait for an answer at one of an agent's addresses before the next one is tried.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks the masters for the `host:port` of an agent.
+///
+/// # Errors
+/// When no master has its address, or it does not answer there.
+pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<String, String> {
+    let mut error = String::from("no master to ask");
+    for master in masters.addresses() {
+        let target = masters.target(master.clone());
+        let answer = match target.find().await {
+            Ok(address) => client::get(&address, "/slaves").await,
+            Err(why) => Err(why.to_string()),
+        };
+        match answer {
+            Err(why) => error = why,
+            Ok(answer) => {
+                let found = serde_json::from_slice::<Value>(&answer.body)
+                    .ok()
+                    .and_then(|value| addresses_of(&value, agent_id));
+                match found {
+                    Some(addresses) => return reachable(&addresses, agent_id).await,
+                    None => error = format!("{master} has no agent {agent_id}"),
+                }
+            }
+        }
+    }
+    Err(error)
+}
+
+/// The agent's host name and its IP address, each with the port. The name may have no meaning
+/// outside of the agent's own network.
+fn addresses_of(slaves: &Value, agent_id: &AgentId) -> Option<Vec<String>> {
+    let list = slaves.get("slaves")?.as_array()?;
+    let agent = list.iter().find(|agent| agent["id"] == agent_id.as_str())?;
+    let mut addresses = vec![format!("{}:{}", agent["hostname"].as_str()?, agent["port"])];
+    // The pid has the form `slave(1)@10.0.0.7:5051`.
+    let pid = agent["pid"].as_str().and_then(|pid| pid.split_once('@'));
+    if let Some((ip, port)) = pid.and_then(|(_, address)| address.rsplit_once(':'))
+        && let (Ok(ip), Ok(port)) = (ip.parse::<IpAddr>(), port.parse())
+    {
+        let address = SocketAddr::new(ip, port).to_string();
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    Some(addresses)
+}
+
+/// The first of these addresses at which this agent answers. The agent's id is checked, because
+/// another agent may have the same host name, such as `localhost`.
+async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, String> {
+    let mut errors = Vec::new();
+    for address in addresses {
+        let answer = client::get(address, "/state");
+        match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
+            Ok(Ok(answer)) => {
+                let state = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
+                if state["id"] == agent_id.as_str() {
+                    return Ok(address.clone());
+                }
+                errors.push(format!("{address} is not {agent_id}"));
+            }
+            Ok(Err(error)) => errors.push(error),
+            Err(_) => errors.push(format!("{address} does not answer")),
+        }
+    }
+    Err(errors.join("; "))
+}
+
+/// Requests a page from one master after another until one answers.
+///
+/// # Errors
+/// When none does. The text names each master.
+pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, String> {
+    let mut failures = Vec::new();
+    for address in masters.addresses() {
+        let answer = match masters.target(address.clone()).find().await {
+            Ok(found) => client::get(&found, path).await,
+            Err(error) => Err(error.to_string()),
+        };
+        match answer {
+            Ok(answer) if answer.status.is_success() => return Ok(answer.body.to_vec()),
+            Ok(answer) => failures.push(format!("{address} answers {} to {path}", answer.status)),
+            Err(error) => failures.push(error),
+        }
+    }
+    Err(failures.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    /// Answers every request as the agent `id` would.
+    async fn agent(id: &'static str, address: &str) -> u16 {
+        let listener = tokio::net::TcpListener::bind(address).await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = [0; 4096];
+                let _ = stream.read(&mut request).await;
+                let body = format!("{{\"id\":\"{id}\"}}");
+                let length = body.len();
+                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
+                let _ = stream.write_all((head + &body).as_bytes()).await;
+            }
+        });
+        port
+    }
+
+    #[tokio::test]
+    async fn an_agent_is_reached_by_its_ip_address_if_its_name_leads_nowhere_or_to_another_one() {
+        let port = agent("S1", "127.0.0.2:0").await;
+        agent("S2", &format!("127.0.0.1:{port}")).await;
+        let id = AgentId::new("S1").unwrap();
+        for hostname in ["node7.invalid", "127.0.0.1"] {
+            let slaves = serde_json::json!({"slaves": [{
+                "id": "S1",
+                "hostname": hostname,
+                "port": port,
+                "pid": format!("slave(1)@127.0.0.2:{port}"),
+            }]});
+            let addresses = addresses_of(&slaves, &id).unwrap();
+            let address = format!("127.0.0.2:{port}");
+            assert_eq!(addresses, [format!("{hostname}:{port}"), address.clone()]);
+            assert_eq!(reachable(&addresses, &id).await, Ok(address));
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The daily commands of operators, such as `tepui status`. Here is their
+//! connection to masters, and to the person at the terminal.
+
+use super::exec::terminal::Raw;
+use crate::{Command, Reply, Request, Screen, Surroundings, Unreachable, World};
+use http_body_util::BodyExt;
+use hyper::body::{Bytes, Incoming};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, read};
+use rustix::stdio::{stdin, stdout};
+use rustix::termios::tcgetwinsize;
+use std::io::{self, BufRead, BufWriter, ErrorKind, IsTerminal, Read, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+use tepui_base::cli::Failure;
+use tepui_base::http::client;
+use tepui_base::net::find::Masters;
+use tepui_page::time::Moment;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
+
+/// How long a master may take to begin an answer without an end.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// At most this many bytes of keys are read at once. A pasted text can be longer.
+const KEYS_MAX: usize = 1024;
+
+/// What ctrl-C types.
+const INTERRUPT: u8 = 3;
+
+/// Runs a command. `program` describes all commands, for completion and manual pages.
+///
+/// # Errors
+/// When the host refuses threads or files.
+pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode, Failure> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::run(error.to_string()))?;
+    let mut world = Outside {
+        runtime: Rc::new(runtime),
+        raw: None,
+    };
+    let out = io::stdout();
+    let is_terminal = out.is_terminal();
+    let code = crate::run(
+        command,
+        &mut Surroundings {
+            world: &mut world,
+            out: &mut BufWriter::new(out.lock()),
+            errors: &mut io::stderr(),
+            screen: screen().filter(|_| is_terminal),
+            has_colour: is_terminal && std::env::var_os("NO_COLOR").is_none(),
+            settings: settings(),
+            mesos_master: std::env::var("MESOS_MASTER").ok(),
+            program,
+        },
+    );
+    Ok(ExitCode::from(code))
+}
+
+/// The folder for the user's settings.
+fn settings() -> Option<PathBuf> {
+    let folder = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
+    let own = folder("XDG_CONFIG_HOME").map(PathBuf::from);
+    let own = own.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".config")));
+    Some(own?.join("tepui"))
+}
+
+/// The size of the terminal now; `None` if the output is none.
+fn screen() -> Option<Screen> {
+    let size = tcgetwinsize(stdout()).ok()?;
+    Some(Screen {
+        columns: size.ws_col.into(),
+        rows: size.ws_row.into(),
+    })
+}
+
+struct Outside {
+    runtime: Rc<Runtime>,
+    /// While a command uses the whole terminal. Dropping it restores the terminal.
+    raw: Option<Raw>,
+}
+
+impl World for Outside {
+    fn send(&mut self, masters: &str, request: &Request<'_>) -> Result<Reply, Unreachable> {
+        let masters: Masters = masters.parse().map_err(Unreachable)?;
+        let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
+        let start = request.timeout.unwrap_or(START_TIMEOUT);
+        let json = request.body.map(str::as_bytes);
+        // The master passes it on to a scheduler that requires it.
+        let login = std::env::var("TEPUI_HTTP_CREDENTIALS").ok();
+        let asking = async {
+            let mut failures = Vec::new();
+            for address in masters.addresses() {
+                let found = masters.target(address.clone()).find().await;
+                let asked = async {
+                    let found = found.map_err(|error| error.to_string())?;
+                    let url = format!("http://{found}{}", request.path);
+                    client::follow_as(&url, json, login.as_deref()).await
+                };
+                match tokio::time::timeout(start, asked).await {
+                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Err(why)) => failures.push(why),
+                    Err(_) => failures.push(format!("{address} does not answer")),
+                }
+            }
+            Err(Unreachable(failures.join("; ")))
+        };
+        let answer = self.runtime.block_on(asking)?;
+        Ok(Reply {
+            status: answer.status().as_u16(),
+            body: Box::new(Body {
+                runtime: Rc::clone(&self.runtime),
+                incoming: answer.into_body(),
+                rest: Bytes::new(),
+                deadline,
+            }),
+        })
+    }
+
+    fn now(&self) -> Moment {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Moment(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn sleep(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn ask(&mut self, question: &str) -> Option<String> {
+        let input = io::stdin();
+        if !input.is_terminal() {
+            return None;
+        }
+        let mut errors = io::stderr();
+        errors.write_all(question.as_bytes()).ok()?;
+        let mut line = String::new();
+        let read = input.lock().read_line(&mut line).ok()?;
+        (read > 0).then(|| line.trim_end().to_owned())
+    }
+
+    fn take_terminal(&mut self, taken: bool) -> bool {
+        self.raw = if taken { Raw::begin().ok() } else { None };
+        self.raw.is_some() == taken
+    }
+
+    fn keys(&mut self, time: Duration) -> Vec<u8> {
+        let input = stdin();
+        let time = Timespec::try_from(time).ok();
+        let mut polled = [PollFd::new(&input, PollFlags::IN)];
+        match poll(&mut polled, time.as_ref()) {
+            // A signal, such as the one for a new size of the terminal.
+            Ok(0) | Err(Errno::INTR) => return Vec::new(),
+            _ => {}
+        }
+        let mut keys = vec![0; KEYS_MAX];
+        match read(input, &mut keys) {
+            Err(Errno::INTR | Errno::AGAIN) => Vec::new(),
+            // The terminal is gone, and with it the user.
+            Ok(0) | Err(_) => vec![INTERRUPT],
+            Ok(count) => {
+                keys.truncate(count);
+                keys
+            }
+        }
+    }
+
+    fn screen(&self) -> Option<Screen> {
+        screen()
+    }
+}
+
+/// The body of an answer, which is read as it arrives.
+struct Body {
+    runtime: Rc<Runtime>,
+    incoming: Incoming,
+    rest: Bytes,
+    deadline: Option<Instant>,
+}
+
+impl Read for Body {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() {
+            let incoming = &mut self.incoming;
+            let deadline = self.deadline;
+            let next = self.runtime.block_on(async {
+                match deadline {
+                    None => Ok(incoming.frame().await),
+                    Some(deadline) => tokio::time::timeout_at(deadline, incoming.frame()).await,
+                }
+            });
+            match next {
+                Err(_) => return Err(ErrorKind::TimedOut.into()),
+                Ok(None) => return Ok(0),
+                Ok(Some(Err(error))) => return Err(io::Error::other(error)),
+                Ok(Some(Ok(frame))) => self.rest = frame.into_data().unwrap_or_default(),
+            }
+        }
+        let count = buffer.len().min(self.rest.len());
+        buffer[..count].copy_from_slice(&self.rest.split_to(count));
+        Ok(count)
+    }
+}

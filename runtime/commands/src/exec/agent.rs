@@ -1,0 +1,181 @@
+//! The calls of an agent's operator API that run a program in a container.
+
+use http_body_util::{BodyExt, Collected, Full};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use std::error::Error;
+use std::fmt::Display;
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_base::http::records::Records;
+use tepui_base::net::socket::Patience;
+use tepui_mesos::media::{Codec, MESSAGE_ACCEPT, MESSAGE_CONTENT_TYPE, PROTOBUF, RECORDIO};
+use tepui_mesos::recordio;
+use tepui_mesos::v1::ContainerId;
+use tepui_mesos::v1::agent::call::{self, Type};
+use tepui_mesos::v1::agent::{Call, Response as Answer};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+/// How long a short call may take.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An agent, at its `host:port`.
+#[derive(Clone, Debug)]
+pub(super) struct Agent(pub(super) String);
+
+impl Agent {
+    /// Starts a program. The response streams its output.
+    ///
+    /// # Errors
+    /// Returns the agent's answer if it refuses.
+    pub(super) async fn launch(
+        &self,
+        session: call::LaunchNestedContainerSession,
+    ) -> Result<Incoming, String> {
+        let call = Call {
+            r#type: Some(Type::LaunchNestedContainerSession),
+            launch_nested_container_session: Some(session),
+            ..Call::default()
+        };
+        let headers = [
+            ("Content-Type", PROTOBUF),
+            ("Accept", RECORDIO),
+            (MESSAGE_ACCEPT, PROTOBUF),
+        ];
+        let body = Full::new(Bytes::from(Codec::Protobuf.encode(&call)));
+        let response = self.send(&headers, body).await?;
+        self.check(response).await
+    }
+
+    /// Sends the records of an input stream. Returns when the agent has answered.
+    ///
+    /// # Errors
+    /// When the agent refuses, or the connection breaks.
+    pub(super) async fn attach_input(&self, records: mpsc::Receiver<Bytes>) -> Result<(), String> {
+        let headers = [
+            ("Content-Type", RECORDIO),
+            (MESSAGE_CONTENT_TYPE, PROTOBUF),
+            ("Accept", PROTOBUF),
+        ];
+        let response = self.send(&headers, Records::new(records)).await?;
+        self.check(response).await.map(drop)
+    }
+
+    /// Waits for the end of a container. Returns its status as `waitpid` reports it.
+    pub(super) async fn wait(&self, container_id: &ContainerId) -> Result<i32, String> {
+        let call = Call {
+            r#type: Some(Type::WaitNestedContainer),
+            wait_nested_container: Some(call::WaitNestedContainer {
+                container_id: Some(container_id.clone()),
+            }),
+            ..Call::default()
+        };
+        let answer: Answer = self.ask(&call).await?;
+        let ended = answer
+            .wait_nested_container
+            .and_then(|ended| ended.exit_status);
+        ended.ok_or_else(|| format!("{} does not know how the program ended", self.0))
+    }
+
+    /// Signals the program of a container.
+    pub(super) async fn signal(
+        &self,
+        container_id: &ContainerId,
+        signal: i32,
+    ) -> Result<(), String> {
+        let call = Call {
+            r#type: Some(Type::KillNestedContainer),
+            kill_nested_container: Some(call::KillNestedContainer {
+                container_id: Some(container_id.clone()),
+                signal: Some(signal),
+            }),
+            ..Call::default()
+        };
+        self.ask(&call).await.map(drop)
+    }
+
+    /// Removes a container that has ended, with its folder.
+    pub(super) async fn remove(&self, container_id: &ContainerId) -> Result<(), String> {
+        let call = Call {
+            r#type: Some(Type::RemoveNestedContainer),
+            remove_nested_container: Some(call::RemoveNestedContainer {
+                container_id: Some(container_id.clone()),
+            }),
+            ..Call::default()
+        };
+        self.ask(&call).await.map(drop)
+    }
+
+    /// Sends a call with a short answer, which may be empty.
+    async fn ask(&self, call: &Call) -> Result<Answer, String> {
+        let asking = async {
+            let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
+            let body = Full::new(Bytes::from(Codec::Protobuf.encode(call)));
+            let response = self.send(&headers, body).await?;
+            let body = self.check(response).await?.collect().await;
+            let body = body.map_err(|error| self.failed(&error))?.to_bytes();
+            let answer = Codec::Protobuf.decode(&body);
+            answer.map_err(|error| self.failed(&error))
+        };
+        let answer = timeout(ANSWER_TIMEOUT, asking).await;
+        answer.unwrap_or_else(|_| Err(self.failed(&"it does not answer")))
+    }
+
+    async fn send<B>(&self, headers: &[(&str, &str)], body: B) -> Result<Response<Incoming>, String>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let stream = client::connect(None, &self.0).await;
+        let stream = stream.map_err(|error| self.failed(&error))?;
+        // Typed characters must not wait for more of them. Without these settings a connection is
+        // only slower.
+        let _ = stream.set_nodelay(true);
+        let _ = Patience::HTTP.apply(&stream);
+        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (mut sender, connection) = shaken.map_err(|error| self.failed(&error))?;
+        // The connection ends when the response is dropped.
+        tokio::spawn(connection);
+        let request = Request::post("/api/v1")
+            .header("Host", &self.0)
+            .header("User-Agent", "tepui")
+            .header("Connection", "close");
+        let request = headers.iter().fold(request, |request, (name, value)| {
+            request.header(*name, *value)
+        });
+        let request = request.body(body).map_err(|error| self.failed(&error))?;
+        let response = sender.send_request(request).await;
+        response.map_err(|error| self.failed(&error))
+    }
+
+    /// The body of a response, or the agent's reason for refusing.
+    async fn check(&self, response: Response<Incoming>) -> Result<Incoming, String> {
+        let status = response.status();
+        if status == StatusCode::OK {
+            return Ok(response.into_body());
+        }
+        let reason = response.into_body().collect().await;
+        let reason = reason.map(Collected::to_bytes).unwrap_or_default();
+        let reason = String::from_utf8_lossy(&reason);
+        match reason.trim() {
+            "" => Err(format!("agent {} answers {status}", self.0)),
+            reason => Err(reason.to_owned()),
+        }
+    }
+
+    fn failed(&self, error: &dyn Display) -> String {
+        format!("cannot reach agent {}: {error}", self.0)
+    }
+}
+
+/// A record of an input stream.
+pub(super) fn record(attach: call::AttachContainerInput) -> Bytes {
+    let call = Call {
+        r#type: Some(Type::AttachContainerInput),
+        attach_container_input: Some(attach),
+        ..Call::default()
+    };
+    recordio::encode(&Codec::Protobuf.encode(&call)).into()
+}

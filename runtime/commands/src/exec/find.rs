@@ -1,0 +1,191 @@
+//! Finds the task that the user means, and its container.
+
+use super::super::leader_page;
+use serde::Deserialize;
+use tepui_base::net::find::Masters;
+use tepui_core::ids::AgentId;
+use tepui_mesos::v1::ContainerId;
+use tepui_page::encoded;
+
+/// How many tasks are listed when several fit.
+const LISTED_MAX: usize = 10;
+
+/// The states of tasks that have not ended.
+const LIVING: [&str; 5] = [
+    "TASK_STAGING",
+    "TASK_STARTING",
+    "TASK_RUNNING",
+    "TASK_KILLING",
+    "TASK_UNREACHABLE",
+];
+
+/// The container of a task.
+#[derive(Clone, Debug)]
+pub(super) struct Target {
+    pub(super) agent_id: AgentId,
+    pub(super) container_id: ContainerId,
+}
+
+/// The master's page `/tasks`.
+#[derive(Debug, Deserialize)]
+struct Page {
+    tasks: Vec<Task>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct Task {
+    id: String,
+    framework_id: String,
+    slave_id: String,
+    state: String,
+    #[serde(default)]
+    statuses: Vec<Status>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct Status {
+    container_status: Option<ContainerStatus>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct ContainerStatus {
+    container_id: Option<Id>,
+}
+
+/// A container's id in JSON.
+#[derive(Clone, Debug, Default, Deserialize)]
+struct Id {
+    value: String,
+    parent: Option<Box<Id>>,
+}
+
+impl Id {
+    fn to_message(&self) -> ContainerId {
+        ContainerId {
+            value: Some(self.value.clone()),
+            parent: self.parent.as_ref().map(|id| Box::new(id.to_message())),
+        }
+    }
+}
+
+impl Task {
+    fn is_living(&self) -> bool {
+        LIVING.contains(&self.state.as_str())
+    }
+
+    fn target(&self) -> Result<Target, String> {
+        let Task { id, state, .. } = self;
+        let containers = self.statuses.iter().rev();
+        let mut containers = containers.filter_map(|status| status.container_status.as_ref());
+        let container = containers.find_map(|status| status.container_id.as_ref());
+        let container = container.ok_or_else(|| {
+            format!("task '{id}' has no container yet: it is {state}; try again in a moment")
+        })?;
+        Ok(Target {
+            agent_id: AgentId::new(&self.slave_id).map_err(|error| error.to_string())?,
+            container_id: container.to_message(),
+        })
+    }
+}
+
+/// Asks the leader for the task whose id is `wanted`, or contains it.
+///
+/// # Errors
+/// When there is no such task, when it has ended, or when there are several. Says which.
+pub(super) async fn find(
+    masters: &Masters,
+    wanted: &str,
+    framework: Option<&str>,
+) -> Result<Target, String> {
+    let framework = framework.map(|id| format!("&framework_id={}", encoded(id)));
+    let framework = framework.unwrap_or_default();
+    let exact = format!("/tasks?limit=-1&task_id={}{framework}", encoded(wanted));
+    let mut tasks = ask(masters, &exact).await?;
+    if tasks.is_empty() {
+        // The list of all tasks may be long, so it is requested only if it is needed.
+        tasks = ask(masters, &format!("/tasks?limit=-1{framework}")).await?;
+    }
+    choose(&tasks, wanted)?.target()
+}
+
+async fn ask(masters: &Masters, path: &str) -> Result<Vec<Task>, String> {
+    let body = leader_page(masters, path).await?;
+    let page: Result<Page, _> = serde_json::from_slice(&body);
+    let page = page.map_err(|error| format!("cannot read {path} of the leader: {error}"))?;
+    Ok(page.tasks)
+}
+
+/// The only living task that fits. A task that has this very id fits better than others, even if it
+/// has ended.
+fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
+    let exact = tasks.iter().filter(|task| task.id == wanted);
+    let mut found: Vec<&Task> = exact.collect();
+    if found.is_empty() {
+        found = tasks
+            .iter()
+            .filter(|task| task.id.contains(wanted))
+            .collect();
+    }
+    let (living, ended): (Vec<&Task>, Vec<&Task>) =
+        found.into_iter().partition(|task| task.is_living());
+    match (living.as_slice(), ended.as_slice()) {
+        ([task], _) => Ok(task),
+        ([], []) => Err(format!("there is no task whose id contains '{wanted}'")),
+        ([], [task, ..]) => Err(format!("task '{}' has ended: {}", task.id, task.state)),
+        (several, _) => {
+            let lines = several.iter().take(LISTED_MAX);
+            let lines = lines.map(|task| format!("\n  {} of {}", task.id, task.framework_id));
+            let mut list: String = lines.collect();
+            if several.len() > LISTED_MAX {
+                list.push_str("\n  ..");
+            }
+            let count = several.len();
+            Err(format!(
+                "'{wanted}' fits {count} tasks; name one of them, or its --framework:{list}"
+            ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(wanted: &str) -> Result<String, String> {
+        let tasks = [
+            ("web.1", "F1", "TASK_RUNNING"),
+            ("web.12", "F1", "TASK_RUNNING"),
+            ("db.1", "F1", "TASK_RUNNING"),
+            ("db.1", "F2", "TASK_KILLED"),
+            ("job", "F2", "TASK_FAILED"),
+            ("job.7", "F2", "TASK_FINISHED"),
+        ];
+        let tasks = tasks.map(|(id, framework_id, state)| Task {
+            id: id.to_owned(),
+            framework_id: framework_id.to_owned(),
+            state: state.to_owned(),
+            ..Task::default()
+        });
+        choose(&tasks, wanted).map(|task| format!("{} of {}", task.id, task.framework_id))
+    }
+
+    #[test]
+    fn a_unique_part_of_an_id_is_enough() {
+        assert_eq!(chosen("web.1").unwrap(), "web.1 of F1");
+        assert_eq!(chosen("12").unwrap(), "web.12 of F1");
+        assert_eq!(chosen("db").unwrap(), "db.1 of F1");
+    }
+
+    #[test]
+    fn the_error_says_what_is_there() {
+        let several = chosen("web").unwrap_err();
+        assert!(several.contains("fits 2 tasks") && several.contains("\n  web.12 of F1"));
+        assert!(
+            chosen("job")
+                .unwrap_err()
+                .contains("'job' has ended: TASK_FAILED")
+        );
+        assert!(chosen("job.").unwrap_err().contains("TASK_FINISHED"));
+        assert!(chosen("nope").unwrap_err().contains("'nope'"));
+    }
+}

@@ -1,0 +1,277 @@
+//! `tepui exec`: runs a program in the container of a running task, and exits with its status.
+//!
+//! It uses the public APIs only: the leader's list of tasks, and the operator API of the task's
+//! agent.
+
+mod agent;
+mod find;
+mod input;
+mod signals;
+pub(super) mod terminal;
+
+use super::agents::find_agent;
+use super::execute::variable;
+use super::output::show;
+use agent::Agent;
+use clap::Args;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use signals::EndSignals;
+use std::io::ErrorKind;
+use std::process::ExitCode;
+use std::time::Duration;
+use tepui_base::cli::{Failure, process};
+use tepui_base::net::find::Masters;
+use tepui_base::node::fresh_rng;
+use tepui_core::ids::UpdateId;
+use tepui_mesos::media::Codec;
+use tepui_mesos::recordio::Decoder;
+use tepui_mesos::v1::agent::ProcessIo;
+use tepui_mesos::v1::agent::call::LaunchNestedContainerSession;
+use tepui_mesos::v1::agent::process_io::data;
+use tepui_mesos::v1::{
+    CommandInfo, ContainerId, ContainerInfo, Environment, TtyInfo, container_info, environment,
+};
+use terminal::Raw;
+use tokio::time::timeout;
+
+/// The exit code if the program was not started, or if its end is unknown. Other tools that run
+/// programs in containers have the same.
+const FAILED: u8 = 125;
+
+/// The exit code that shells report for a command that wrote to a closed pipe.
+const PIPE_CLOSED: u8 = 141;
+
+/// How long the agent may send nothing. It sends heartbeats every 30 s.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+/// How long the output may continue after the connection for the input broke. It normally breaks
+/// because the program ends.
+const LAST_OUTPUT: Duration = Duration::from_secs(5);
+
+/// The longest record of output that is read.
+const RECORD_BYTES_MAX: usize = 64 << 20;
+
+/// Changes the directory and then becomes the program in the other arguments.
+const IN_DIRECTORY: &str = "cd -- \"$0\" && exec \"$@\"";
+
+/// Flags of `tepui exec`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    /// The task's id, or a part of it that no other running task has.
+    task: String,
+    /// The program and its arguments.
+    #[arg(required = true, trailing_var_arg = true)]
+    command: Vec<String>,
+    /// How to find the leader: host:port[,host:port..] of any masters,
+    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
+    #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
+    master: Masters,
+    /// Only consider tasks of the framework with this id.
+    #[arg(long, env = "TEPUI_FRAMEWORK")]
+    framework: Option<String>,
+    /// Accepted for habit: the program always gets the standard input.
+    #[arg(short, long)]
+    interactive: bool,
+    /// Give the program a terminal. This is the default if both the standard input and the standard
+    /// output are terminals.
+    #[arg(short, long, conflicts_with = "no_tty")]
+    tty: bool,
+    /// Give the program no terminal.
+    #[arg(short = 'T', long = "no-tty", alias = "no_tty")]
+    no_tty: bool,
+    /// The program's user [default: the task's].
+    #[arg(short, long)]
+    user: Option<String>,
+    /// An environment variable, NAME=VALUE, in addition to the task's. May be repeated.
+    #[arg(short, long, value_parser = variable)]
+    env: Vec<(String, String)>,
+    /// The directory in which the program starts. The container must have /bin/sh.
+    #[arg(short, long)]
+    workdir: Option<String>,
+}
+
+/// Runs the program and waits for its end.
+///
+/// # Errors
+/// When the task is not found, when the program cannot be started, or when its end is unknown.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    process::block_on(2, serve(flags))
+}
+
+fn failed(message: String) -> Failure {
+    Failure {
+        message,
+        code: FAILED,
+    }
+}
+
+async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
+    let mut signals = EndSignals::listen()?;
+    let has_terminal = flags.tty || !flags.no_tty && terminal::is_present();
+    let starting = async {
+        let target = find::find(&flags.master, &flags.task, flags.framework.as_deref()).await?;
+        let agent = Agent(find_agent(&flags.master, &target.agent_id).await?);
+        let rng = fresh_rng("exec").map_err(|error| error.to_string());
+        let container_id = ContainerId {
+            value: Some(UpdateId::draw(&mut rng?).to_string()),
+            parent: Some(Box::new(target.container_id)),
+        };
+        let session = flags.session(&container_id, has_terminal);
+        let output = agent.launch(session).await?;
+        Ok((agent, container_id, output))
+    };
+    let (agent, container_id, output) = tokio::select! {
+        started = starting => started.map_err(failed)?,
+        // The agent ends a program whose client leaves.
+        signal = signals.next() => return Ok(exit_code(signal)),
+    };
+    // Without a terminal of its own, this process still passes on what it reads.
+    let raw = has_terminal.then(Raw::begin).and_then(Result::ok);
+    let shown = follow(&agent, &container_id, output, (has_terminal, signals)).await;
+    drop(raw);
+    let status = match shown? {
+        Shown::Interrupted(signal) => return Ok(exit_code(signal)),
+        Shown::All => agent.wait(&container_id).await.map_err(failed)?,
+    };
+    // What is left is removed with the task.
+    let _ = agent.remove(&container_id).await;
+    Ok(exit_code(status))
+}
+
+impl Flags {
+    fn session(
+        &self,
+        container_id: &ContainerId,
+        has_terminal: bool,
+    ) -> LaunchNestedContainerSession {
+        let mut arguments = self.command.clone();
+        if let Some(folder) = &self.workdir {
+            let start = ["/bin/sh", "-c", IN_DIRECTORY, folder].map(str::to_owned);
+            arguments.splice(0..0, start);
+        }
+        let mut variables = self.env.clone();
+        // Programs must know what the user's terminal can do.
+        if has_terminal && let Ok(kind) = std::env::var("TERM") {
+            variables.insert(0, (String::from("TERM"), kind));
+        }
+        let variables = variables
+            .into_iter()
+            .map(|(name, value)| environment::Variable {
+                name: Some(name),
+                value: Some(value),
+                ..environment::Variable::default()
+            });
+        let terminal = has_terminal.then(|| ContainerInfo {
+            r#type: Some(container_info::Type::Mesos),
+            tty_info: Some(TtyInfo {
+                window_size: terminal::size(),
+            }),
+            ..ContainerInfo::default()
+        });
+        LaunchNestedContainerSession {
+            container_id: Some(container_id.clone()),
+            command: Some(CommandInfo {
+                shell: Some(false),
+                value: arguments.first().cloned(),
+                arguments,
+                user: self.user.clone(),
+                environment: Some(Environment {
+                    variables: variables.collect(),
+                }),
+                ..CommandInfo::default()
+            }),
+            container: terminal,
+        }
+    }
+}
+
+/// How the output ended.
+enum Shown {
+    /// All of it was shown.
+    All,
+    /// The user ended it by this signal.
+    Interrupted(i32),
+}
+
+/// Passes on input and output until the program has ended.
+async fn follow(
+    agent: &Agent,
+    container_id: &ContainerId,
+    output: Incoming,
+    (has_terminal, mut signals): (bool, EndSignals),
+) -> Result<Shown, Failure> {
+    let mut output = std::pin::pin!(copy(output));
+    let sending = input::send(agent.clone(), container_id.clone(), has_terminal);
+    let mut sending = std::pin::pin!(sending);
+    let (mut is_sending, mut is_signalled) = (true, false);
+    loop {
+        tokio::select! {
+            copied = &mut output => return copied.map(|()| Shown::All),
+            sent = &mut sending, if is_sending => {
+                is_sending = false;
+                if let Err(error) = sent {
+                    let last = timeout(LAST_OUTPUT, &mut output).await;
+                    let lost = || failed(format!("the program gets no more input: {error}"));
+                    return last.map_err(|_| lost())?.map(|()| Shown::All);
+                }
+            }
+            signal = signals.next() => {
+                // At a terminal, the keys that make signals reach the program directly. So this
+                // signal means that the terminal is gone, or that this process must end.
+                if has_terminal || is_signalled || signal == signals::HANGUP {
+                    return Ok(Shown::Interrupted(signal));
+                }
+                is_signalled = true;
+                if agent.signal(container_id, signal).await.is_err() {
+                    return Ok(Shown::Interrupted(signal));
+                }
+            }
+        }
+    }
+}
+
+/// Copies the program's output to that of this process, until it ends.
+async fn copy(mut output: Incoming) -> Result<(), Failure> {
+    let lost =
+        |error: &dyn std::fmt::Display| failed(format!("the rest of the output is lost: {error}"));
+    let mut decoder = Decoder::new(RECORD_BYTES_MAX);
+    loop {
+        let frame = timeout(SILENCE_MAX, output.frame()).await;
+        let frame = frame.map_err(|_| lost(&"the agent does not answer any more"))?;
+        let Some(frame) = frame else {
+            return Ok(());
+        };
+        let frame = frame.map_err(|error| lost(&error))?;
+        let Ok(piece) = frame.into_data() else {
+            continue;
+        };
+        for record in decoder.decode(&piece).map_err(|error| lost(&error))? {
+            let message: ProcessIo = Codec::Protobuf
+                .decode(&record)
+                .map_err(|error| lost(&error))?;
+            let Some(data) = message.data else {
+                continue;
+            };
+            let name = match data.r#type {
+                Some(data::Type::Stderr) => "stderr",
+                _ => "stdout",
+            };
+            show(name, &data.data.unwrap_or_default()).map_err(|error| Failure {
+                message: format!("cannot write the output: {error}"),
+                code: match error.kind() {
+                    ErrorKind::BrokenPipe => PIPE_CLOSED,
+                    _ => FAILED,
+                },
+            })?;
+        }
+    }
+}
+
+/// The exit code that a shell would report. `status` is as `waitpid` reports it: a signal stands
+/// for itself.
+fn exit_code(status: i32) -> ExitCode {
+    let (code, signal) = (status >> 8 & 0xff, status & 0x7f);
+    let code = if signal == 0 { code } else { 128 + signal };
+    ExitCode::from(u8::try_from(code).unwrap_or(FAILED))
+}

@@ -1,0 +1,43 @@
+//! The signals that end `tepui exec`, or the program that it runs.
+
+use tepui_base::cli::Failure;
+use tepui_base::cli::process::UnlessIgnored;
+use tokio::signal::unix::SignalKind;
+
+/// The number of the signal for a terminal that was closed.
+pub(super) const HANGUP: i32 = 1;
+
+/// All of them.
+#[derive(Debug)]
+pub(super) struct EndSignals {
+    hangup: UnlessIgnored,
+    interrupt: UnlessIgnored,
+    quit: UnlessIgnored,
+    terminate: UnlessIgnored,
+}
+
+impl EndSignals {
+    /// Starts to listen.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub(super) fn listen() -> Result<EndSignals, Failure> {
+        Ok(EndSignals {
+            hangup: UnlessIgnored::listen(SignalKind::hangup())?,
+            interrupt: UnlessIgnored::listen(SignalKind::interrupt())?,
+            quit: UnlessIgnored::listen(SignalKind::quit())?,
+            terminate: UnlessIgnored::listen(SignalKind::terminate())?,
+        })
+    }
+
+    /// Waits for the next one, and returns its number.
+    pub(super) async fn next(&mut self) -> i32 {
+        let kind = tokio::select! {
+            () = self.hangup.next() => SignalKind::hangup(),
+            () = self.interrupt.next() => SignalKind::interrupt(),
+            () = self.quit.next() => SignalKind::quit(),
+            () = self.terminate.next() => SignalKind::terminate(),
+        };
+        kind.as_raw_value()
+    }
+}

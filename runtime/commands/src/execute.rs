@@ -1,0 +1,399 @@
+//! `tepui execute`: runs one command on the cluster, shows its output and exits with its status.
+
+mod container;
+
+use super::output::{Source, follow};
+use super::waiting::{self, Waiting};
+use clap::Args;
+use container::ContainerFlags;
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tepui_base::cli::flags::{EndWithParent, Logging, WireVersion};
+use tepui_base::cli::process::{self, Signals};
+use tepui_base::cli::{Failure, logging, report};
+use tepui_base::driver::{Clock, Handle, NodeLoop};
+use tepui_base::net::address;
+use tepui_base::net::find::Masters;
+use tepui_base::node::framework::FrameworkPorts;
+use tepui_base::node::fresh_rng;
+use tepui_core::frameworks::TaskTemplate;
+use tepui_core::frameworks::execute::{self, Execute};
+use tepui_core::ids::TaskId;
+use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Wants};
+use tepui_core::resources::{Resources, Role};
+use tepui_core::scheduler::{Config, Exit, FrameworkNode, Input, LinkEnd, Notice};
+use tepui_core::wire;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::JoinHandle;
+
+/// Flags of `tepui execute`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    /// How to find the leader: host:port[,host:port..] of any masters,
+    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
+    #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
+    pub(crate) master: Masters,
+    /// The command line to run, in a shell. The task is killed if its output cannot be written any
+    /// more, for example because the next command of a pipe has ended. If it is absent, the image
+    /// runs its own command.
+    #[arg(long, env = "TEPUI_COMMAND", required_unless_present = "docker_image")]
+    pub(crate) command: Option<String>,
+    /// The task's name.
+    #[arg(long, env = "TEPUI_NAME", default_value = "execute")]
+    pub(crate) name: String,
+    /// The resources of each task.
+    #[arg(long, env = "TEPUI_RESOURCES", default_value = "cpus:1;mem:128")]
+    pub(crate) resources: String,
+    /// An environment variable for the task, NAME=VALUE. May be repeated.
+    #[arg(long, value_parser = variable)]
+    pub(crate) env: Vec<(String, String)>,
+    /// The user of the agent's host that runs the command [default: your own].
+    #[arg(long, env = "TEPUI_USER")]
+    pub(crate) user: Option<String>,
+    /// The role whose offers are used.
+    #[arg(long, env = "TEPUI_ROLE", default_value = "*")]
+    pub(crate) role: String,
+    #[command(flatten)]
+    pub(crate) container: ContainerFlags,
+    /// How many tasks to run. The exit status is the first one that is not 0.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) instances: u32,
+    /// The least severe messages to log.
+    #[arg(long = "logging_level", env = "TEPUI_LOGGING_LEVEL", default_value = "WARNING",
+          value_parser = ["DEBUG", "INFO", "WARNING", "ERROR"], ignore_case = true)]
+    pub(crate) logging_level: String,
+    #[command(flatten)]
+    pub(crate) wire: WireVersion,
+}
+
+pub(super) fn variable(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err(format!("'{text}' must be NAME=VALUE")),
+    }
+}
+
+/// At the end, how long to wait until the last messages have reached the master.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How many notices may wait to be shown.
+const NOTICES_MAX: usize = 4_096;
+
+/// Runs the command and waits for its end.
+///
+/// # Errors
+/// When a flag is wrong or the cluster cannot be asked.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    flags.wire.apply();
+    let logic = flags.logic()?;
+    let info = flags.framework()?;
+    let logging = Logging {
+        logging_level: flags.logging_level.clone(),
+        logging_format: String::from("text"),
+        log_dir: None,
+    };
+    logging::start(&logging, "execute")?;
+    process::block_on(2, serve(flags, logic, info))
+}
+
+impl Flags {
+    fn resources(&self) -> Result<Resources, Failure> {
+        let ports = self.container.ports();
+        let ports = ports.filter(|_| !self.resources.contains("ports:"));
+        let text = [&self.resources, ports.as_deref().unwrap_or_default()].join(";");
+        let parsed = Resources::parse(text.trim_end_matches(';'), &Role::any());
+        let resources = parsed.map_err(|error| Failure::usage(format!("--resources: {error}")))?;
+        match waiting::misspelt(&resources) {
+            None => Ok(resources),
+            Some(error) => Err(Failure::usage(format!("--resources: {error}"))),
+        }
+    }
+
+    /// The user that runs the command.
+    fn user(&self) -> Result<String, Failure> {
+        let uid = nix::unistd::geteuid();
+        self.user
+            .clone()
+            .or_else(process::user_name)
+            .ok_or_else(|| {
+                Failure::usage(format!(
+                    "the user {uid} has no name on this host: add --user=NAME"
+                ))
+            })
+    }
+
+    fn logic(&self) -> Result<Execute, Failure> {
+        let resources = self.resources()?;
+        let line = self.command.as_deref().unwrap_or_default();
+        let mut command = CommandInfo::shell(line);
+        command.shell = self.command.is_some();
+        command.environment = self.env.clone();
+        let task = TaskTemplate {
+            name: self.name.clone(),
+            resources,
+            verbatim: self.container.describe(&command)?,
+            command,
+            ..TaskTemplate::default()
+        };
+        let config = execute::Config {
+            task,
+            instances: self.instances,
+            ..execute::Config::default()
+        };
+        Execute::new(config).map_err(|error| Failure::usage(format!("--{error}")))
+    }
+
+    fn framework(&self) -> Result<FrameworkInfo, Failure> {
+        let role =
+            Role::new(&self.role).map_err(|error| Failure::usage(format!("--role: {error}")))?;
+        let info = FrameworkInfo {
+            id: None,
+            user: self.user()?,
+            // Two commands at the same time can be told apart by it.
+            name: match self.name.as_str() {
+                "execute" => String::from("tepui-execute"),
+                name => name.to_owned(),
+            },
+            roles: vec![role],
+            failover_timeout: Duration::ZERO,
+            checkpoint: true,
+            capabilities: Capabilities {
+                partition_aware: true,
+                multi_role: true,
+                ..Capabilities::default()
+            },
+            principal: None,
+            hostname: address::host_name().unwrap_or_default(),
+            webui_url: None,
+            wants: Wants::new(),
+            verbatim: Arc::default(),
+        };
+        waiting::announce(&info, &self.resources()?).map_err(Failure::usage)
+    }
+}
+
+async fn serve(flags: &Flags, logic: Execute, info: FrameworkInfo) -> Result<ExitCode, Failure> {
+    let clock = Clock::start();
+    let parent = EndWithParent {
+        end_with_parent: false,
+    };
+    let mut signals = Signals::listen(&parent)?;
+    let (node, inputs) = Handle::queue();
+    let (notices, shown) = mpsc::channel(NOTICES_MAX);
+    let ports = FrameworkPorts::new(flags.master.clone(), node.clone(), notices);
+    let rng = fresh_rng("execute").map_err(|error| Failure::run(error.to_string()))?;
+    let masters = flags.master.addresses().to_vec();
+    let config = Config::default();
+    let waiting = Waiting {
+        masters: flags.master.clone(),
+        resources: flags.resources()?,
+        role: flags.role.clone(),
+        instances: flags.instances,
+    };
+    let machine = FrameworkNode::new(config, info, logic, &rng, masters, clock.now());
+    let mut node_loop = NodeLoop::new(machine, ports);
+    let launched = Arc::new(AtomicBool::new(false));
+    let unwritable = Arc::new(Notify::new());
+    let showing = Showing {
+        masters: flags.master.clone(),
+        launched: Arc::clone(&launched),
+        unwritable: Arc::clone(&unwritable),
+    };
+    let showing = tokio::spawn(showing.run(waiting, shown));
+    let mut running = Box::pin(node_loop.run(clock, inputs, Arc::new(Notify::new())));
+    let (mut interrupted, mut output_failed) = (false, false);
+    loop {
+        tokio::select! {
+            _ = &mut running => break,
+            // As in a shell, a command ends if its output is not read any more.
+            () = unwritable.notified(), if !output_failed => {
+                output_failed = true;
+                report("the output cannot be written: killing the task");
+            }
+            _ = signals.next() => {
+                if interrupted {
+                    report("ended without waiting for the task's end");
+                    return Ok(ExitCode::from(INTERRUPTED));
+                }
+                interrupted = true;
+                report(match launched.load(Ordering::Relaxed) {
+                    true => "killing the task; once more does not wait for its end",
+                    false => "nothing was started",
+                });
+            }
+        }
+        let body = wire::encode(&execute::Request::Cancel).into();
+        node.input(Input::Request { body }).await;
+    }
+    drop(running);
+    let (_, mut ports) = node_loop.into_parts();
+    leave(&mut ports).await;
+    let exit = ports.exit.take();
+    // No more notices are sent. [`Showing`] reads the rest of the tasks' output, and returns.
+    drop(ports);
+    let shown = tokio::select! {
+        shown = showing => shown.unwrap_or_else(|panic| Err(Failure::run(panic.to_string()))),
+        // The rest may be long, or read slowly, so allow Ctrl-C here too.
+        _ = signals.next() => return Ok(ExitCode::from(INTERRUPTED)),
+    };
+    if interrupted {
+        return Ok(ExitCode::from(INTERRUPTED));
+    }
+    let exit = exit.ok_or_else(|| Failure::run("ended before its task"))?;
+    exit_code(&exit, output_failed, shown)
+}
+
+/// Waits until the last messages have reached the master.
+async fn leave(ports: &mut FrameworkPorts<Execute>) {
+    ports.masters.close_all();
+    if let Some(link) = ports.last_link.take() {
+        // Ignore a time-out: a master that no longer reads notices the end of the connection.
+        let _ = tokio::time::timeout(LEAVE_TIMEOUT, link).await;
+    }
+}
+
+/// The exit code for a command whose tasks have ended. `output_failed` is set if the tasks were
+/// killed because their output could not be written. `shown` is an error if some of the output was
+/// lost.
+fn exit_code(
+    exit: &Exit,
+    output_failed: bool,
+    shown: Result<(), Failure>,
+) -> Result<ExitCode, Failure> {
+    if output_failed || exit.code == 0 {
+        // A caller who received only a part of the output must notice it.
+        shown?;
+    } else if let Err(lost) = shown {
+        report(lost.message);
+    }
+    // The end of a task was reported already.
+    if exit.code != 0 && !exit.message.is_empty() && !exit.message.starts_with("TASK_") {
+        report(first_line(&exit.message));
+    }
+    Ok(ExitCode::from(exit.code))
+}
+
+/// Statistics may follow the first line. They are in the task's status.
+fn first_line(message: &str) -> &str {
+    message.lines().next().unwrap_or_default()
+}
+
+/// The exit status that shells report for a command that Ctrl-C ended.
+const INTERRUPTED: u8 = 130;
+
+/// The tasks whose output is being shown. For each there is a sender, which informs the reader of
+/// the output that the task has ended, and a handle to wait for that reader.
+type Following = BTreeMap<TaskId, (watch::Sender<bool>, JoinHandle<Result<(), Failure>>)>;
+
+fn show_output(following: &mut Following, source: Option<Source>) {
+    if let Some(source) = source
+        && !following.contains_key(&source.task_id)
+    {
+        let task_id = source.task_id.clone();
+        let (over, is_over) = watch::channel(false);
+        let task = tokio::spawn(follow(source, is_over));
+        following.insert(task_id, (over, task));
+    }
+}
+
+/// Reports what happens to the tasks, and shows their output.
+struct Showing {
+    masters: Masters,
+    /// Set as soon as a task was launched.
+    launched: Arc<AtomicBool>,
+    /// Notified when the output cannot be written.
+    unwritable: Arc<Notify>,
+}
+
+impl Showing {
+    /// Runs until all notices were handled and all output was shown.
+    ///
+    /// # Errors
+    /// When some of the output is lost.
+    async fn run(
+        self,
+        waiting: Waiting,
+        mut notices: mpsc::Receiver<Notice>,
+    ) -> Result<(), Failure> {
+        let instances = waiting.instances as usize;
+        // With several tasks, each line begins with the id of its task.
+        let is_labelled = waiting.instances > 1;
+        let explaining = tokio::spawn(waiting.explain());
+        let mut framework = None;
+        // Whether it was reported already that no leader is found. It is not reported again for
+        // every attempt, and not at all if a master only answers that it does not lead.
+        let mut without_master = false;
+        let (mut following, mut begun) = (Following::new(), BTreeSet::new());
+        while let Some(notice) = notices.recv().await {
+            match notice {
+                Notice::Subscribed {
+                    framework_id,
+                    master,
+                } => {
+                    report(format_args!("subscribed as {framework_id} at {master}"));
+                    framework = Some(framework_id);
+                    without_master = false;
+                }
+                Notice::Disconnected { why, .. }
+                    if !without_master && why != LinkEnd::NotLeading =>
+                {
+                    without_master = true;
+                    let masters = self.masters.addresses().join(", ");
+                    report(format_args!("looking for the leader at {masters}: {why}"));
+                }
+                Notice::Task {
+                    task_id,
+                    state,
+                    agent_id,
+                    message,
+                    ..
+                } => {
+                    self.launched.store(true, Ordering::Relaxed);
+                    begun.insert(task_id.clone());
+                    if begun.len() >= instances {
+                        explaining.abort();
+                    }
+                    let colon = if message.is_empty() { "" } else { ": " };
+                    let message = first_line(&message);
+                    report(format_args!("{task_id} is {state}{colon}{message}"));
+                    let source = framework.clone().zip(agent_id);
+                    let source = source.map(|(framework_id, agent_id)| Source {
+                        masters: self.masters.clone(),
+                        framework_id,
+                        task_id: task_id.clone(),
+                        agent_id,
+                        is_labelled,
+                        unwritable: Arc::clone(&self.unwritable),
+                    });
+                    show_output(&mut following, source);
+                    if state.is_terminal()
+                        && let Some((over, _)) = following.get(&task_id)
+                    {
+                        over.send_replace(true);
+                    }
+                }
+                _ => {}
+            }
+        }
+        explaining.abort();
+        end_output(following).await
+    }
+}
+
+/// Waits until the rest of all output was shown.
+///
+/// # Errors
+/// When some of it is lost.
+async fn end_output(following: Following) -> Result<(), Failure> {
+    let mut all = Ok(());
+    for (over, task) in following.into_values() {
+        over.send_replace(true);
+        // This returns even if the agent does not answer: the reader gives up after some attempts.
+        let shown = task.await;
+        all = all.and(shown.unwrap_or_else(|panic| Err(Failure::run(panic.to_string()))));
+    }
+    all
+}

@@ -1,0 +1,71 @@
+//! Checks whether `--masters` agrees with the cluster's members. This master's own log may be out
+//! of date, so the check waits until it has caught up with the others.
+
+use crate::http::masters::Masters;
+use std::future::pending;
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_core::ids::MasterId;
+use tepui_core::master::MasterNode;
+
+/// The pause between two checks.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The result of one check.
+enum Found {
+    /// It is not known yet, because this master's log is not up to date.
+    Nothing,
+    /// The flag lists the current masters, or those of an earlier time (`outdated`).
+    Fits { outdated: bool, flag: String },
+    /// The cluster never had exactly the listed masters.
+    Wrong { flag: String },
+}
+
+/// Returns if `--masters` is wrong: the cluster never consisted of exactly the masters `given`,
+/// which are sorted. The text says with which list to start this master. A list that was right once
+/// is accepted, because after a change of the masters the others still start with their old command
+/// lines. If the list is accepted, this never returns.
+pub async fn mismatch(node: Handle<MasterNode>, given: Vec<MasterId>) -> String {
+    let member = node.inspect(|node| {
+        let members = node.log().membership();
+        members.epoch() > 0 && members.contains(node.log().me())
+    });
+    // Accept any list on a master that is not a member yet: it lists the members after it has
+    // joined.
+    if member.await != Some(true) {
+        return pending().await;
+    }
+    loop {
+        let given = given.clone();
+        match node.inspect(move |node| look(node, &given)).await {
+            None => return pending().await,
+            Some(Found::Nothing) => tokio::time::sleep(PAUSE).await,
+            Some(Found::Fits { outdated, flag }) => {
+                if outdated {
+                    tracing::warn!("--masters is out of date: start this master with {flag}");
+                }
+                return pending().await;
+            }
+            Some(Found::Wrong { flag }) => {
+                return format!(
+                    "--masters is not this cluster's: start this master with {flag}; to add or \
+                     remove masters use 'tepui masters'"
+                );
+            }
+        }
+    }
+}
+
+fn look(node: &MasterNode, given: &[MasterId]) -> Found {
+    if !node.log().is_current() {
+        return Found::Nothing;
+    }
+    let members = node.log().membership();
+    let flag = Masters::of(node).flag;
+    let now = members.masters().iter().map(|master| master.id);
+    let outdated = !now.eq(given.iter().copied());
+    match !outdated || members.ever_was(given) {
+        true => Found::Fits { outdated, flag },
+        false => Found::Wrong { flag },
+    }
+}

@@ -1,0 +1,94 @@
+//! What a master finds on its disk.
+
+use std::path::Path;
+use std::sync::Arc;
+use tepui_base::cli::Failure;
+use tepui_base::disk::replaced::Content;
+use tepui_base::disk::{DiskError, Found, Marks, ReplacedFile, Wal};
+use tepui_base::format;
+use tepui_core::log::{Damage, Recovered, Write};
+use tokio::sync::Notify;
+
+/// The size in bytes of a master's new journal file. The file grows when it is full. Never raise
+/// this size: shorter files of earlier releases would count as damaged, with their end missing.
+pub const JOURNAL_BYTES: u64 = 8 << 20;
+
+/// A master's log on disk.
+pub(super) struct Disk {
+    pub journal: Wal,
+    pub snapshot: ReplacedFile,
+    pub recovered: Recovered,
+}
+
+/// Opens and reads the log in `work_dir`.
+pub(super) fn open(
+    work_dir: &Path,
+    marks: &Marks,
+    progress: &Arc<Notify>,
+) -> Result<Disk, Failure> {
+    let failed = |error: DiskError| Failure::run(error.to_string());
+    let folder = work_dir.join("log");
+    let (journal, found) =
+        Wal::open_marked(&folder, JOURNAL_BYTES, Some(marks), Arc::clone(progress))
+            .map_err(failed)?;
+    let path = folder.join("snapshot");
+    let (snapshot, content) = ReplacedFile::open(&path, Arc::clone(progress)).map_err(failed)?;
+    let mut recovered = records(&found)?;
+    if let Some((at_bytes, why)) = &found.damage {
+        tracing::error!(at_bytes, %why, "the disk is damaged");
+    }
+    let at_bytes = found.damage.map_or(0, |(at_bytes, _)| at_bytes);
+    recovered.damage = found.cut.map(|why| {
+        tracing::error!(%why, "the journal lost acknowledged records");
+        Damage { at_bytes, why }
+    });
+    recovered.snapshot = match content {
+        Content::Missing => None,
+        Content::Whole(payload) => match format::get().decode(&payload) {
+            Ok(Write::Snapshot(snapshot)) => Some(*snapshot),
+            Ok(_) => {
+                let path = path.display();
+                return Err(Failure::run(format!("{path} holds no snapshot")));
+            }
+            Err(error) => return Err(Failure::run(format!("{}: {error}", path.display()))),
+        },
+        Content::Damaged(why) => {
+            // Start without the snapshot. The journal shows whether it was needed.
+            tracing::error!(%why, "the disk is damaged");
+            None
+        }
+    };
+    if found.torn_bytes > 0 {
+        tracing::info!(bytes = found.torn_bytes, "cut a torn tail off the journal");
+    }
+    Ok(Disk {
+        journal,
+        snapshot,
+        recovered,
+    })
+}
+
+/// Decodes the readable records of a journal, and notes where records are missing between them.
+pub fn records(found: &Found) -> Result<Recovered, Failure> {
+    let mut recovered = Recovered::default();
+    let runs = std::iter::once(&found.payloads).chain(&found.behind);
+    for (index, run) in runs.enumerate() {
+        if index > 0 {
+            recovered.gaps.push(recovered.writes.len());
+        }
+        for payload in run {
+            let write = decode(payload, recovered.writes.len())?;
+            recovered.writes.push(write);
+        }
+    }
+    Ok(recovered)
+}
+
+fn decode(payload: &[u8], index: usize) -> Result<Write, Failure> {
+    format::get().decode(payload).map_err(|error| {
+        // The record is not damaged, because its checksum is right. Another build wrote it, so a
+        // copy from another master would not help.
+        let why = format!("record {index} of the journal cannot be read: {error}");
+        Failure::run(why)
+    })
+}

@@ -1,0 +1,194 @@
+//! The classic endpoints of a master: pages for people and tools, and forms for operators, each
+//! with and without the prefix that Mesos' masters have.
+
+pub mod agents;
+pub mod files;
+pub mod forms;
+pub mod frameworks;
+pub mod metrics;
+pub mod pages;
+pub mod tasks;
+mod webui;
+
+use super::cluster::Cluster;
+use super::master::{About, MasterHttp};
+use axum::Router;
+use axum::extract::{Path, RawQuery, Request, State};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use axum::routing::{MethodRouter, any};
+use serde_json::json as value;
+use tepui_base::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
+use tepui_base::http::{ending, version};
+use tepui_mesos::duration;
+
+/// Mesos' prefix for a master's endpoints.
+const PREFIX: &str = "/master";
+
+/// The classic endpoints.
+pub fn router(master: &MasterHttp) -> Router {
+    let pages = |prefix: &str| {
+        let at = |path: &str| format!("{prefix}{path}");
+        Router::new()
+            .merge(with_old_name(&at("/state"), any(state)))
+            .merge(with_old_name(&at("/state-summary"), any(state_summary)))
+            .merge(with_old_name(&at("/slaves"), any(slaves)))
+            .merge(with_old_name(&at("/frameworks"), any(frameworks)))
+            .merge(with_old_name(&at("/tasks"), any(tasks)))
+            .merge(with_old_name(&at("/roles"), any(roles)))
+            .route(&at("/quota"), any(forms::quota))
+            .route(&at("/quota/{*role}"), any(forms::quota))
+            .route(&at("/weights"), any(forms::weights))
+            .route(&at("/maintenance/schedule"), any(forms::schedule))
+            .route(&at("/maintenance/status"), any(forms::machines))
+            .route(&at("/machine/down"), any(forms::machine_down))
+            .route(&at("/machine/up"), any(forms::machine_up))
+            .route(&at("/teardown"), any(forms::teardown))
+            .route(&at("/reserve"), any(forms::operation))
+            .route(&at("/unreserve"), any(forms::operation))
+            .route(&at("/create-volumes"), any(forms::operation))
+            .route(&at("/destroy-volumes"), any(forms::operation))
+            .route(&at("/flags"), any(flags))
+            .route(&at("/health"), any(async || empty(StatusCode::OK)))
+            .route(&at("/redirect"), any(redirect))
+            .route(&at("/app/{*path}"), any(webui::app))
+            .route(&at("/assets/{*path}"), any(webui::assets))
+            .with_state(master.clone())
+    };
+    Router::new()
+        .route("/version", any(version_page))
+        .merge(with_old_name("/metrics/snapshot", any(metrics::snapshot)))
+        .route("/metrics", any(metrics::for_prometheus))
+        .merge(with_old_name("/files/browse", any(files::browse)))
+        .merge(with_old_name("/files/read", any(files::read)))
+        .merge(with_old_name("/files/download", any(files::download)))
+        .merge(with_old_name("/files/debug", any(files::debug)))
+        .route("/", any(webui::index))
+        .route("/master/", any(webui::index))
+        .route("/logging/toggle", any(logging))
+        .route("/system/stats.json", any(metrics::system_page))
+        .route("/master/mesos.{message}", any(libprocess_message))
+        .with_state(master.clone())
+        .merge(pages(""))
+        .merge(pages(PREFIX))
+}
+
+/// Serves a page under its name and, for old tools, also under the name with `.json`.
+fn with_old_name(path: &str, page: MethodRouter<MasterHttp>) -> Router<MasterHttp> {
+    Router::new()
+        .route(path, page.clone())
+        .route(&format!("{path}.json"), page)
+}
+
+/// Answers with a page of the leader, which is built on a separate thread.
+async fn leader_page(
+    master: MasterHttp,
+    request: Request,
+    write: impl FnOnce(&About, &Cluster, &Parameters) -> Vec<u8> + Send + 'static,
+) -> Response {
+    let uri = request.uri();
+    let asked = Parameters::read(uri.query().unwrap_or_default());
+    let path = uri.path_and_query().map_or("/", |whole| whole.as_str());
+    let taken = match master.snapshot(path).await {
+        Ok(taken) => taken,
+        Err(elsewhere) => return elsewhere,
+    };
+    let about = master.about.clone();
+    let writing = tokio::task::spawn_blocking(move || {
+        let body = write(&about, &taken.sums(), &asked);
+        written(body, asked.jsonp())
+    });
+    writing.await.unwrap_or_else(|_| ending())
+}
+
+async fn state(State(master): State<MasterHttp>, request: Request) -> Response {
+    leader_page(master, request, |about, cluster, _| {
+        pages::state(about, cluster)
+    })
+    .await
+}
+
+async fn state_summary(State(master): State<MasterHttp>, request: Request) -> Response {
+    let write =
+        |about: &About, cluster: &Cluster, _: &Parameters| pages::state_summary(about, cluster);
+    leader_page(master, request, write).await
+}
+
+async fn slaves(State(master): State<MasterHttp>, request: Request) -> Response {
+    leader_page(master, request, |_, cluster, asked| {
+        pages::slaves(cluster, asked)
+    })
+    .await
+}
+
+async fn frameworks(State(master): State<MasterHttp>, request: Request) -> Response {
+    leader_page(master, request, |_, cluster, asked| {
+        pages::frameworks(cluster, asked)
+    })
+    .await
+}
+
+async fn tasks(State(master): State<MasterHttp>, request: Request) -> Response {
+    leader_page(master, request, |_, cluster, asked| {
+        pages::tasks(cluster, asked)
+    })
+    .await
+}
+
+async fn roles(State(master): State<MasterHttp>, request: Request) -> Response {
+    leader_page(master, request, |_, cluster, _| pages::roles(cluster)).await
+}
+
+async fn flags(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
+    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+    json(&value!({ "flags": master.about.flags }), asked.jsonp())
+}
+
+async fn version_page(RawQuery(query): RawQuery) -> Response {
+    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+    json(&version::page(), asked.jsonp())
+}
+
+/// Refuses a message of a scheduler that is built on libmesos. The scheduler does not read the
+/// answer, so the reason is logged too.
+async fn libprocess_message(Path(message): Path<String>) -> Response {
+    let why = "This master serves only Mesos' v1 HTTP API, at /api/v1/scheduler. Schedulers built \
+               on libmesos send libprocess messages instead, which are not supported.";
+    tracing::warn!("refused the libprocess message mesos.{message}: {why}");
+    text(StatusCode::BAD_REQUEST, why)
+}
+
+async fn redirect(State(master): State<MasterHttp>) -> Response {
+    master.redirect().await
+}
+
+/// Returns how much more than usual is logged. With `level` and `duration` in the query, sets this
+/// level for this duration instead.
+async fn logging(
+    State(master): State<MasterHttp>,
+    method: Method,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+    let bad = |message: &str| text(StatusCode::BAD_REQUEST, message);
+    let (level, duration) = match (asked.get("level"), asked.get("duration")) {
+        (None, None) => return text(StatusCode::OK, format!("{}\n", master.logging.level())),
+        (None, Some(_)) => return bad("Expecting 'level=value' in query.\n"),
+        (Some(_), None) => return bad("Expecting 'duration=value' in query.\n"),
+        // A GET must not change anything, because any web page can cause one.
+        (Some(_), Some(_)) if method == Method::GET => {
+            return method_not_allowed(&method, &["POST"]);
+        }
+        (Some(level), Some(duration)) => (level, duration),
+    };
+    let Ok(level) = level.parse::<u32>() else {
+        return bad(&format!("Failed to convert '{level}' to number.\n"));
+    };
+    match duration::parse(duration) {
+        Err(why) => bad(&format!("{why}.\n")),
+        Ok(duration) => {
+            master.logging.set(level, duration);
+            empty(StatusCode::OK)
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! The HTTP endpoints of a master.
+
+use super::master::MasterHttp;
+use super::{classic, masters, operator, ui};
+use axum::Router;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::get;
+use tepui_base::http::reply::not_found;
+use tepui_base::http::{ending, invariants};
+use tepui_core::invariant::Cost;
+
+/// All endpoints of a master except the scheduler API.
+pub fn of_master(master: &MasterHttp) -> Router {
+    Router::new()
+        .route("/debug/invariants", get(check))
+        .with_state(master.clone())
+        .merge(operator::router(master.clone()))
+        .merge(classic::router(master))
+        .merge(masters::router(master.clone()))
+        .merge(ui::router(master.clone()))
+        .fallback(async || not_found())
+}
+
+async fn check(State(master): State<MasterHttp>) -> Response {
+    let violations = master.node.inspect(|node| node.check(Cost::Linear)).await;
+    violations.map_or_else(ending, |found| invariants(&found))
+}

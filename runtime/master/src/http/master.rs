@@ -1,0 +1,131 @@
+//! The state that all HTTP endpoints of a master share.
+
+use super::cluster::Cluster;
+use super::leader::{Leader, LeaderView, to_leader};
+use super::operator::events::Events;
+use super::operator::requests::Requests;
+use super::registry_size::RegistrySize;
+use super::ui::Mirror;
+use crate::counters::Counters;
+use axum::response::Response;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tepui_base::driver::{Clock, Handle};
+use tepui_base::http::body::Bodies;
+use tepui_base::http::ending;
+use tepui_base::verbosity::Verbosity;
+use tepui_core::log::ChangeState;
+use tepui_core::master::MasterNode;
+use tepui_core::master::leading::Snapshot;
+use tepui_core::registry::OperatorState;
+
+/// Facts that never change while a master runs.
+#[derive(Clone, Debug, Default)]
+pub struct About {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The flags as text, by their names in Mesos.
+    pub flags: BTreeMap<String, String>,
+    /// The log file, if the master logs to one.
+    pub log_file: Option<PathBuf>,
+    /// The folder of the web interface, if it is served.
+    pub webui_dir: Option<PathBuf>,
+    /// Whether there are separate metrics for every framework.
+    pub per_framework_metrics: bool,
+    /// When the master started, in seconds since the Unix epoch.
+    pub started_at: f64,
+}
+
+/// The state that all handlers share.
+#[derive(Clone, Debug)]
+pub struct MasterHttp {
+    /// The master's state machine.
+    pub node: Handle<MasterNode>,
+    /// The current leader.
+    pub leader: Leader,
+    /// Facts that never change.
+    pub about: Arc<About>,
+    /// Counters for the metrics.
+    pub counters: Counters,
+    /// Operators' requests that wait for the node's answer.
+    pub requests: Requests,
+    /// Requests that change the set of masters, and wait for the node's answer.
+    pub changes: Requests<ChangeState>,
+    /// The subscribers to the cluster's events.
+    pub events: Events,
+    /// The copy of the leader's state for the web interface.
+    pub mirror: Mirror,
+    /// The time as the node has it.
+    pub clock: Clock,
+    /// How much is logged.
+    pub logging: Verbosity,
+    /// How large the registry is.
+    pub registry_size: RegistrySize,
+    /// Reads the bodies of requests.
+    pub bodies: Bodies,
+}
+
+/// A snapshot of a leader.
+#[derive(Debug)]
+pub struct Taken {
+    /// The leader's state.
+    pub snapshot: Snapshot,
+    /// What operators have set.
+    pub settings: OperatorState,
+}
+
+impl Taken {
+    /// Takes a snapshot if the node leads.
+    #[must_use]
+    pub fn of(node: &MasterNode) -> Option<Taken> {
+        Some(Taken {
+            snapshot: node.leading()?.snapshot(),
+            settings: node.registry().operator().clone(),
+        })
+    }
+
+    /// Computes the sums, which takes time.
+    #[must_use]
+    pub fn sums(self) -> Cluster {
+        Cluster::new(self.snapshot, self.settings)
+    }
+}
+
+impl MasterHttp {
+    /// The redirect to the leader, or `None` if this master leads.
+    #[must_use]
+    pub fn elsewhere(&self, path_and_query: &str) -> Option<Response> {
+        let leader = match self.leader.view() {
+            LeaderView::ThisMaster => return None,
+            LeaderView::Other(leader) => Some(leader),
+            LeaderView::Unknown => None,
+        };
+        Some(to_leader(leader.as_ref(), path_and_query))
+    }
+
+    /// Takes a snapshot if this master leads.
+    ///
+    /// # Errors
+    /// The answer that redirects to the leader.
+    pub async fn snapshot(&self, path_and_query: &str) -> Result<Taken, Response> {
+        if let Some(elsewhere) = self.elsewhere(path_and_query) {
+            return Err(elsewhere);
+        }
+        match self.node.inspect(Taken::of).await {
+            None => Err(ending()),
+            Some(Some(taken)) => Ok(taken),
+            // This master stopped leading a moment ago.
+            Some(None) => Err(to_leader(None, path_and_query)),
+        }
+    }
+
+    /// Redirects to the leader's start page.
+    pub async fn redirect(&self) -> Response {
+        let leader = self.node.inspect(|node| node.leader().cloned()).await;
+        match leader {
+            None => ending(),
+            Some(leader) => to_leader(leader.as_ref(), ""),
+        }
+    }
+}

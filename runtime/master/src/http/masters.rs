@@ -1,0 +1,226 @@
+//! `/masters`: lists the masters, and adds or removes masters while the cluster runs.
+
+use super::leader::LeaderView;
+use super::leader::to_leader;
+use super::master::MasterHttp;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tepui_base::disk::replaced;
+use tepui_base::format;
+use tepui_base::http::ending;
+use tepui_base::http::reply::{json, method_not_allowed, text};
+use tepui_core::ids::MasterId;
+use tepui_core::log::{Change, ChangeState, Snapshot, Write};
+use tepui_core::master::{Input, MasterNode};
+use tepui_core::model::MasterInfo;
+use tepui_core::registry::snapshot;
+
+/// The longest accepted request body.
+const BODY_BYTES_MAX: usize = 4 << 10;
+
+/// How long a request's body may take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One master, as the leader reports it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Master {
+    /// The number that identifies the master in `--masters`.
+    pub id: u32,
+    /// The master's address, `host:port`.
+    pub address: String,
+    /// Whether it is the leader.
+    pub leads: bool,
+    /// Whether the master answered the leader recently.
+    pub answers: bool,
+}
+
+/// All masters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Masters {
+    /// The number of changes so far.
+    pub epoch: u64,
+    /// How many masters must be up for the cluster to work.
+    pub quorum: usize,
+    /// All masters, ordered by their number.
+    pub masters: Vec<Master>,
+    /// The `--masters` flag with which every master must be started from now on.
+    pub flag: String,
+}
+
+/// A requested change of the masters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wanted {
+    /// Add a master.
+    Add {
+        /// The master's number, which no master may ever have had.
+        id: u32,
+        /// The master's address, `host:port`.
+        address: String,
+    },
+    /// Remove a master.
+    Remove {
+        /// The master's number.
+        id: u32,
+    },
+}
+
+/// The state of a requested change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Progress {
+    /// The change is complete.
+    Done,
+    /// The change is not complete yet; send the request again.
+    Waiting,
+    /// The change was rejected.
+    Refused,
+}
+
+/// The answer to a [`Wanted`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    /// The state of the change.
+    pub state: Progress,
+    /// The reason for the state, for people.
+    pub message: String,
+}
+
+impl Masters {
+    /// All masters in the format of `--masters`.
+    #[must_use]
+    pub fn list(node: &MasterNode) -> String {
+        let masters = node.masters();
+        let one = |master: &MasterInfo| format!("{}={}", master.id.0, master.address);
+        masters.iter().map(one).collect::<Vec<_>>().join(",")
+    }
+
+    /// Collects the masters from a leader's state.
+    #[must_use]
+    pub fn of(node: &MasterNode) -> Masters {
+        let log = node.log();
+        let masters = node.masters();
+        let one = |master: MasterInfo| Master {
+            leads: master.id == log.me(),
+            answers: log.answers(master.id),
+            id: master.id.0,
+            address: master.address,
+        };
+        Masters {
+            epoch: log.membership().epoch(),
+            quorum: log.membership().quorum(),
+            flag: format!("--masters={}", Masters::list(node)),
+            masters: masters.into_iter().map(one).collect(),
+        }
+    }
+}
+
+/// The endpoint.
+pub fn router(master: MasterHttp) -> Router {
+    Router::new()
+        .route("/masters", any(serve))
+        .route("/masters/registry", get(registry))
+        .with_state(master)
+}
+
+async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
+    if let Some(elsewhere) = master.elsewhere("/masters") {
+        return elsewhere;
+    }
+    match *request.method() {
+        Method::GET => match master.node.inspect(Masters::of).await {
+            Some(masters) => json(&masters, None),
+            None => ending(),
+        },
+        Method::POST => change(&master, request).await,
+        _ => method_not_allowed(request.method(), &["GET", "POST"]),
+    }
+}
+
+/// Returns the replicated state as a file from which a new cluster can be started.
+async fn registry(State(master): State<MasterHttp>) -> Response {
+    if let Some(elsewhere) = master.elsewhere("/masters/registry") {
+        return elsewhere;
+    }
+    let taken = master.node.inspect(|node| {
+        // A master that was paused may notice only now that it no longer leads. Its registry then
+        // lacks the latest writes.
+        node.leading()?;
+        let members = node.log().membership().clone();
+        // The clone is cheap: large parts are shared.
+        Some((node.registry().clone(), members, node.applied()))
+    });
+    let (registry, membership, through) = match taken.await {
+        None => return ending(),
+        Some(None) => return to_leader(None, "/masters/registry"),
+        Some(Some(taken)) => taken,
+    };
+    let writing = tokio::task::spawn_blocking(move || {
+        replaced::encode(&Write::Snapshot(Box::new(Snapshot {
+            through,
+            membership,
+            digest: 0,
+            state: snapshot::encode(&registry, format::get()),
+        })))
+    });
+    match writing.await {
+        Ok(bytes) => ([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response(),
+        Err(_) => ending(),
+    }
+}
+
+async fn change(master: &MasterHttp, request: Request) -> Response {
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    if kind.is_none_or(|kind| kind.as_bytes() != b"application/json") {
+        // Browsers let any web page send other content types without a preflight request.
+        let why = "Expecting 'Content-Type: application/json'.";
+        return text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);
+    }
+    let body = request.into_body();
+    let read = master
+        .bodies
+        .read_within(body, BODY_BYTES_MAX, BODY_TIMEOUT);
+    let body = match read.await {
+        Ok(body) => body,
+        Err(refused) => return refused,
+    };
+    let change = match serde_json::from_slice::<Wanted>(&body) {
+        Ok(Wanted::Add { id, address }) => Change::Add(MasterInfo {
+            id: MasterId(id),
+            address,
+        }),
+        Ok(Wanted::Remove { id }) => Change::Remove(MasterId(id)),
+        Err(error) => {
+            let why = format!("Expecting {{\"remove\":{{\"id\":2}}}} or the like: {error}");
+            return text(StatusCode::BAD_REQUEST, why);
+        }
+    };
+    let Some(mut expected) = master.changes.expect_answer() else {
+        return text(StatusCode::SERVICE_UNAVAILABLE, "Too many requests wait.");
+    };
+    let token = expected.id.0;
+    let taken = master.node.input(Input::ChangeMasters { token, change });
+    let state = match taken.await {
+        true => expected.answered().await,
+        false => None,
+    };
+    let (state, message) = match state {
+        None => return ending(),
+        Some(ChangeState::NotLeading { .. }) => {
+            let leader = match master.leader.view() {
+                LeaderView::Other(leader) => Some(leader),
+                _ => None,
+            };
+            return to_leader(leader.as_ref(), "/masters");
+        }
+        Some(ChangeState::Done) => (Progress::Done, String::from("done")),
+        Some(ChangeState::Waiting(why)) => (Progress::Waiting, why.to_string()),
+        Some(ChangeState::Refused(why)) => (Progress::Refused, why.to_string()),
+    };
+    json(&Reply { state, message }, None)
+}

@@ -1,0 +1,13 @@
+//! What a master serves: Mesos' v1 APIs, its classic endpoints, and the web interface.
+
+pub mod classic;
+pub mod cluster;
+pub mod endpoints;
+pub mod leader;
+pub mod master;
+pub mod masters;
+pub mod operator;
+pub mod registry_size;
+pub mod roles;
+pub mod scheduler;
+pub mod ui;

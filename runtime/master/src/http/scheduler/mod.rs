@@ -1,0 +1,321 @@
+//! The v1 scheduler API of the master.
+//!
+//! For the node, a subscription is a peer, like a connection of our own protocol: the core sends
+//! events to it. Each call of the framework is a separate request, but is passed on as coming from
+//! the same peer. Calls that can be rejected without the core are rejected here, in the same order
+//! and with the same texts as in Mesos.
+
+mod stream;
+mod streams;
+
+pub use stream::{CutOff, EventStream, Held};
+pub use streams::{Answer, Reading, RouteError, Streams};
+
+use super::leader::{Leader, LeaderView, to_leader};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use std::time::Duration;
+use tepui_base::driver::Handle;
+use tepui_base::http::body::Bodies;
+use tepui_base::http::hangup::Hangup;
+use tepui_base::http::refusal::{IntoAnswer, media_headers};
+use tepui_base::net::listener::InboundNames;
+use tepui_core::ids::{FrameworkId, Peer};
+use tepui_core::master::{Input, MasterNode};
+use tepui_core::message::Reject;
+use tepui_core::message::scheduler::{Call, CallId, ToMaster};
+use tepui_mesos::convert::scheduler::{Called, call_to_core};
+use tepui_mesos::media::{self, Codec, Headers, Refusal};
+use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
+
+/// How long a call's body may take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The header that contains the id of a subscription.
+const STREAM_ID: &str = "Mesos-Stream-Id";
+
+/// The state that all handlers share.
+#[derive(Clone, Debug)]
+pub struct SchedulerHttp {
+    /// The master's state machine.
+    pub node: Handle<MasterNode>,
+    /// The current leader.
+    pub leader: Leader,
+    /// The subscriptions.
+    pub streams: Streams,
+    /// Assigns peers to the subscriptions, from the same sequence as those of our own connections.
+    pub names: InboundNames,
+    /// Reads the bodies of calls.
+    pub bodies: Bodies,
+}
+
+/// The scheduler API, with and without the master's prefix.
+pub fn router(api: SchedulerHttp) -> Router {
+    Router::new()
+        .route("/api/v1/scheduler", any(answer))
+        .route("/master/api/v1/scheduler", any(answer))
+        .with_state(api)
+}
+
+async fn answer(State(api): State<SchedulerHttp>, request: Request) -> Response {
+    let (parts, body) = request.into_parts();
+    if let Some(elsewhere) = api.elsewhere(&parts) {
+        return elsewhere;
+    }
+    let (call, converted) = match read(&api.bodies, &parts, body).await {
+        Ok(read) => read,
+        Err(refusal) => return refusal,
+    };
+    // As in Mesos, an invalid call gets this error even if there is no subscription for it.
+    if let Err(why @ Reject::Invalid(_)) = &converted {
+        return refusal(why, &parts);
+    }
+    match call.r#type {
+        Some(Type::Subscribe) => api.subscribe(&parts, converted).await,
+        _ => api.call(&parts, &call, converted).await,
+    }
+}
+
+/// The parts of a call that are needed even if it is invalid.
+struct Head {
+    r#type: Option<Type>,
+    framework_id: Option<String>,
+}
+
+/// Reads a call. Returns its head and the converted call.
+async fn read(
+    bodies: &Bodies,
+    parts: &Parts,
+    body: Body,
+) -> Result<(Head, Result<Called, Reject>), Response> {
+    if parts.method != Method::POST {
+        return Err(Refusal::method("POST", parts.method.as_str()).into_answer());
+    }
+    let accept = None;
+    let headers = media_headers(&parts.headers);
+    // Only some calls have an answer. `Accept` is checked later, and only for these.
+    let media = media::negotiate(Headers { accept, ..headers });
+    let codec = media.map_err(IntoAnswer::into_answer)?.request;
+    let body = bodies.read(body, BODY_TIMEOUT).await?;
+    let decoding = tepui_base::http::body::aside(body.len(), move || {
+        let call: Wire = codec.decode(&body)?;
+        let converted = call_to_core(&call);
+        let head = Head {
+            r#type: call.r#type,
+            framework_id: call.framework_id.and_then(|id| id.value),
+        };
+        Ok((head, converted))
+    });
+    decoding.await?.map_err(Refusal::into_answer)
+}
+
+fn bad_request(why: impl Into<String>) -> Response {
+    (StatusCode::BAD_REQUEST, why.into()).into_response()
+}
+
+fn stream_id(headers: &HeaderMap) -> Option<&str> {
+    headers.get(STREAM_ID).map(|id| id.to_str().unwrap_or(""))
+}
+
+fn path_and_query(parts: &Parts) -> &str {
+    let whole = parts.uri.path_and_query();
+    whole.map_or("/", |whole| whole.as_str())
+}
+
+impl SchedulerHttp {
+    fn elsewhere(&self, parts: &Parts) -> Option<Response> {
+        let leader = match self.leader.view() {
+            LeaderView::ThisMaster => return None,
+            LeaderView::Other(leader) => Some(leader),
+            LeaderView::Unknown => None,
+        };
+        Some(to_leader(leader.as_ref(), path_and_query(parts)))
+    }
+
+    async fn subscribe(&self, parts: &Parts, call: Result<Called, Reject>) -> Response {
+        let codec = match media::negotiate(media_headers(&parts.headers)) {
+            Ok(media) => media.answer,
+            Err(refusal) => return refusal.into_answer(),
+        };
+        if stream_id(&parts.headers).is_some() {
+            let why = "Subscribe calls should not include the 'Mesos-Stream-Id' header";
+            return bad_request(why);
+        }
+        let peer = self.names.next();
+        let hangup = parts.extensions.get::<Hangup>().cloned();
+        let reading = self.streams.open(peer, hangup);
+        let held = Held {
+            peer,
+            streams: self.streams.clone(),
+            node: self.node.clone(),
+        };
+        let name = reading.stream_id.clone();
+        let stream = EventStream::new(reading, codec, held);
+        let answer = match call {
+            Ok(called) => self.ask(peer, called).await,
+            Err(why) => Some(Err(why)),
+        };
+        match answer {
+            Some(Ok(())) => streaming(stream, &name, codec),
+            Some(Err(why @ (Reject::NotLeading { .. } | Reject::Busy(_)))) => refusal(&why, parts),
+            Some(Err(why)) => streaming(stream.refused(why.to_string()), &name, codec),
+            None => tepui_base::http::ending(),
+        }
+    }
+
+    async fn call(&self, parts: &Parts, call: &Head, called: Result<Called, Reject>) -> Response {
+        if call.r#type == Some(Type::ReconcileOperations)
+            && let Err(refusal) = media::negotiate(media_headers(&parts.headers))
+        {
+            return refusal.into_answer();
+        }
+        let named = call.framework_id.as_deref().unwrap_or_default();
+        let stream_id = stream_id(&parts.headers);
+        let peer = match self.find(named, stream_id).await {
+            Ok(peer) => peer,
+            Err(refusal) => return refusal,
+        };
+        let called = match called {
+            _ if call.r#type == Some(Type::Unknown) => {
+                return StatusCode::NOT_IMPLEMENTED.into_response();
+            }
+            Ok(called) => called,
+            Err(why) => return refusal(&why, parts),
+        };
+        let taken = match called.call {
+            Call::Acknowledge { .. } => return self.acknowledge(peer, called).await,
+            Call::UpdateFramework { .. } => StatusCode::OK,
+            _ => StatusCode::ACCEPTED,
+        };
+        match self.ask(peer, called).await {
+            Some(Ok(())) => taken.into_response(),
+            Some(Err(why)) => refusal(&why, parts),
+            // The subscription ended before the call was handled. If that is because this master
+            // lost the leadership, close the connection, as if the master had died: clients can
+            // handle that.
+            None => match self.elsewhere(parts) {
+                Some(elsewhere) => hung_up(parts, elsewhere),
+                None => not_subscribed(),
+            },
+        }
+    }
+
+    /// Sends a call to the core and waits for the answer. `None` if the subscription or the node
+    /// ended before.
+    async fn ask(&self, peer: Peer, called: Called) -> Option<Answer> {
+        let Called { framework_id, call } = called;
+        let capabilities = match &call {
+            Call::Subscribe { framework, .. } | Call::UpdateFramework { framework, .. } => {
+                Some(framework.capabilities)
+            }
+            _ => None,
+        };
+        let (id, answered) = self.streams.expect_answer(peer, capabilities)?;
+        assert_ne!(id, CallId(0), "0 asks for no answer");
+        let message = ToMaster {
+            id,
+            framework_id,
+            call,
+        };
+        let input = Input::FromScheduler { peer, message };
+        if !self.node.input(input).await {
+            return None;
+        }
+        answered.await.ok()
+    }
+
+    /// Passes an acknowledgement to the core without waiting until it is handled. This is the most
+    /// frequent call, and the core does not reject it while the framework is subscribed.
+    async fn acknowledge(&self, peer: Peer, called: Called) -> Response {
+        let Called { framework_id, call } = called;
+        let message = ToMaster {
+            id: CallId(0),
+            framework_id,
+            call,
+        };
+        match self
+            .node
+            .input(Input::FromScheduler { peer, message })
+            .await
+        {
+            true => StatusCode::ACCEPTED.into_response(),
+            false => tepui_base::http::ending(),
+        }
+    }
+
+    /// Finds the subscription that a call belongs to.
+    async fn find(&self, named: &str, stream_id: Option<&str>) -> Result<Peer, Response> {
+        let Ok(framework_id) = FrameworkId::new(named) else {
+            return Err(bad_request("Framework cannot be found"));
+        };
+        let astray = match self.streams.route(&framework_id, stream_id) {
+            Ok(peer) => return Ok(peer),
+            Err(astray) => astray,
+        };
+        Err(match astray {
+            RouteError::NotSubscribed => self.not_here(framework_id).await,
+            RouteError::NoStreamId => {
+                bad_request("All non-subscribe calls should include the 'Mesos-Stream-Id' header")
+            }
+            RouteError::WrongStreamId => bad_request(format!(
+                "The stream ID '{}' included in this request didn't match the stream ID currently \
+                 associated with framework ID {named}",
+                stream_id.unwrap_or_default()
+            )),
+        })
+    }
+
+    /// The answer to a call of a framework that has no subscription over HTTP.
+    async fn not_here(&self, framework_id: FrameworkId) -> Response {
+        let connected = self
+            .node
+            .inspect(move |node| node.leading()?.is_subscribed(&framework_id));
+        match connected.await {
+            None => tepui_base::http::ending(),
+            Some(None) => bad_request("Framework cannot be found"),
+            Some(Some(false)) => not_subscribed(),
+            Some(Some(true)) => {
+                let why = "Framework is not connected via HTTP";
+                (StatusCode::FORBIDDEN, why).into_response()
+            }
+        }
+    }
+}
+
+fn hung_up(parts: &Parts, answer: Response) -> Response {
+    if let Some(hangup) = parts.extensions.get::<Hangup>() {
+        hangup.now();
+    }
+    answer
+}
+
+fn not_subscribed() -> Response {
+    (StatusCode::FORBIDDEN, "Framework is not subscribed").into_response()
+}
+
+/// The answer to a call that the core rejected.
+fn refusal(why: &Reject, parts: &Parts) -> Response {
+    let status = match why {
+        Reject::NotLeading { leader } => return to_leader(leader.as_ref(), path_and_query(parts)),
+        Reject::Dropped(_) => return StatusCode::ACCEPTED.into_response(),
+        Reject::Invalid(_) | Reject::Refused(_) | Reject::NoSuchFramework(_) => {
+            StatusCode::BAD_REQUEST
+        }
+        Reject::NotSubscribed(_) | Reject::Forbidden(_) => StatusCode::FORBIDDEN,
+        Reject::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, why.to_string()).into_response()
+}
+
+fn streaming(stream: EventStream, name: &str, codec: Codec) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE.as_str(), codec.media_type()),
+        (STREAM_ID, name),
+    ];
+    (StatusCode::OK, headers, Body::new(stream)).into_response()
+}

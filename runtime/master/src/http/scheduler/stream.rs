@@ -1,0 +1,115 @@
+//! The answer to a subscription: a stream of events, one record in each chunk.
+
+use super::streams::{Backlog, Reading, Streams};
+use hyper::body::{Body, Bytes, Frame};
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tepui_base::driver::{Clock, Handle};
+use tepui_core::ids::Peer;
+use tepui_core::master::{Input, MasterNode};
+use tepui_core::message::scheduler::Event;
+use tepui_mesos::convert::scheduler::event_to_v1;
+use tepui_mesos::media::Codec;
+use tepui_mesos::recordio;
+use tokio::sync::mpsc;
+
+/// Ends a subscription in the core when this value is dropped, which happens when the client
+/// disconnects for any reason.
+#[derive(Debug)]
+pub struct Held {
+    /// Identifies the subscription.
+    pub peer: Peer,
+    /// The list of all subscriptions.
+    pub streams: Streams,
+    /// The node that is notified.
+    pub node: Handle<MasterNode>,
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        if !self.streams.ended(self.peer) {
+            return;
+        }
+        let (peer, node) = (self.peer, self.node.clone());
+        // Without a runtime, the process is ending, and the core with it.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { node.input(Input::Disconnected { peer }).await });
+        }
+    }
+}
+
+/// The client read too slowly. The stream ends without its last chunk, so that the client notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CutOff;
+
+impl fmt::Display for CutOff {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the reader of this stream was too slow")
+    }
+}
+
+impl std::error::Error for CutOff {}
+
+/// The body of a subscription's answer.
+#[derive(Debug)]
+pub struct EventStream {
+    events: mpsc::UnboundedReceiver<(Event, usize)>,
+    backlog: Arc<Backlog>,
+    codec: Codec,
+    /// The error event that is sent last if the subscription was rejected.
+    last: Option<Event>,
+    _held: Held,
+}
+
+impl EventStream {
+    /// A body with the events of `reading`, encoded with `codec`.
+    #[must_use]
+    pub fn new(reading: Reading, codec: Codec, held: Held) -> EventStream {
+        EventStream {
+            events: reading.events,
+            backlog: reading.backlog,
+            codec,
+            last: None,
+            _held: held,
+        }
+    }
+
+    /// Makes the stream end after an error event with this message.
+    #[must_use]
+    pub fn refused(mut self, message: String) -> EventStream {
+        self.events.close();
+        self.last = Some(Event::Error { message });
+        self
+    }
+}
+
+impl Body for EventStream {
+    type Data = Bytes;
+    type Error = CutOff;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, CutOff>>> {
+        let event = match ready!(self.events.poll_recv(context)) {
+            _ if self.backlog.is_cut() => return Poll::Ready(Some(Err(CutOff))),
+            Some((event, weight)) => {
+                self.backlog.taken(weight);
+                event
+            }
+            None => match self.last.take() {
+                Some(event) => event,
+                None => return Poll::Ready(None),
+            },
+        };
+        let event = event_to_v1(
+            &event,
+            self.backlog.capabilities(),
+            Clock::start().now().wall,
+        );
+        let record = recordio::encode(&self.codec.encode(&event));
+        Poll::Ready(Some(Ok(Frame::data(Bytes::from(record)))))
+    }
+}

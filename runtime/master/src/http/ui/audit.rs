@@ -1,0 +1,137 @@
+//! Records in the timeline who changed what, by a page, by a command or through Mesos' API.
+
+use super::Mirror;
+use axum::extract::ConnectInfo;
+use axum::http::HeaderName;
+use axum::http::request::Parts;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tepui_base::http::client::USER;
+use tepui_core::message::operator::{Amount, QuotaConfig, Request};
+use tepui_core::model::MachineId;
+use tepui_page::model::{Event, EventKind};
+use tepui_page::rights::Caller;
+
+/// Marks a request that a master passed on to the leader. Its value is the client's address.
+pub(super) const PASSED_ON: HeaderName = HeaderName::from_static("x-tepui-passed-on");
+
+/// Longer names of users are cut.
+const NAME_CHARS_MAX: usize = 64;
+
+/// A sentence names at most this many things of one request.
+const NAMED_MAX: usize = 5;
+
+/// Who sent a request. There are no accounts yet, so a client can claim any name and address.
+#[must_use]
+pub fn caller(head: &Parts) -> Caller {
+    let text = |name: &HeaderName| head.headers.get(name)?.to_str().ok();
+    let behind = text(&PASSED_ON).and_then(|address| address.parse::<IpAddr>().ok());
+    let peer = head.extensions.get::<ConnectInfo<SocketAddr>>();
+    let address = behind.or(peer.map(|peer| peer.ip().to_canonical()));
+    Caller {
+        name: text(&USER).map(|name| name.chars().take(NAME_CHARS_MAX).collect()),
+        address: address.map(|ip| ip.to_string()).unwrap_or_default(),
+    }
+}
+
+/// Adds a change that is done to the timeline.
+pub fn record(mirror: &Mirror, caller: &Caller, done: &str) {
+    let by = match &caller.name {
+        Some(name) => format!("{name}@{}", caller.address),
+        None => caller.address.clone(),
+    };
+    mirror.timeline().add(Event {
+        id: Arc::from(""),
+        at: super::now(),
+        kind: EventKind::Operator,
+        text: Arc::from(done),
+        agent_id: None,
+        framework_id: None,
+        task_id: None,
+        by: (!by.is_empty()).then(|| Arc::from(by)),
+    });
+}
+
+/// What several requests have done, in a few sentences.
+pub(super) fn summary(requests: &[Request]) -> String {
+    listed(requests.iter().map(describe), " ")
+}
+
+/// What a request has done once it succeeded, as a sentence.
+#[must_use]
+pub fn describe(request: &Request) -> String {
+    match request {
+        Request::UpdateQuota { configs, .. } => listed(configs.iter().map(quota), " "),
+        Request::SetQuota {
+            role, guarantee, ..
+        } => {
+            let guarantee = amounts(guarantee);
+            format!("Set the quota of role {role}: at least {guarantee}.")
+        }
+        Request::RemoveQuota { role, .. } => format!("Removed the quota of role {role}."),
+        Request::UpdateWeights { weights } => {
+            let each = weights.iter();
+            let each = each.map(|one| format!("role {} to {}", one.role, one.weight));
+            format!("Changed the weight of {}.", listed(each, ", "))
+        }
+        Request::UpdateMaintenanceSchedule { .. } => {
+            String::from("Changed the maintenance schedule.")
+        }
+        Request::StartMaintenance { machines } => format!("Took down {}.", named(machines)),
+        Request::StopMaintenance { machines } => format!("Brought up {}.", named(machines)),
+        Request::MarkAgentGone { agent_id } => format!("Marked agent {agent_id} as gone."),
+        Request::DrainAgent { agent_id, .. } => format!("Drains agent {agent_id}."),
+        Request::DeactivateAgent { agent_id } => format!("Deactivated agent {agent_id}."),
+        Request::ReactivateAgent { agent_id } => format!("Reactivated agent {agent_id}."),
+        Request::Teardown { framework_id } => format!("Ended framework {framework_id}."),
+        Request::RemoveScheduler { name, .. } => format!("Deleted the state of scheduler {name}."),
+        Request::Operate {
+            agent_id,
+            operation,
+        } => {
+            let operation: &str = operation.into();
+            format!("Requested {operation} on agent {agent_id}.")
+        }
+        Request::KillTask { task_id, .. } => format!("Kills task {task_id}."),
+        Request::RescindOffers { framework_id, .. } => {
+            format!("Took back the offers of framework {framework_id}.")
+        }
+        Request::ForgetFilters { framework_id, .. } => {
+            format!("Removed the filters of framework {framework_id}.")
+        }
+    }
+}
+
+fn quota(config: &QuotaConfig) -> String {
+    let parts = [
+        ("at least", &config.guarantees),
+        ("at most", &config.limits),
+    ];
+    let parts = parts.into_iter().filter(|(_, set)| !set.is_empty());
+    let parts = parts.map(|(what, set)| format!("{what} {}", amounts(set)));
+    match (&config.role, listed(parts, ", ")) {
+        (role, parts) if parts.is_empty() => format!("Removed the quota of role {role}."),
+        (role, parts) => format!("Set the quota of role {role}: {parts}."),
+    }
+}
+
+fn amounts(amounts: &[Amount]) -> String {
+    let each = amounts.iter();
+    listed(each.map(|one| format!("{}={}", one.name, one.value)), ",")
+}
+
+fn named(machines: &[MachineId]) -> String {
+    let each = machines.iter().map(|one| match one.hostname.is_empty() {
+        true => format!("machine {}", one.ip),
+        false => format!("machine {}", one.hostname),
+    });
+    listed(each, ", ")
+}
+
+fn listed(mut all: impl Iterator<Item = String>, between: &str) -> String {
+    let first: Vec<String> = all.by_ref().take(NAMED_MAX).collect();
+    match all.count() {
+        0 => first.join(between),
+        more => format!("{} and {more} more", first.join(between)),
+    }
+}

@@ -1,0 +1,156 @@
+//! Sandbox files, which the master reads from agents: browsers often cannot reach these.
+
+use super::mirror::Mirror;
+use axum::body::Body;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use tepui_base::http::client;
+use tepui_base::http::file_query::READ_BYTES_MAX;
+use tepui_page::time::Moment;
+use tepui_page::{Entry, Part, Place, Text, encoded};
+use tokio::sync::Semaphore;
+
+/// How many agents are asked at the same time.
+const REQUESTS_MAX: usize = 64;
+
+static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
+
+/// An entry of `/files/browse`.
+#[derive(Deserialize)]
+struct Browsed {
+    path: String,
+    mode: String,
+    size: u64,
+    mtime: f64,
+}
+
+/// The answer of `/files/read`.
+#[derive(Deserialize)]
+struct Read {
+    data: String,
+    offset: u64,
+}
+
+/// The agent's address, and the path by which the agent knows a place.
+fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
+    let agent = mirror.read(|cluster| {
+        let agent = cluster.agent(&place.agent_id)?;
+        Some((agent.address.to_string(), agent.state))
+    });
+    let (address, state) = agent
+        .flatten()
+        .ok_or("This agent is not known any more, and its files are gone with it.")?;
+    if state.is_away() {
+        return Err(format!(
+            "The agent at {address} cannot be reached. The files are still in its --work_dir."
+        ));
+    }
+    let Place {
+        framework_id,
+        executor_id,
+        path,
+        ..
+    } = place;
+    let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
+    Ok((address, format!("{sandbox}/{path}")))
+}
+
+async fn ask(address: &str, what: &str, path: &str, more: &str) -> Result<Vec<u8>, String> {
+    let _turn = REQUESTS
+        .acquire()
+        .await
+        .map_err(|error| error.to_string())?;
+    let url = format!("/files/{what}?path={}{more}", encoded(path));
+    let answer = client::get(address, &url).await?;
+    match answer.status {
+        StatusCode::OK => Ok(answer.body.to_vec()),
+        StatusCode::NOT_FOUND => Err(String::from("There is no such file.")),
+        status => {
+            let text = String::from_utf8_lossy(&answer.body);
+            Err(format!("The agent answers {status}: {}", text.trim()))
+        }
+    }
+}
+
+/// The entries of a folder.
+pub async fn list(mirror: &Mirror, place: &Place) -> Result<Vec<Entry>, String> {
+    let (address, path) = locate(mirror, place)?;
+    let body = ask(&address, "browse", &path, "").await?;
+    let entries: Vec<Browsed> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+    let entries = entries.into_iter().map(|entry| Entry {
+        name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
+        is_folder: entry.mode.starts_with('d'),
+        size: entry.size,
+        changed_at: Moment((entry.mtime * 1e3) as u64),
+    });
+    Ok(entries.collect())
+}
+
+/// A part of a file.
+pub async fn read(mirror: &Mirror, place: &Place, part: Part) -> Result<Text, String> {
+    let (address, path) = locate(mirror, place)?;
+    let read = async |more: String| {
+        let body = ask(&address, "read", &path, &more).await?;
+        serde_json::from_slice::<Read>(&body).map_err(|error| error.to_string())
+    };
+    let size = read(String::from("&offset=-1")).await?.offset;
+    let (offset, length) = match part {
+        Part::End { length } => (size.saturating_sub(length.min(READ_BYTES_MAX)), length),
+        Part::From { offset, length } => (offset.min(size), length),
+    };
+    let length = length.min(READ_BYTES_MAX).min(size - offset);
+    let text = match length {
+        0 => String::new(),
+        _ => {
+            read(format!("&offset={offset}&length={length}"))
+                .await?
+                .data
+        }
+    };
+    // The agent leaves out a character that the end of the part cuts. The next part begins with it.
+    let is_exact = !text.contains(char::REPLACEMENT_CHARACTER);
+    Ok(Text {
+        offset,
+        length: if is_exact { text.len() as u64 } else { length },
+        size,
+        text,
+    })
+}
+
+/// A whole file, which browsers store and never show.
+pub async fn download(mirror: &Mirror, place: &Place) -> Response {
+    let (address, path) = match locate(mirror, place) {
+        Ok(located) => located,
+        Err(why) => return (StatusCode::NOT_FOUND, format!("{why}\n")).into_response(),
+    };
+    let url = format!("http://{address}/files/download?path={}", encoded(&path));
+    match client::follow(&url, None).await {
+        Err(why) => (StatusCode::BAD_GATEWAY, format!("{why}\n")).into_response(),
+        Ok(answer) => {
+            let (head, body) = answer.into_parts();
+            let mut response = Response::new(Body::new(body));
+            *response.status_mut() = head.status;
+            let kept = [header::CONTENT_LENGTH, header::CONTENT_DISPOSITION];
+            for name in kept {
+                if let Some(value) = head.headers.get(&name) {
+                    response.headers_mut().insert(name, value.clone());
+                }
+            }
+            let fixed = [
+                (header::CONTENT_TYPE, "application/octet-stream"),
+                (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+                (
+                    header::CONTENT_SECURITY_POLICY,
+                    "default-src 'none'; sandbox",
+                ),
+            ];
+            for (name, value) in fixed {
+                response
+                    .headers_mut()
+                    .insert(name, HeaderValue::from_static(value));
+            }
+            response
+        }
+    }
+}

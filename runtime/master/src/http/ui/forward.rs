@@ -1,0 +1,101 @@
+//! Passes requests on to the leader.
+
+use super::Asked;
+use super::audit::PASSED_ON;
+use crate::http::leader::{Leader, LeaderView};
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderName, Request, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use http_body_util::Full;
+use hyper::body::{Frame, Incoming};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_core::model::MasterInfo;
+
+/// How long the leader may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The headers that the leader needs.
+const KEPT: [HeaderName; 5] = [
+    header::ACCEPT,
+    header::AUTHORIZATION,
+    header::CONTENT_TYPE,
+    header::RANGE,
+    client::USER,
+];
+
+/// Answers with what the leader answers.
+///
+/// The leader may fall silent. Once another one is known, there is no more waiting for it.
+pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
+    let unavailable = |why: String| {
+        let retry = [(header::RETRY_AFTER, "1")];
+        (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
+    };
+    let head = &asked.head;
+    // Two masters that take each other for the leader must not pass it on for ever.
+    if head.headers.contains_key(PASSED_ON) {
+        return unavailable(String::from("The leader is changing. Try again.\n"));
+    }
+    let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+    let mut request = Request::builder().method(&head.method).uri(path);
+    request = request
+        .header(header::HOST, &leader.address)
+        .header(PASSED_ON, &asked.caller.address);
+    for name in KEPT {
+        if let Some(value) = head.headers.get(&name) {
+            request = request.header(name, value);
+        }
+    }
+    let request = match request.body(Full::new(asked.body.clone())) {
+        Ok(request) => request,
+        Err(error) => return unavailable(format!("{error}\n")),
+    };
+    let answer = client::send(None, &leader.address, request);
+    let mut leaders = view.subscribe();
+    let same = LeaderView::Other(leader.clone());
+    let mut answer = Box::pin(tokio::time::timeout(TIMEOUT, answer));
+    let answer = tokio::select! {
+        answer = &mut answer => answer,
+        _ = leaders.wait_for(|view| *view != same) => {
+            return unavailable(String::from("The leader has changed. Try again.\n"));
+        }
+    };
+    match answer {
+        Err(_) => unavailable(format!(
+            "The leader, {}, does not answer.\n",
+            leader.address
+        )),
+        Ok(Err(why)) => unavailable(format!("The leader does not answer: {why}\n")),
+        Ok(Ok(answer)) => answer.map(|body| {
+            let changes = async move {
+                let _ = leaders.wait_for(|view| *view != same).await;
+            };
+            let changes = Box::pin(changes);
+            Body::new(WhileLeading { body, changes })
+        }),
+    }
+}
+
+/// The leader's answer, which ends when another master leads. Streams would be silent for ever.
+struct WhileLeading {
+    body: Incoming,
+    changes: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
+
+impl hyper::body::Body for WhileLeading {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        match self.changes.as_mut().poll(context) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending => Pin::new(&mut self.body).poll_frame(context),
+        }
+    }
+}

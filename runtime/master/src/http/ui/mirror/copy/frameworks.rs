@@ -1,0 +1,134 @@
+//! Frameworks and their offers, as pages show them.
+
+use super::{Texts, amounts, moment, short};
+use std::sync::Arc;
+use tepui_core::master::leading::{FrameworkPart, OfferMemory, OfferOutcome};
+use tepui_core::model::{FrameworkInfo, Offer};
+use tepui_core::time::Wall;
+use tepui_mesos::convert::framework::{capabilities_to_v1, to_v1};
+use tepui_page::ASKS_FOR_LABEL;
+use tepui_page::model::{
+    self, Amounts, Cluster, Framework, FrameworkState, OfferHistory, PastOffer,
+};
+use tepui_page::schedulers::Api;
+use tepui_page::time::{Moment, SECOND, span};
+
+/// A framework, without its offers. `stored` is its name as a replicated scheduler, if it is one.
+pub fn framework(part: &FrameworkPart, stored: Option<&str>, texts: &mut Texts) -> Framework {
+    let (state, since) = match part.disconnected_at {
+        _ if part.recovered => (FrameworkState::Recovered, part.registered_at),
+        Some(at) if !part.connected => (FrameworkState::Away, at),
+        _ => (FrameworkState::Connected, part.subscribed_at),
+    };
+    let timeout = u64::try_from(part.info.failover_timeout.as_millis()).unwrap_or(u64::MAX);
+    let suppressed = part
+        .suppressed
+        .iter()
+        .map(|role| texts.share(role.as_str()));
+    let suppressed = suppressed.collect();
+    Framework {
+        api: stored.and_then(|stored| Api::of_stored(stored, &part.info.name)),
+        suppressed,
+        state,
+        since: moment(since),
+        registered_at: moment(part.registered_at),
+        ends_at: (state != FrameworkState::Connected)
+            .then(|| Moment(moment(since).0.saturating_add(timeout))),
+        ..framework_alone(&part.info, texts)
+    }
+}
+
+/// What a framework was offered, and what became of it.
+pub fn offers(memory: &OfferMemory, cluster: &Cluster, texts: &mut Texts) -> OfferHistory {
+    let newest = memory.recent().map(|past| {
+        let agent_id = texts.share(past.agent_id.as_str());
+        let outcome = match past.outcome {
+            OfferOutcome::Open => "not answered yet".to_owned(),
+            OfferOutcome::Used { tasks: 1 } => "used for a task".to_owned(),
+            OfferOutcome::Used { tasks } => format!("used for {tasks} tasks"),
+            OfferOutcome::Declined { refuse_s } => {
+                format!("refused for {}", span(u64::from(refuse_s) * SECOND))
+            }
+            OfferOutcome::Rescinded => "taken back".to_owned(),
+            OfferOutcome::Expired => "not answered in time".to_owned(),
+            OfferOutcome::Disconnected => "its scheduler went away".to_owned(),
+        };
+        let milli = |name: &str| past.amounts().milli(name);
+        PastOffer {
+            at: moment(past.at),
+            hostname: Arc::clone(cluster.hostname(&agent_id)),
+            agent_id,
+            role: texts.share(past.role.as_str()),
+            resources: Amounts {
+                cpus: milli("cpus"),
+                gpus: milli("gpus"),
+                mem: milli("mem"),
+                disk: milli("disk"),
+            },
+            outcome: texts.share(&outcome),
+        }
+    });
+    OfferHistory {
+        last_offered_at: memory.last_at.map(moment),
+        used: memory.used,
+        refused: memory.declined,
+        newest: newest.collect(),
+    }
+}
+
+/// A framework that ended.
+pub fn ended_framework(info: &FrameworkInfo, times: [Wall; 2], texts: &mut Texts) -> Framework {
+    let [registered_at, ended_at] = times.map(moment);
+    Framework {
+        state: FrameworkState::Ended,
+        since: ended_at,
+        registered_at,
+        ..framework_alone(info, texts)
+    }
+}
+
+fn framework_alone(info: &FrameworkInfo, texts: &mut Texts) -> Framework {
+    let roles = info.roles.iter().map(|role| texts.share(role.as_str()));
+    let roles = roles.collect();
+    let capabilities = capabilities_to_v1(info.capabilities);
+    let names = capabilities
+        .iter()
+        .filter_map(|one| Some(one.r#type?.name()));
+    let capabilities = names.map(|name| texts.share(name)).collect();
+    Framework {
+        id: texts.share(info.id.as_ref().map_or("", |id| id.as_str())),
+        name: texts.share(short(&info.name)),
+        user: texts.share(short(&info.user)),
+        principal: texts.share(short(info.principal.as_deref().unwrap_or_default())),
+        hostname: texts.share(short(&info.hostname)),
+        webui_url: texts.share(short(info.webui_url.as_deref().unwrap_or_default())),
+        asks_for: texts.share(short(&label(info, ASKS_FOR_LABEL).unwrap_or_default())),
+        api: None,
+        roles,
+        suppressed: Arc::default(),
+        capabilities,
+        state: FrameworkState::Connected,
+        since: Moment(0),
+        registered_at: Moment(0),
+        ends_at: None,
+        offers: OfferHistory::default(),
+    }
+}
+
+fn label(info: &FrameworkInfo, key: &str) -> Option<String> {
+    let mut labels = to_v1(info).labels?.labels.into_iter();
+    let label = labels.find(|label| label.key.as_deref() == Some(key));
+    label?.value
+}
+
+/// An offer that a framework has not answered. `since` is when it was seen first.
+pub fn offer(offer: &Offer, since: Moment, texts: &mut Texts) -> model::Offer {
+    model::Offer {
+        id: Arc::from(offer.id.as_str()),
+        framework_id: texts.share(offer.framework_id.as_str()),
+        agent_id: texts.share(offer.agent_id.as_str()),
+        role: texts.share(offer.role.as_str()),
+        resources: amounts(&offer.resources),
+        since,
+    }
+}

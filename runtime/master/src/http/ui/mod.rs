@@ -1,0 +1,316 @@
+//! The web interface below `/ui`, and the same as JSON below `/tepui/v1`.
+//!
+//! Any master answers. One that does not lead passes requests on to the leader, so that a browser
+//! needs to reach a single address only. What pages show comes from a [`mirror`] of the leader's
+//! state. The package `tepui-page` writes the answers; here is what it needs from the outside:
+//! [`acts`] change the cluster, [`files`] are read from agents, and [`stream`] tells pages that
+//! something changed.
+
+mod acts;
+pub mod audit;
+mod disks;
+mod files;
+mod forward;
+mod mirror;
+mod questions;
+mod schedulers;
+mod stream;
+pub mod timeline;
+mod usage;
+
+pub use mirror::Mirror;
+
+use super::leader::LeaderView;
+use super::master::MasterHttp;
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::{RawQuery, Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tepui_base::http::ending;
+use tepui_base::http::reply::{Parameters, json, method_not_allowed};
+use tepui_page::faults::Severity;
+use tepui_page::model::Cluster;
+use tepui_page::rights::{AllowAll, Caller};
+use tepui_page::time::Moment;
+use tepui_page::{Answer, Given, Need, assets, routes};
+
+/// The longest accepted request body.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// How long a request's body may take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a request waits for the end of an election.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The paths that are answered while no master leads.
+const WITHOUT_LEADER: [&str; 3] = [
+    "/tepui/v1/overview",
+    "/tepui/v1/masters",
+    "/tepui/v1/faults",
+];
+
+/// How often an answer may need something before it is complete.
+const NEEDS_MAX: usize = 4;
+
+/// All paths of the web interface.
+pub fn router(master: MasterHttp) -> Router {
+    Router::new()
+        .route("/ui", any(serve))
+        .route("/ui/{*path}", any(serve))
+        .route(timeline::HISTORY, get(history))
+        .route(disks::PATH, get(disks::own))
+        .route("/tepui/v1/leads", get(leads))
+        .route("/tepui/v1/ready", get(is_ready))
+        .route("/tepui/v1", any(serve))
+        .route("/tepui/v1/{*path}", any(serve))
+        .with_state(master)
+}
+
+/// The events that this master stored, for the others.
+async fn history(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
+    let asked = Parameters::of(query.as_deref());
+    let after = asked.get("after").unwrap_or_default();
+    json(&master.mirror.timeline().after(after), None)
+}
+
+/// Tells a load balancer whether this master leads.
+async fn leads(State(master): State<MasterHttp>) -> Response {
+    match master.leader.view() {
+        LeaderView::ThisMaster => (StatusCode::OK, "This master leads.\n").into_response(),
+        _ => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "This master does not lead.\n",
+        )
+            .into_response(),
+    }
+}
+
+/// Tells a load balancer whether this master can answer requests, or pass them on to the leader.
+async fn is_ready(State(master): State<MasterHttp>) -> Response {
+    match master.leader.view() {
+        LeaderView::Unknown => {
+            (StatusCode::SERVICE_UNAVAILABLE, "No master leads.\n").into_response()
+        }
+        _ => (StatusCode::OK, "Ready.\n").into_response(),
+    }
+}
+
+/// How many things each condition affects that needs an operator, for Prometheus. Only the leader
+/// knows.
+pub async fn faults(master: &MasterHttp) -> String {
+    let leads = master.leader.view() == LeaderView::ThisMaster;
+    if !leads || !master.mirror.is_ready(master).await {
+        return String::new();
+    }
+    let found = master
+        .mirror
+        .read(|cluster| tepui_page::faults::find(cluster, now()));
+    let found = found.unwrap_or_default();
+    let lines = tepui_page::faults::CONDITIONS.iter().map(|condition| {
+        let same = found.iter().filter(|fault| fault.id == condition.id);
+        let count: usize = same.map(|fault| fault.count).sum();
+        let severity = match condition.severity {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+        };
+        let id = condition.id;
+        format!("tepui_faults{{condition=\"{id}\",severity=\"{severity}\"}} {count}\n")
+    });
+    let help = "How many things are affected by a condition that needs an operator.";
+    format!("# HELP tepui_faults {help}\n# TYPE tepui_faults gauge\n") + &lines.collect::<String>()
+}
+
+/// A request with its body, which is needed several times.
+#[derive(Clone, Debug)]
+struct Asked {
+    head: Arc<Parts>,
+    method: routes::Method,
+    body: Bytes,
+    caller: Arc<Caller>,
+}
+
+async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
+    let method = match *request.method() {
+        Method::GET | Method::HEAD => routes::Method::Get,
+        Method::POST => routes::Method::Post,
+        _ => return method_not_allowed(request.method(), &["GET", "POST"]),
+    };
+    let (head, body) = request.into_parts();
+    let body = master
+        .bodies
+        .read_within(body, BODY_BYTES_MAX, BODY_TIMEOUT);
+    let body = match body.await {
+        Ok(body) => body,
+        Err(refused) => return refused,
+    };
+    let asked = Asked {
+        caller: Arc::new(audit::caller(&head)),
+        head: Arc::new(head),
+        method,
+        body,
+    };
+    if asked.head.uri.path().starts_with(assets::FOLDER) {
+        return match asked.answer(&Cluster::default(), None) {
+            Answer::Done(response) => sent(response),
+            Answer::Needs(_) => ending(),
+        };
+    }
+    let leader = leader_soon(&master).await;
+    let answer = answer_under(&master, &leader, &asked).await;
+    // A read that failed because the leader changed is repeated once. A change may be done already.
+    let is_lost = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
+    if is_lost && asked.method == routes::Method::Get && master.leader.view() != leader {
+        return answer_under(&master, &leader_soon(&master).await, &asked).await;
+    }
+    answer
+}
+
+async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {
+    match leader {
+        LeaderView::Other(leader) => forward::pass_on(&master.leader, leader, asked).await,
+        LeaderView::Unknown => without_leader(master, asked).await,
+        LeaderView::ThisMaster => lead(master, asked).await,
+    }
+}
+
+/// The leader. A master that was just started, or whose leader has just died, waits for a moment.
+async fn leader_soon(master: &MasterHttp) -> LeaderView {
+    let mut leader = master.leader.subscribe();
+    let known = leader.wait_for(|view| *view != LeaderView::Unknown);
+    let known = tokio::time::timeout(ELECTION_PATIENCE, known).await;
+    known.map_or(LeaderView::Unknown, |view| {
+        view.map_or(LeaderView::Unknown, |view| view.clone())
+    })
+}
+
+impl Asked {
+    fn answer(&self, cluster: &Cluster, given: Option<&Given>) -> Answer {
+        let accepted = self.head.headers.get(header::ACCEPT);
+        let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
+        tepui_page::answer(
+            cluster,
+            &tepui_page::Request {
+                method: self.method,
+                path: self.head.uri.path(),
+                query: self.head.uri.query().unwrap_or_default(),
+                body: std::str::from_utf8(&self.body).unwrap_or_default(),
+                accept_json: accepted.is_some_and(|kind| kind.starts_with("application/json")),
+                now: now(),
+                caller: &self.caller,
+                policy: &AllowAll,
+                given,
+            },
+        )
+    }
+}
+
+fn now() -> Moment {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    Moment(now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(0)))
+}
+
+/// Answers as the leader.
+async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
+    let (mut given, mut replies) = (None, Vec::new());
+    let is_change = asked.method == routes::Method::Post;
+    let mut turn = match is_change {
+        true => Some(master.mirror.turn().await),
+        false => None,
+    };
+    for _ in 0..NEEDS_MAX {
+        if !master.mirror.is_ready(master).await {
+            return without_leader(master, asked).await;
+        }
+        match given {
+            None if is_change => master.mirror.catch_up().await,
+            None => master.mirror.refresh().await,
+            Some(_) => {}
+        }
+        let (mirror, own) = (master.mirror.clone(), asked.clone());
+        // A filter over all tasks takes some milliseconds.
+        let answering = tokio::task::spawn_blocking(move || {
+            mirror.read(|cluster| own.answer(cluster, given.as_ref()))
+        });
+        let need = match answering.await {
+            Err(_) => return ending(),
+            Ok(None) => return without_leader(master, asked).await,
+            Ok(Some(Answer::Done(response))) => return sent(response),
+            Ok(Some(Answer::Needs(need))) => need,
+        };
+        given = Some(match need {
+            Need::Stream { .. } => return stream::answer(&master.mirror),
+            Need::Download(place) => return files::download(&master.mirror, &place).await,
+            Need::Folder(place) => Given::Folder(files::list(&master.mirror, &place).await),
+            Need::Part { file, part } => {
+                Given::Part(files::read(&master.mirror, &file, part).await)
+            }
+            Need::Act(act) => {
+                let (master, caller) = (master.clone(), Arc::clone(&asked.caller));
+                let turn = turn.take();
+                // It goes on if the client leaves: half a change is worse than all of it.
+                let acting = tokio::spawn(async move {
+                    let done = acts::carry_out(&master, &caller, &act).await;
+                    drop(turn);
+                    done
+                });
+                let ended = |_| Err(String::from("This master is ending. Try again."));
+                Given::Acted(acting.await.unwrap_or_else(ended))
+            }
+            Need::Calls(calls) => {
+                // A slow scheduler must not hold up changes of the cluster.
+                drop(turn.take());
+                replies.extend(schedulers::call(&master.mirror, asked, calls).await);
+                Given::Replies(replies.clone())
+            }
+            Need::Why(question) => Given::Why(questions::why(master, &question).await),
+            Need::Fit(shape) => Given::Fit(questions::fit(master, &shape).await),
+        });
+    }
+    ending()
+}
+
+/// Shows the masters while none leads.
+async fn without_leader(master: &MasterHttp, asked: &Asked) -> Response {
+    let path = asked.head.uri.path();
+    if path.starts_with("/tepui/v1") && !WITHOUT_LEADER.contains(&path) {
+        let error = serde_json::json!({ "error": "No master leads.", "next": "Try again." });
+        return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(error)).into_response();
+    }
+    let cluster = master.node.inspect(mirror::copy::without_leader).await;
+    let Some(mut cluster) = cluster else {
+        return ending();
+    };
+    cluster.about.name = Arc::from(master.about.cluster.as_str());
+    // Since when none leads is not known. It is at least this long.
+    cluster.about.elected_at = Moment(now().0.saturating_sub(ELECTION_PATIENCE.as_millis() as u64));
+    match asked.answer(&cluster, None) {
+        Answer::Done(response) => sent(response),
+        Answer::Needs(_) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "No master leads. Try again in a moment.\n",
+        )
+            .into_response(),
+    }
+}
+
+/// An answer of the package as axum sends it.
+fn sent(response: tepui_page::Response) -> Response {
+    let mut answer = Response::builder().status(response.status);
+    for (name, value) in &response.headers {
+        answer = answer.header(*name, &**value);
+    }
+    let body = match response.body {
+        Cow::Borrowed(bytes) => Body::from(bytes),
+        Cow::Owned(bytes) => Body::from(bytes),
+    };
+    // Names with control characters cannot be in a header, such as that of a redirect.
+    let answer = answer.body(body);
+    answer.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+}

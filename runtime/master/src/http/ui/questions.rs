@@ -1,0 +1,429 @@
+//! Questions that take a while to answer: why something waits, and how much more fits.
+
+mod remedies;
+mod shape;
+
+use crate::http::master::MasterHttp;
+use shape::{like, of_resources, of_text};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_core::allocator::{Cause as CoreCause, Explanation, Finding, Wanted};
+use tepui_core::ids::FrameworkId;
+use tepui_core::master::leading::Waiting;
+use tepui_core::resources::Role;
+use tepui_core::time::Wall;
+use tepui_page::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
+use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
+use tepui_plan::fit::explain::{fit_now, in_the_way};
+use tokio::sync::Semaphore;
+
+/// The most tasks of which one asks how many fit.
+const COUNT_MAX: u64 = 1_000_000;
+
+/// How long a question waits for others to be answered.
+const TURN_MAX: Duration = Duration::from_secs(10);
+
+/// A question that names existing things.
+struct Understood {
+    waiting: Waiting,
+    /// What is asked about, for people.
+    asked: String,
+    framework: Option<Framework>,
+    /// The newest task of the application.
+    newest: Option<Task>,
+}
+
+/// Why something waits.
+pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, String> {
+    let lost = || String::from("No master leads. Try again in a moment.");
+    let read = master.mirror.read(|cluster| understand(cluster, question));
+    let Understood {
+        waiting,
+        asked,
+        framework,
+        newest,
+    } = read.ok_or_else(lost)??;
+    let mut causes: Vec<Cause> = newest.iter().map(state_of).collect();
+    let runs = newest
+        .as_ref()
+        .is_none_or(|task| task.state == TaskState::Running);
+    let asks_for_more = newest.as_ref().zip(framework.as_ref());
+    let asks_for_more =
+        asks_for_more.is_none_or(|(task, framework)| !framework.suppressed.contains(&task.role));
+    if !runs || !asks_for_more {
+        return Ok(Why {
+            asked,
+            causes,
+            ..Why::default()
+        });
+    }
+    let has_shape = waiting.wanted.is_some();
+    let clock = master.clock;
+    let explained = master.node.inspect(move |node| {
+        let now = clock.now();
+        Some((node.leading()?.explain(&waiting, now), now.wall))
+    });
+    let (explanation, now) = explained.await.flatten().ok_or_else(lost)?;
+    let explanation = explanation.ok_or("This framework has ended.")?;
+    let is_content = matches!(explanation.main().cause, CoreCause::Suppressed { .. });
+    if let Some(framework) = framework.as_ref().filter(|_| is_content)
+        && let Some(cause) = master.mirror.read(|all| has_all(framework, all)).flatten()
+    {
+        causes.push(cause);
+        return Ok(Why {
+            asked,
+            causes,
+            ..Why::default()
+        });
+    }
+    let (ready, agents) = (explanation.agents_ready, explanation.agents);
+    let is_stopped = explanation.findings.iter().any(|found| found.stops_all);
+    if has_shape && ready > 0 && !is_stopped {
+        causes.push(would_start(newest.is_some(), ready, agents));
+    } else {
+        let shown = |all: &Cluster| in_order(&explanation, framework.as_ref(), has_shape, all, now);
+        causes.extend(master.mirror.read(shown).ok_or_else(lost)?);
+    }
+    let offers = framework.as_ref().map(|framework| &framework.offers);
+    Ok(Why {
+        asked,
+        waits_since: offers
+            .filter(|_| newest.is_none())
+            .and_then(|offers| offers.last_offered_at),
+        causes,
+        ruled_out: ruled_out(&explanation, has_shape),
+        is_asking: false,
+    })
+}
+
+/// The answer for a framework that suppresses offers. `None` if none of its tasks runs.
+fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
+    let tasks = cluster.tasks().of_framework(&framework.id);
+    let running = tasks.filter(|task| task.state == TaskState::Running);
+    let (name, running) = (&framework.name, running.count());
+    (running > 0).then(|| Cause {
+        id: String::from("B3"),
+        stops: Stops::All,
+        text: format!(
+            "{name} wants no more offers, and {running} of its tasks run. Probably it has all that \
+             it needs."
+        ),
+        agents: 0,
+        remedies: Vec::new(),
+    })
+}
+
+fn would_start(is_another: bool, ready: usize, agents: usize) -> Cause {
+    let what = if is_another { "One more" } else { "It" };
+    Cause {
+        id: String::from("G1"),
+        stops: Stops::Some,
+        text: format!("{what} would start now: {ready} of {agents} agents have room for it."),
+        agents: 0,
+        remedies: Vec::new(),
+    }
+}
+
+/// All findings with their remedies, the main one first.
+fn in_order(
+    explanation: &Explanation,
+    waiting: Option<&Framework>,
+    has_shape: bool,
+    cluster: &Cluster,
+    now: Wall,
+) -> Vec<Cause> {
+    let main = explanation.main();
+    // "Nothing is in the way" is no further cause.
+    let is_other = |other: &&Finding| *other != main && other.cause.code() != "G1";
+    let others = explanation.findings.iter().filter(is_other);
+    let each = std::iter::once(main).chain(others).map(|found| {
+        let is_of_ports = matches!(found.cause, CoreCause::Ports);
+        let all = found.remedies.iter();
+        let all = all.flat_map(|remedy| match is_of_ports {
+            true => remedies::for_ports(remedy, waiting, cluster),
+            false => remedies::shown(remedy, waiting, cluster),
+        });
+        Cause {
+            remedies: all.collect(),
+            ..cause(explanation, found, has_shape, now)
+        }
+    });
+    each.collect()
+}
+
+/// The checks that found nothing. Without a shape, those that depend on it were not made.
+fn ruled_out(explanation: &Explanation, has_shape: bool) -> Vec<String> {
+    let found = explanation.findings.iter();
+    let found: BTreeSet<&str> = found.filter_map(|one| words(one.cause.code())).collect();
+    let was_checked = |code: &&str| match *code {
+        // Whose turn it is matters only if there is something to offer.
+        "C3" => explanation.agents_ready > 0,
+        "C1" | "C2" | "D2" | "E1" | "E2" | "E3" | "E4" | "E5" => has_shape,
+        _ => true,
+    };
+    let checks = explanation.ruled_out().filter(was_checked);
+    let checks = checks.filter_map(words).filter(|one| !found.contains(one));
+    let mut checks: Vec<String> = checks.map(str::to_owned).collect();
+    checks.dedup();
+    checks
+}
+
+/// What a check that found nothing was about, in a few words.
+fn words(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "A3" | "A4" => "agents that are away or set aside",
+        "B1" | "B2" => "its scheduler",
+        "B3" => "suppressed offers",
+        "B5" => "its own unanswered offers",
+        "B6" => "its filters",
+        "B7" => "failed launches",
+        "B8" | "B9" | "B10" => "missing capabilities",
+        "B11" => "its offer constraints",
+        "C1" => "quota",
+        "C2" => "guarantees of others",
+        "C3" => "frameworks that come first",
+        "D2" => "reservations",
+        "D4" => "unanswered offers of others",
+        "E1" | "E2" | "E3" => "too little on each agent",
+        "E4" => "ports",
+        "E5" => "GPU models",
+        _ => return None,
+    })
+}
+
+/// A finding, without its remedies.
+fn cause(explanation: &Explanation, found: &Finding, has_shape: bool, now: Wall) -> Cause {
+    Cause {
+        id: found.cause.code().to_owned(),
+        stops: match found.stops_all {
+            true => Stops::All,
+            false => Stops::Some,
+        },
+        text: match found.cause {
+            CoreCause::Filtered { .. } if !has_shape => format!(
+                "{} Schedulers refuse offers that are too small for their tasks: ask with --shape \
+                 whether that is so.",
+                explanation.sentence(found, now)
+            ),
+            _ => explanation.sentence(found, now),
+        },
+        agents: found.agents,
+        remedies: Vec::new(),
+    }
+}
+
+/// Finds what a question names.
+fn understand(cluster: &Cluster, question: &WhyQuestion) -> Result<Understood, String> {
+    if !question.app.is_empty() {
+        return of_task(cluster, &question.app);
+    }
+    let framework = match question.framework.as_str() {
+        "" => only_one(cluster, &question.role),
+        name => Some(framework(cluster, name)?),
+    };
+    let role = match (question.role.as_str(), framework) {
+        ("", Some(framework)) => framework.roles.first().map_or("*", |role| &**role),
+        ("", None) => "*",
+        (role, _) => role,
+    };
+    let wanted = match question.shape.as_str() {
+        // Unless it says what it waits for, that is probably more of the same.
+        "" => framework.and_then(|framework| {
+            if !framework.asks_for.is_empty() {
+                return of_resources(&framework.asks_for).ok();
+            }
+            let tasks = cluster.tasks().of_framework(&framework.id);
+            let newest = tasks.max_by_key(|task| task.changed_at);
+            newest.map(like)
+        }),
+        shape => Some(of_text(shape)?),
+    };
+    let asked = match (framework, question.shape.as_str()) {
+        (Some(framework), "") if framework.roles.len() > 1 => {
+            format!("{} in role {role}", cluster.framework_name(&framework.id))
+        }
+        (Some(framework), "") => cluster.framework_name(&framework.id).to_string(),
+        (Some(framework), shape) => format!("{shape} of {}", cluster.framework_name(&framework.id)),
+        (None, "") => format!("a new framework in role {role}"),
+        (None, shape) => format!("{shape} in role {role}"),
+    };
+    Ok(Understood {
+        waiting: waiting(framework, role, wanted)?,
+        asked,
+        framework: framework.cloned(),
+        newest: None,
+    })
+}
+
+/// The framework that a question about a role is about, if the role has only one.
+fn only_one<'a>(cluster: &'a Cluster, role: &str) -> Option<&'a Framework> {
+    let role = cluster.roles().get(role)?;
+    match &role.frameworks[..] {
+        [one] => cluster.framework(one),
+        _ => None,
+    }
+}
+
+fn waiting(
+    framework: Option<&Framework>,
+    role: &str,
+    wanted: Option<Wanted>,
+) -> Result<Waiting, String> {
+    let framework_id = framework.map(|framework| FrameworkId::new(&framework.id));
+    Ok(Waiting {
+        framework_id: framework_id
+            .transpose()
+            .map_err(|error| error.to_string())?,
+        role: Role::new(role).map_err(|error| format!("'{role}' is no role: {error}."))?,
+        wanted,
+    })
+}
+
+/// A framework by its id, or by its name if only one that has not ended has it.
+fn framework<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Framework, String> {
+    if let Some(framework) = cluster.framework(name) {
+        return Ok(framework);
+    }
+    let all = cluster.frameworks().values();
+    let living = all.filter(|framework| framework.state != FrameworkState::Ended);
+    let same: Vec<&Framework> = living
+        .filter(|framework| &*framework.name == name)
+        .collect();
+    match same[..] {
+        [one] => Ok(one),
+        [] => Err(format!("There is no framework {name}.")),
+        _ => {
+            let ids: Vec<&str> = same.iter().map(|framework| &*framework.id).collect();
+            let ids = ids.join(", ");
+            Err(format!(
+                "Several frameworks have the name {name}: use one of the ids {ids}."
+            ))
+        }
+    }
+}
+
+/// One more task like the newest one of an application, or like one with this id.
+fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
+    let same = cluster
+        .tasks()
+        .iter()
+        .filter(|task| &*task.id == name || task.app() == name);
+    let newest = same.max_by_key(|task| task.changed_at);
+    let task = newest.ok_or_else(|| format!("There is no task or application {name}."))?;
+    let framework = cluster.framework(&task.framework_id);
+    Ok(Understood {
+        waiting: waiting(framework, &task.role, Some(like(task)))?,
+        asked: task.app().to_owned(),
+        framework: framework.cloned(),
+        newest: Some(task.clone()),
+    })
+}
+
+/// What became of a task. It was launched, so it does not wait for an offer.
+fn state_of(task: &Task) -> Cause {
+    let (id, at) = (&task.id, task.changed_at.near(super::now()));
+    let newest = task.explanation();
+    let message = newest
+        .map_or("", |status| &*status.message)
+        .trim_end_matches('.');
+    let text = match task.state.family() {
+        Family::Running => format!("Task {id} runs since {at}. Nothing waits."),
+        Family::Coming => format!("Task {id} is being started since {at}. {message}"),
+        Family::Ending => format!("Task {id} is being killed since {at}."),
+        Family::Over if task.state == TaskState::Killed && message.is_empty() => {
+            format!("Task {id} was killed at {at}.")
+        }
+        Family::Over if task.state == TaskState::Killed => {
+            format!("Task {id} was killed at {at}: {message}.")
+        }
+        Family::Over => format!("Task {id} finished at {at}."),
+        Family::Bad => format!("Task {id} failed at {at}: {message}."),
+        Family::Unseen => format!("Task {id} is out of sight since {at}: {message}."),
+    };
+    let remedies = match task.state.family() {
+        Family::Bad => vec![tepui_page::view::Remedy {
+            text: String::from("Read what it wrote last."),
+            command: (arguments("logs", id, &["--stderr"]).into_iter())
+                .map(str::to_owned)
+                .collect(),
+        }],
+        _ => Vec::new(),
+    };
+    Cause {
+        id: String::from("F3"),
+        stops: Stops::All,
+        text: text.trim_end().to_owned(),
+        agents: 0,
+        remedies,
+    }
+}
+
+/// Each question reads the whole state, and needs a thread until it is answered.
+static FITTING: Semaphore = Semaphore::const_new(2);
+
+/// How many tasks of a shape fit.
+pub async fn fit(master: &MasterHttp, shape: &Shape) -> Result<Fit, String> {
+    let turn = tokio::time::timeout(TURN_MAX, FITTING.acquire()).await;
+    let _turn = turn.map_err(|_| "Others ask the same. Try again in a moment.")?;
+    let count = shape.count.clamp(1, COUNT_MAX);
+    let wanted = format!("{},count={count}", shape.shape).parse()?;
+    let address = master
+        .mirror
+        .read(|cluster| cluster.about.address.to_string());
+    let address = address.unwrap_or_default();
+    let runtime = tokio::runtime::Handle::current();
+    let planning = tokio::task::spawn_blocking(move || {
+        let ask = |address: &str, path: &str| {
+            let answer = runtime.block_on(client::get(address, path))?;
+            Ok(answer.body.to_vec())
+        };
+        fit_now(&address, &wanted, "*", &ask)
+    });
+    let found = planning.await.map_err(|error| error.to_string())??;
+    let found = found.ok_or("There are no agents.")?;
+    let fits = |number: i64| u64::try_from(number).unwrap_or(0);
+    let obstacles = in_the_way(&found).into_iter();
+    Ok(Fit {
+        shape: shape.shape.clone(),
+        wanted: count,
+        fits: fits(found.fit),
+        by_totals: fits(found.by_totals),
+        in_the_way: obstacles
+            .map(|(reason, agents)| WrongAgents {
+                reason,
+                agents: agents as u64,
+            })
+            .collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_page::sample;
+
+    #[test]
+    fn questions_name_existing_things() {
+        let cluster = sample::cluster(sample::Size::Small);
+        let task = cluster.tasks().iter().next().unwrap();
+        let ask = |question: WhyQuestion| understand(&cluster, &question);
+        let of = |app: &str| WhyQuestion {
+            app: app.to_owned(),
+            ..WhyQuestion::default()
+        };
+        let understood = ask(of(&task.id)).unwrap();
+        let wanted = understood.waiting.wanted.unwrap();
+        assert_eq!(wanted.amounts.milli("cpus"), task.resources.cpus);
+        assert!(ask(of("no such app")).is_err());
+        let shape = |shape: &str| WhyQuestion {
+            shape: shape.to_owned(),
+            ..WhyQuestion::default()
+        };
+        let understood = ask(shape("cpus=1.5,mem=64")).unwrap();
+        assert_eq!(understood.asked, "cpus=1.5,mem=64 in role *");
+        let wanted = understood.waiting.wanted.unwrap();
+        assert_eq!(wanted.amounts.milli("cpus"), 1_500);
+        assert!(ask(shape("cpu=1")).err().unwrap().contains("for example"));
+    }
+}

@@ -1,0 +1,105 @@
+//! Sends the requests of pages to the REST APIs of `tepui service` and `tepui cron`.
+//!
+//! A scheduler can name any address. So redirects are not followed, and the time, the size and the
+//! number of answers are bounded.
+//!
+//! Masters have no accounts. If they had a scheduler's password, all their clients could use it. So
+//! a scheduler that requires one receives the client's own `Authorization`, and no other header.
+
+use super::{Asked, Mirror, audit};
+use axum::body::Bytes;
+use axum::http::{HeaderValue, Request, header};
+use http_body_util::{BodyExt, Full, Limited};
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_page::schedulers::{Call, Calls, Reply};
+use tokio::sync::Semaphore;
+
+/// How long all calls of one need may take. A page has up to three needs, and a master that has
+/// passed the request on waits for 30 s.
+const TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The same for calls that a page can do without. The overview matters most when something is down.
+const TIMEOUT_OPTIONAL: Duration = Duration::from_secs(1);
+
+/// The longest answer.
+const BYTES_MAX: usize = 8 << 20;
+
+/// How many answers are read at the same time.
+const REQUESTS_MAX: usize = 16;
+
+static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
+
+/// Sends one call after another, and adds those that changed something to the timeline.
+pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
+    let (mirror, caller, count) = (mirror.clone(), asked.caller.clone(), calls.calls.len());
+    // Any client of the masters can start a scheduler. It must not receive the password of every
+    // user who opens the overview.
+    let login = asked.head.headers.get(header::AUTHORIZATION);
+    let login = login.filter(|_| !calls.is_optional).cloned();
+    // It goes on if the client leaves, so that the timeline does not miss a change.
+    let calling = tokio::spawn(async move {
+        let timeout = match calls.is_optional {
+            true => TIMEOUT_OPTIONAL,
+            false => TIMEOUT,
+        };
+        let end = tokio::time::Instant::now() + timeout;
+        let mut replies = Vec::new();
+        for call in &calls.calls {
+            let reply =
+                tokio::time::timeout_at(end, exchange(&calls.address, call, login.as_ref())).await;
+            let reply = reply.unwrap_or_else(|_| Err(format!("{} is silent", calls.address)));
+            let succeeded = matches!(
+                reply,
+                Ok(Reply {
+                    status: 200..300,
+                    ..
+                })
+            );
+            if let Some(done) = call.done.as_ref().filter(|_| succeeded) {
+                audit::record(&mirror, &caller, done);
+            }
+            replies.push(reply);
+        }
+        replies
+    });
+    let ended = |_| vec![Err(String::from("this master is ending")); count];
+    calling.await.unwrap_or_else(ended)
+}
+
+/// `login` is sent only on request: it may be meant for a proxy in front of the masters.
+async fn exchange(
+    address: &str,
+    call: &Call,
+    login: Option<&HeaderValue>,
+) -> Result<Reply, String> {
+    match send(address, call, None).await? {
+        Reply { status: 401, .. } if login.is_some() => send(address, call, login).await,
+        reply => Ok(reply),
+    }
+}
+
+async fn send(address: &str, call: &Call, login: Option<&HeaderValue>) -> Result<Reply, String> {
+    let _turn = REQUESTS.acquire().await;
+    let mut request = Request::builder();
+    if let Some(login) = login {
+        request = request.header(header::AUTHORIZATION, login);
+    }
+    let request = request
+        .method(call.method)
+        .uri(&call.path)
+        .header(header::HOST, address)
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::CONNECTION, "close")
+        .body(Full::new(Bytes::from(call.body.clone())));
+    let request = request.map_err(|error| error.to_string())?;
+    let (head, body) = client::send(None, address, request).await?.into_parts();
+    let body = Limited::new(body, BYTES_MAX).collect().await;
+    let body = body.map_err(|error| format!("cannot read the answer of {address}: {error}"))?;
+    let total = head.headers.get("x-total-count");
+    Ok(Reply {
+        status: head.status.as_u16(),
+        total: total.and_then(|total| total.to_str().ok()?.parse().ok()),
+        body: body.to_bytes().into(),
+    })
+}

@@ -1,0 +1,419 @@
+//! What happened in the cluster. Every master keeps the newest events in memory and in a file, and
+//! copies those of the leader, so that a change of leader loses next to nothing.
+
+use super::mirror::copy::moment;
+use crate::http::leader::{Leader, LeaderView};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+use tepui_base::http::client;
+use tepui_core::master::Notice;
+use tepui_core::master::leading::Notice as Of;
+use tepui_core::model::{DrainState, TaskState};
+use tepui_core::time::Wall;
+use tepui_page::model::{Cluster, Event, EventKind};
+use tepui_page::time::Moment;
+
+/// How many events are kept in memory.
+const EVENTS_MAX: usize = 20_000;
+
+/// When the file is this large, a new one is started. The one before it is kept.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// How many events wait to be written. More are not stored.
+const WRITES_MAX: usize = 4_096;
+
+/// How often the leader's events are copied.
+const COPY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many events one answer has at most.
+pub const ANSWER_MAX: usize = 1_000;
+
+/// The newest events. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Timeline(Arc<Mutex<Events>>);
+
+#[derive(Debug, Default)]
+struct Events {
+    kept: VecDeque<Event>,
+    /// How many events there were, including those that are no longer kept.
+    count: u64,
+    /// Distinguishes this run of the master from others.
+    run: u64,
+    /// The number of this master.
+    me: u32,
+    file: Option<mpsc::SyncSender<Event>>,
+}
+
+impl Events {
+    fn push(&mut self, event: Event) {
+        if self.kept.len() >= EVENTS_MAX {
+            self.kept.pop_front();
+        }
+        self.kept.push_back(event);
+        self.count += 1;
+    }
+
+    fn store(&mut self, event: Event) {
+        // A disk that is too slow must not delay the master.
+        if let Some(file) = &self.file {
+            let _ = file.try_send(event.clone());
+        }
+        self.push(event);
+    }
+}
+
+impl Timeline {
+    /// Reads the stored events, and stores new ones from now on.
+    ///
+    /// # Errors
+    /// When the file cannot be opened. Then events are only kept in memory.
+    pub fn open(&self, path: &Path, (me, run): (u32, u64)) -> io::Result<()> {
+        let mut events = self.0.lock();
+        (events.me, events.run) = (me, run);
+        for path in [old(path), path.to_owned()] {
+            let lines = File::open(path).map(BufReader::new).into_iter();
+            let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
+            // The last line may be incomplete.
+            let stored = lines.filter_map(|line| serde_json::from_str(&line).ok());
+            stored.for_each(|event| events.push(event));
+        }
+        let mut file = Appended::open(path)?;
+        let (sender, receiver) = mpsc::sync_channel(WRITES_MAX);
+        let write = move || {
+            for event in &receiver {
+                if let Err(error) = file.append(&event) {
+                    tracing::warn!(%error, "cannot store what happened");
+                }
+            }
+        };
+        let thread = thread::Builder::new().name(String::from("timeline"));
+        thread.spawn(write)?;
+        events.file = Some(sender);
+        Ok(())
+    }
+
+    /// Adds what a notice is about, if it matters to operators.
+    pub fn noticed(&self, at: Wall, notice: &Notice) {
+        if let Some(event) = event_of(notice, || self.0.lock().me) {
+            self.add(Event {
+                at: moment(at),
+                ..event
+            });
+        }
+    }
+
+    /// Adds an event, which gets an id.
+    pub fn add(&self, event: Event) {
+        let mut events = self.0.lock();
+        let id = Arc::from(format!("{}.{}:{}", events.me, events.run, events.count));
+        events.store(Event { id, ..event });
+    }
+
+    /// Copies the events after the first `seen` ones. Returns how many there were in all.
+    pub fn copy(&self, seen: u64, cluster: &mut Cluster) -> u64 {
+        // The leader waits for this lock.
+        let (events, count): (Vec<Event>, u64) = {
+            let events = self.0.lock();
+            let new = usize::try_from(events.count - seen).unwrap_or(usize::MAX);
+            let skipped = events.kept.len().saturating_sub(new);
+            (
+                events.kept.iter().skip(skipped).cloned().collect(),
+                events.count,
+            )
+        };
+        for event in events {
+            let text = sentence(&event, cluster);
+            cluster.happened(Event { text, ..event });
+        }
+        count
+    }
+
+    /// The events after the one with this id. Without such an event, the newest ones.
+    #[must_use]
+    pub fn after(&self, id: &str) -> Vec<Event> {
+        let events = self.0.lock();
+        let found = events.kept.iter().rposition(|event| &*event.id == id);
+        let newest = events.kept.len().saturating_sub(ANSWER_MAX);
+        let first = found.map_or(newest, |at| at + 1);
+        events
+            .kept
+            .iter()
+            .skip(first)
+            .take(ANSWER_MAX)
+            .cloned()
+            .collect()
+    }
+
+    /// Copies the leader's events while another master leads. Never returns.
+    pub async fn follow(self, leader: Leader) {
+        let mut last = String::new();
+        loop {
+            tokio::time::sleep(COPY_INTERVAL).await;
+            let LeaderView::Other(other) = leader.view() else {
+                continue;
+            };
+            let path = format!("{HISTORY}?after={last}");
+            let Ok(answer) = client::get(&other.address, &path).await else {
+                continue;
+            };
+            let new: Vec<Event> = serde_json::from_slice(&answer.body).unwrap_or_default();
+            let mut events = self.0.lock();
+            for event in new {
+                last = event.id.to_string();
+                // This master may have led itself, or have copied it from an earlier leader.
+                if !events.kept.iter().any(|known| known.id == event.id) {
+                    events.store(event);
+                }
+            }
+        }
+    }
+}
+
+/// Where masters read each other's events.
+pub const HISTORY: &str = "/tepui/v1/history";
+
+/// A file that events are appended to.
+struct Appended {
+    path: PathBuf,
+    file: File,
+    bytes: u64,
+}
+
+fn old(path: &Path) -> PathBuf {
+    path.with_extension("old")
+}
+
+impl Appended {
+    fn open(path: &Path) -> io::Result<Appended> {
+        let file = OpenOptions::new().create(true).append(true).open(path)?;
+        Ok(Appended {
+            path: path.to_owned(),
+            bytes: file.metadata()?.len(),
+            file,
+        })
+    }
+
+    fn append(&mut self, event: &Event) -> io::Result<()> {
+        if self.bytes >= FILE_BYTES_MAX {
+            fs::rename(&self.path, old(&self.path))?;
+            *self = Appended::open(&self.path)?;
+        }
+        let mut line = serde_json::to_vec(event)?;
+        line.push(b'\n');
+        self.bytes += line.len() as u64;
+        self.file.write_all(&line)
+    }
+}
+
+/// An event without its time and its id. If it is about a thing, the text is what follows its name.
+fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
+    let event = |kind: EventKind, text: String| Event {
+        id: Arc::from(""),
+        at: Moment(0),
+        kind,
+        text: Arc::from(text),
+        agent_id: None,
+        framework_id: None,
+        task_id: None,
+        by: None,
+    };
+    let master = |text: String| Some(event(EventKind::Master, text));
+    match notice {
+        Notice::Leading { .. } => master(format!("Master {} leads.", me())),
+        Notice::Demoted { why, .. } => master(format!("Master {} no longer leads: {why}.", me())),
+        Notice::SteppingDown { why } => {
+            master(format!("Master {} gives up its leadership: {why}.", me()))
+        }
+        Notice::Cluster(notice) => of_agent(notice)
+            .map(|(id, text)| Event {
+                agent_id: Some(Arc::from(id)),
+                ..event(EventKind::Agent, text)
+            })
+            .or_else(|| {
+                let (id, text) = of_framework(notice)?;
+                Some(Event {
+                    framework_id: Some(Arc::from(id)),
+                    ..event(EventKind::Framework, text.to_owned())
+                })
+            })
+            .or_else(|| of_task(notice, event)),
+        _ => None,
+    }
+}
+
+fn of_agent(notice: &Of) -> Option<(&str, String)> {
+    let with = |tasks: usize| match tasks {
+        0 => String::new(),
+        1 => String::from(", with 1 task"),
+        tasks => format!(", with {tasks} tasks"),
+    };
+    let (id, text) = match notice {
+        Of::AgentAdmitted { agent_id, .. } => (agent_id, String::from("joined")),
+        // After a change of leader, all agents return. Only these were missed.
+        Of::AgentReregistered {
+            agent_id,
+            was_unreachable: true,
+            tasks,
+        } => (agent_id, format!("is back{}", with(*tasks))),
+        Of::AgentDisconnected { agent_id } => (agent_id, String::from("lost its connection")),
+        Of::AgentUnreachable { agent_id, tasks } => {
+            (agent_id, format!("is unreachable{}", with(*tasks)))
+        }
+        Of::AgentGone { agent_id } => (agent_id, String::from("is gone for good")),
+        Of::AgentRemoved { agent_id } => (agent_id, String::from("was removed")),
+        Of::AgentMarked { agent_id, mark } => {
+            let state = mark.map(|mark| mark.drain.map(|drain| drain.state));
+            let text = match state {
+                None => "is in use again",
+                Some(None) => "is deactivated",
+                Some(Some(DrainState::Draining)) => "is being drained",
+                Some(Some(DrainState::Drained)) => "is drained",
+            };
+            (agent_id, text.to_owned())
+        }
+        Of::AgentRoom { agent_id, left } => {
+            let text = match left {
+                true => "has disk space again",
+                false => "has no disk space for new tasks",
+            };
+            (agent_id, text.to_owned())
+        }
+        Of::AgentRefused {
+            agent_id: Some(agent_id),
+            why,
+        } => (agent_id, format!("was refused: {why}")),
+        _ => return None,
+    };
+    Some((id.as_str(), text))
+}
+
+fn of_framework(notice: &Of) -> Option<(&str, &'static str)> {
+    let (id, text) = match notice {
+        Of::FrameworkSubscribed { framework_id, .. } => (framework_id, "subscribed"),
+        Of::FrameworkFailedOver { framework_id } => (framework_id, "subscribed again"),
+        Of::FrameworkDisconnected { framework_id } => (framework_id, "lost its scheduler"),
+        Of::FrameworkRemoved {
+            framework_id,
+            timed_out,
+        } => {
+            let text = match timed_out {
+                true => "ended: its scheduler stayed away too long",
+                false => "ended",
+            };
+            (framework_id, text)
+        }
+        _ => return None,
+    };
+    Some((id.as_str(), text))
+}
+
+fn of_task(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Event> {
+    let Of::TaskState {
+        framework_id,
+        task_id,
+        agent_id,
+        to,
+        ..
+    } = notice
+    else {
+        return None;
+    };
+    let text = match to {
+        TaskState::Failed => "failed",
+        TaskState::Error => "was refused",
+        TaskState::Lost => "is lost",
+        TaskState::Gone => "is gone",
+        _ => return None,
+    };
+    Some(Event {
+        framework_id: Some(Arc::from(framework_id.as_str())),
+        task_id: Some(Arc::from(task_id.as_str())),
+        agent_id: Some(Arc::from(agent_id.as_str())),
+        ..event(EventKind::Task, text.to_owned())
+    })
+}
+
+/// A complete sentence for an event, with the names that things have.
+fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
+    let name = match event.kind {
+        EventKind::Agent => event.agent_id.as_ref().map(|id| cluster.hostname(id)),
+        EventKind::Framework => event
+            .framework_id
+            .as_ref()
+            .map(|id| cluster.framework_name(id)),
+        EventKind::Task => event.task_id.as_ref(),
+        _ => None,
+    };
+    let Some(name) = name else {
+        return Arc::clone(&event.text);
+    };
+    let ids = event.framework_id.as_ref().zip(event.task_id.as_ref());
+    let task = ids.and_then(|(framework, task)| cluster.tasks().get(framework, task));
+    let message = task
+        .and_then(|task| task.explanation())
+        .map(|status| &*status.message);
+    let message = message.and_then(|message| message.lines().next());
+    match message.filter(|message| !message.is_empty()) {
+        Some(message) => Arc::from(format!("{name} {}: {message}", event.text)),
+        None => Arc::from(format!("{name} {}", event.text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::ids::AgentId;
+
+    fn unreachable(number: u32) -> Notice {
+        Notice::Cluster(Of::AgentUnreachable {
+            agent_id: AgentId::new(&format!("S{number}")).unwrap(),
+            tasks: 3,
+        })
+    }
+
+    #[test]
+    fn events_survive_a_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("timeline");
+        let timeline = Timeline::default();
+        timeline.open(&path, (1, 1)).unwrap();
+        timeline.noticed(Wall(1_000), &unreachable(1));
+        timeline.noticed(Wall(2_000), &unreachable(2));
+        let first = timeline.after("")[0].id.to_string();
+        assert_eq!(timeline.after(&first).len(), 1);
+        let started = std::time::Instant::now();
+        while fs::read_to_string(&path).unwrap().lines().count() < 2 {
+            assert!(started.elapsed() < Duration::from_secs(60));
+            thread::yield_now();
+        }
+        let next = Timeline::default();
+        next.open(&path, (1, 2)).unwrap();
+        next.noticed(Wall(3_000), &unreachable(3));
+        let agents: Vec<_> = next
+            .after("")
+            .into_iter()
+            .map(|event| event.agent_id)
+            .collect();
+        assert_eq!(agents, ["S1", "S2", "S3"].map(|id| Some(Arc::from(id))));
+        let mut cluster = Cluster::default();
+        assert_eq!(next.copy(0, &mut cluster), 3);
+        next.noticed(Wall(4_000), &unreachable(4));
+        assert_eq!(next.copy(3, &mut cluster), 4);
+        assert_eq!(cluster.timeline().len(), 4);
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let timeline = Timeline::default();
+        for number in 0..=EVENTS_MAX as u32 {
+            timeline.noticed(Wall(0), &unreachable(number));
+        }
+        assert_eq!(timeline.0.lock().kept.len(), EVENTS_MAX);
+    }
+}

@@ -1,0 +1,124 @@
+//! What tasks really use. While pages are read, the leader asks a few agents at a time.
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use std::collections::HashMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tepui_base::http::client;
+use tepui_page::model::{Amounts, Cluster, Measured};
+
+/// The pause between two turns.
+const INTERVAL: Duration = Duration::from_secs(4);
+
+/// How many agents are asked in one turn. A round over 10,000 agents then takes five minutes, and
+/// costs the leader next to nothing.
+const AGENTS_MAX: usize = 128;
+
+/// The use of CPUs is the difference of two samples that are this far apart.
+const SPAN: Duration = Duration::from_secs(1);
+
+/// How long an agent may take for both samples. Less than [`INTERVAL`], so turns do not overlap.
+const PATIENCE: Duration = Duration::from_millis(3_500);
+
+/// Enough for some thousand executors. An agent with a longer answer counts as not measured.
+const SAMPLE_BYTES_MAX: usize = 4 << 20;
+
+const MIB: f64 = (1 << 20) as f64;
+
+/// One entry of an agent's `/monitor/statistics`.
+#[derive(Debug, Deserialize)]
+struct Sample {
+    framework_id: Arc<str>,
+    executor_id: Arc<str>,
+    statistics: Option<Statistics>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Statistics {
+    timestamp: f64,
+    cpus_user_time_secs: f64,
+    cpus_system_time_secs: f64,
+    mem_rss_bytes: f64,
+    disk_used_bytes: f64,
+}
+
+/// An agent's id, and what its executors use. `None` if it did not answer.
+type Answer = (Arc<str>, Option<Measured>);
+
+/// Asks the agents in turn.
+#[derive(Debug, Default)]
+pub struct Usage {
+    answers: Arc<Mutex<Vec<Answer>>>,
+    /// The agent that was asked last; `None` at the start of a round.
+    last: Option<Arc<str>>,
+    asked_at: Option<Instant>,
+}
+
+impl Usage {
+    /// Stores the answers that have arrived, and asks the next agents if it is time. Returns how
+    /// many answers there were.
+    pub fn update(&mut self, cluster: &mut Cluster) -> u64 {
+        let answers = std::mem::take(&mut *self.answers.lock());
+        let count = answers.len() as u64;
+        for (agent_id, measured) in answers {
+            cluster.put_measured(&agent_id, measured);
+        }
+        if self.asked_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
+            self.asked_at = Some(Instant::now());
+            self.ask(cluster);
+        }
+        count
+    }
+
+    fn ask(&mut self, cluster: &Cluster) {
+        let after = self.last.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let agents = cluster.agents().range((after, Bound::Unbounded));
+        for (place, (id, agent)) in agents.take(AGENTS_MAX).enumerate() {
+            let (id, answers) = (Arc::clone(id), Arc::clone(&self.answers));
+            self.last = (place + 1 == AGENTS_MAX).then(|| Arc::clone(&id));
+            if agent.state.is_away() {
+                answers.lock().push((id, None));
+                continue;
+            }
+            let address = Arc::clone(&agent.address);
+            tokio::spawn(async move {
+                let measured = tokio::time::timeout(PATIENCE, measure(&address)).await;
+                answers.lock().push((id, measured.ok().flatten()));
+            });
+        }
+    }
+}
+
+async fn measure(address: &str) -> Option<Measured> {
+    let sample = async || {
+        let answer = client::get_start(address, "/monitor/statistics", SAMPLE_BYTES_MAX);
+        let answer = answer.await.ok()?;
+        serde_json::from_slice::<Vec<Sample>>(&answer.body).ok()
+    };
+    let before = sample().await?;
+    tokio::time::sleep(SPAN).await;
+    Some(between(&before, &sample().await?))
+}
+
+/// What the executors use that are in both samples.
+fn between(before: &[Sample], after: &[Sample]) -> Measured {
+    let entry = |sample: &Sample| {
+        let ids = (sample.framework_id.clone(), sample.executor_id.clone());
+        Some((ids, sample.statistics?))
+    };
+    let before: HashMap<_, _> = before.iter().filter_map(entry).collect();
+    let used = after.iter().filter_map(entry).filter_map(|(ids, now)| {
+        let then = before.get(&ids)?;
+        let seconds = |of: &Statistics| of.cpus_user_time_secs + of.cpus_system_time_secs;
+        let span = (now.timestamp - then.timestamp).max(SPAN.as_secs_f64());
+        // An agent's numbers are not trusted, and their sum must not overflow.
+        let sane = |amount: f64| amount.clamp(0.0, 1e9);
+        let cpus = sane((seconds(&now) - seconds(then)) / span);
+        let [mem, disk] = [now.mem_rss_bytes, now.disk_used_bytes].map(|bytes| sane(bytes / MIB));
+        Some((ids, Amounts::new(cpus, mem, disk, 0.0)))
+    });
+    used.collect()
+}

@@ -1,0 +1,14 @@
+//! The master: the core's `MasterNode` on a real host.
+//!
+//! - [`cli`]: the flags of `tepui master`, and its start.
+//! - [`node`]: the ports that perform its effects.
+//! - [`http`]: Mesos' APIs, its classic endpoints, and the web interface of `tepui-page`.
+//! - [`counters`]: what the metrics count.
+//! - `zookeeper`: publishes the leader in ZooKeeper.
+
+pub mod cli;
+pub mod counters;
+pub mod http;
+pub mod node;
+#[cfg(feature = "zookeeper")]
+pub mod zookeeper;

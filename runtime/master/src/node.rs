@@ -1,0 +1,403 @@
+//! The master's ports.
+
+use crate::counters::Counters;
+use crate::http::leader::Leader;
+use crate::http::masters::Masters;
+use crate::http::operator::{Events, Requests};
+use crate::http::scheduler::Streams;
+use crate::http::ui::Mirror;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use tepui_base::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_base::driver::{Ended, Handle, Ports};
+use tepui_base::net::connection::converse;
+use tepui_base::net::framing::FrameError;
+use tepui_base::net::masters::{ClusterIdentity, MasterLinks};
+use tepui_base::net::{FrameReader, Hello, Kind, Links};
+use tepui_core::durable::WriteSequence;
+use tepui_core::ids::{FrameworkId, MasterId, Peer};
+use tepui_core::log::{self, ChangeState, Lane};
+use tepui_core::master::{Effect, Input, MasterNode, Notice, leading};
+use tepui_core::message::operator::RequestId;
+use tepui_core::message::{agent, scheduler};
+use tepui_core::model::MasterInfo;
+use tepui_core::registry::snapshot::Frozen;
+use tepui_core::time::Now;
+use tokio::net::TcpStream;
+use tokio::runtime::Handle as Runtime;
+use tokio::sync::{Notify, mpsc};
+
+/// For each master, makes the link to it reconnect without delay.
+pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
+
+/// Performs a master's effects.
+#[derive(Debug)]
+pub struct MasterPorts {
+    /// The file to which the log's records are appended.
+    pub journal: Wal,
+    /// The file with the latest snapshot. Each one replaces the one before.
+    pub snapshot: ReplacedFile,
+    /// A snapshot that a thread has encoded, until it is passed to the state machine.
+    pub encoded: Arc<Mutex<Option<Input>>>,
+    /// Links to the other masters.
+    pub masters: MasterLinks<log::Message>,
+    /// Makes the link to a master reconnect without delay.
+    pub wakers: Wakers,
+    /// Connections of agents.
+    pub agents: Links<agent::ToAgent>,
+    /// Connections of schedulers.
+    pub schedulers: Links<scheduler::ToScheduler>,
+    /// Subscriptions of schedulers over HTTP.
+    pub streams: Streams,
+    /// Which master leads, for the tokio tasks that serve clients.
+    pub leader: Leader,
+    /// Operators' requests that wait for an answer.
+    pub requests: Requests,
+    /// Requests that change the set of masters, and wait for an answer.
+    pub changes: Requests<ChangeState>,
+    /// The cluster that this master's log belongs to.
+    pub cluster: ClusterIdentity,
+    /// The list of masters outside of the work directory, for a start with an empty disk.
+    pub saved_masters: SavedMasters,
+    /// Subscribers to the cluster's events.
+    pub events: Events,
+    /// The copy of the leader's state for the web interface.
+    pub mirror: Mirror,
+    /// The metrics.
+    pub counters: Counters,
+    /// The last write to `journal` that was reported to the state machine as durable.
+    pub told_log: WriteSequence,
+    /// The last write to `snapshot` that was reported to the state machine as durable.
+    pub told_snapshot: WriteSequence,
+}
+
+impl MasterPorts {
+    /// Encodes a snapshot in a thread of its own.
+    fn encode(&self, through: log::Position, registry: Frozen) -> ControlFlow<Ended> {
+        let (encoded, progress) = (Arc::clone(&self.encoded), self.snapshot.progress());
+        let thread = std::thread::Builder::new().name(String::from("encoder"));
+        let started = thread.spawn(move || {
+            let state = registry.encode();
+            *encoded.lock() = Some(Input::SnapshotEncoded { through, state });
+            progress.notify_one();
+        });
+        match started {
+            Ok(_) => ControlFlow::Continue(()),
+            Err(error) => {
+                let why = format!("cannot start a thread to encode a snapshot: {error}");
+                ControlFlow::Break(Ended::Failed(why))
+            }
+        }
+    }
+}
+
+impl Ports<MasterNode> for MasterPorts {
+    fn perform(&mut self, now: Now, effect: Effect) -> ControlFlow<Ended> {
+        match effect {
+            Effect::ToMaster { to, message } => self.masters.send(to, message),
+            Effect::ToAgent { peer, message } => {
+                self.counters.told_agent(&message);
+                self.agents.send(peer, message);
+            }
+            Effect::ToScheduler { peer, message } => {
+                self.counters.told_scheduler(peer, &message);
+                let greeted = greeted(&message).cloned();
+                match self.streams.send(peer, message) {
+                    Some(message) => self.schedulers.send(peer, message),
+                    None => {
+                        if let Some(framework_id) = greeted {
+                            self.counters.statistics().frameworks.greeted(&framework_id);
+                        }
+                    }
+                }
+            }
+            Effect::Close { peer } => {
+                self.agents.close(peer);
+                self.schedulers.close(peer);
+                self.streams.close(peer);
+            }
+            Effect::Persist {
+                lane: Lane::Log,
+                sequence,
+                write,
+            } => {
+                let starts_over = write.is_checkpoint();
+                self.journal.append(sequence, &write, starts_over);
+            }
+            Effect::Persist {
+                lane: Lane::Snapshot,
+                sequence,
+                write,
+            } => self.snapshot.replace(sequence, write),
+            Effect::EncodeSnapshot { through, registry } => return self.encode(through, registry),
+            Effect::Membership(members) => {
+                let members = members.iter();
+                self.masters
+                    .keep(members.map(|member| (member.id, member.address.clone())));
+                *self.wakers.lock() = self.masters.wakers();
+            }
+            Effect::Notice(notice) => {
+                tell(&notice);
+                self.counters.noticed(now, &notice);
+                self.events.noticed(&notice);
+                self.mirror.changes().noticed(&notice);
+                self.mirror.timeline().noticed(now.wall, &notice);
+            }
+            Effect::ToOperator { id, answer } => self.requests.answer(id, answer),
+            Effect::MastersChange { token, state } => self.changes.answer(RequestId(token), state),
+            Effect::Halt(fatal @ log::Fatal::Removed) => {
+                // Being removed is not a failure: exit without an error, so that no supervisor
+                // restarts the process.
+                tracing::warn!("{fatal}");
+                return ControlFlow::Break(Ended::Done);
+            }
+            Effect::Halt(fatal) => {
+                return ControlFlow::Break(Ended::Failed(fatal.to_string()));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn flush(&mut self) {
+        self.journal.flush();
+    }
+
+    fn on_input(&mut self, now: Now, input: &Input) {
+        self.counters.on_input(now, input);
+    }
+
+    fn observe(&mut self, machine: &MasterNode) {
+        self.counters.settle(machine);
+        self.leader.observe(machine);
+        let membership = machine.log().membership();
+        self.cluster.set(membership.cluster_id());
+        if membership.epoch() > 0 {
+            self.saved_masters
+                .note(membership.epoch(), || Masters::list(machine));
+        }
+        self.events.observe(machine);
+    }
+
+    fn persisted(&mut self) -> Result<Option<Input>, Ended> {
+        let failed = |error: tepui_base::disk::DiskError| Ended::Failed(error.to_string());
+        let up_to = self.journal.durable().map_err(failed)?;
+        if up_to > self.told_log {
+            self.told_log = up_to;
+            let lane = Lane::Log;
+            return Ok(Some(Input::Persisted { lane, up_to }));
+        }
+        let up_to = self.snapshot.durable().map_err(failed)?;
+        if up_to > self.told_snapshot {
+            self.told_snapshot = up_to;
+            let lane = Lane::Snapshot;
+            return Ok(Some(Input::Persisted { lane, up_to }));
+        }
+        Ok(self.encoded.lock().take())
+    }
+}
+
+/// The framework whose event stream begins with this message.
+fn greeted(message: &scheduler::ToScheduler) -> Option<&FrameworkId> {
+    match message {
+        scheduler::ToScheduler::Event(scheduler::Event::Subscribed { framework_id, .. }) => {
+            Some(framework_id)
+        }
+        _ => None,
+    }
+}
+
+fn tell(notice: &Notice) {
+    match notice {
+        Notice::Cluster(leading::Notice::Probe(_)) => tracing::debug!("{notice}"),
+        Notice::Elected { .. }
+        | Notice::Leading { .. }
+        | Notice::LeaderChanged { .. }
+        | Notice::Log(
+            log::Notice::StatusChanged { .. }
+            | log::Notice::SnapshotInstalled { .. }
+            | log::Notice::MastersChanged { .. },
+        )
+        | Notice::Cluster(_) => tracing::info!("{notice}"),
+        Notice::Demoted { .. }
+        | Notice::RegistrarEnded { .. }
+        | Notice::SteppingDown { .. }
+        | Notice::OperationRejected { .. }
+        | Notice::Log(
+            log::Notice::Suspecting { .. }
+            | log::Notice::Removed
+            | log::Notice::Joining { .. }
+            | log::Notice::TooFewVotes { .. }
+            | log::Notice::BallotRefused { .. }
+            | log::Notice::Diverged { .. }
+            | log::Notice::CorruptRecordRepaired { .. },
+        ) => tracing::warn!("{notice}"),
+        _ => tracing::debug!("{notice}"),
+    }
+}
+
+/// What the tokio tasks that serve a master's connections share.
+#[derive(Clone, Debug)]
+pub struct MasterPeers {
+    /// The master's state machine.
+    pub node: Handle<MasterNode>,
+    /// Connections of agents.
+    pub agents: Links<agent::ToAgent>,
+    /// Connections of schedulers.
+    pub schedulers: Links<scheduler::ToScheduler>,
+    /// Makes the link to a master reconnect without delay.
+    pub wakers: Wakers,
+    /// The cluster that this master's log belongs to.
+    pub cluster: ClusterIdentity,
+    /// The newest link from each other master.
+    pub newest: NewestLinks,
+    /// The node's own runtime, on which links from other masters are read.
+    pub own: Runtime,
+}
+
+/// The newest link from each master. When a network works again the older links are dead, but the
+/// host may notice that later. Their end must not count as a disconnection.
+#[derive(Clone, Debug, Default)]
+pub struct NewestLinks(Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>);
+
+impl NewestLinks {
+    fn table(&self) -> MutexGuard<'_, BTreeMap<MasterId, Arc<Notify>>> {
+        self.0.lock()
+    }
+
+    /// Adds a new link, and ends the one before. The returned `Notify` is notified when the next
+    /// replaces it.
+    fn begin(&self, from: MasterId) -> Arc<Notify> {
+        let replaced = Arc::new(Notify::new());
+        if let Some(former) = self.table().insert(from, Arc::clone(&replaced)) {
+            former.notify_one();
+        }
+        replaced
+    }
+
+    /// Removes a link that has ended. Returns whether it was the newest.
+    fn end(&self, from: MasterId, replaced: &Arc<Notify>) -> bool {
+        let mut table = self.table();
+        let is_newest = table
+            .get(&from)
+            .is_some_and(|own| Arc::ptr_eq(own, replaced));
+        if is_newest {
+            table.remove(&from);
+        }
+        is_newest
+    }
+}
+
+impl MasterPeers {
+    /// Serves one native connection until it ends.
+    pub async fn serve(&self, hello: Hello, peer: Peer, stream: FrameReader<TcpStream>) {
+        let told = match hello.kind {
+            Kind::Master(from) => {
+                if self.admits(from, &hello) {
+                    let peers = self.clone();
+                    self.own.spawn(async move {
+                        peers.report_address(from, hello.address.clone()).await;
+                        peers.read_master(from, &hello, stream).await;
+                    });
+                }
+                return;
+            }
+            Kind::Executor => {
+                tracing::warn!("refused an executor: it belongs to an agent");
+                return;
+            }
+            Kind::Agent => {
+                let requests = self.agents.open(peer);
+                let to_input = |message| Input::FromAgent { peer, message };
+                let ended = converse(stream.split(), requests, &self.node, to_input).await;
+                tracing::debug!(?peer, ?ended, "an agent's connection is over");
+                self.agents.ended(peer)
+            }
+            Kind::Scheduler => {
+                let requests = self.schedulers.open(peer);
+                let to_input = |message| Input::FromScheduler { peer, message };
+                let ended = converse(stream.split(), requests, &self.node, to_input).await;
+                tracing::debug!(?peer, ?ended, "a scheduler's connection is over");
+                self.schedulers.ended(peer)
+            }
+        };
+        if told {
+            self.node.input(Input::Disconnected { peer }).await;
+        }
+    }
+
+    /// Whether another master may connect to this one: both must belong to the same cluster.
+    fn admits(&self, from: MasterId, hello: &Hello) -> bool {
+        self.cluster.note(from, hello.history);
+        let fits = self.cluster.fits(hello.history);
+        if !fits && self.cluster.refuse(hello.history) {
+            tracing::warn!(
+                "refused master {} at {}: its log is of another cluster. Before you change \
+                 anything, ask each with 'tepui masters list --master' whose masters it knows; the \
+                 one that is in the wrong cluster joins this one with an empty --work_dir",
+                from.0,
+                hello.address
+            );
+        }
+        fits
+    }
+
+    /// Reports another master's address to the state machine: that master may have moved.
+    async fn report_address(&self, id: MasterId, address: String) {
+        if !address.is_empty() {
+            let master = MasterInfo { id, address };
+            self.node.input(Input::MasterAt(master)).await;
+        }
+    }
+
+    /// A master that connects to this one is alive, so connect to it without further delay.
+    fn wake(&self, master: MasterId) {
+        let wakers = self.wakers.lock();
+        if let Some(waker) = wakers.get(&master) {
+            waker.notify_one();
+        }
+    }
+
+    /// Reads another master's messages. The answers are sent over this master's own link.
+    async fn read_master(&self, from: MasterId, hello: &Hello, stream: FrameReader<TcpStream>) {
+        let mut stream = match stream.moved_here() {
+            Ok(stream) => stream,
+            Err(error) => return tracing::warn!(%from, %error, "cannot read a master's link"),
+        };
+        let replaced = self.newest.begin(from);
+        self.wake(from);
+        let ended = loop {
+            let read = tokio::select! {
+                read = stream.next::<log::Message>() => read,
+                () = replaced.notified() => return,
+            };
+            match read {
+                // This master's log may have become part of another cluster since the link began.
+                Ok(Some(_)) if !self.admits(from, hello) => break None,
+                Ok(Some(message)) => {
+                    if !self.node.input(Input::FromMaster { from, message }).await {
+                        return;
+                    }
+                }
+                Ok(None) => break None,
+                Err(error) => break Some(error),
+            }
+        };
+        if let Some(error @ (FrameError::Checksum | FrameError::Decode(_))) = ended {
+            tracing::warn!(%from, %error, "closed a master's link");
+        }
+        if self.newest.end(from, &replaced) {
+            self.node.input(Input::LinkBroken { with: from }).await;
+        }
+    }
+}
+
+/// Reports the broken links of this master to its state machine, until the node ends.
+pub async fn forward_broken(mut broken: mpsc::Receiver<MasterId>, node: Handle<MasterNode>) {
+    while let Some(with) = broken.recv().await {
+        if !node.input(Input::LinkBroken { with }).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! A bridge for clients that find the leader in ZooKeeper: the leading master keeps a node
+//! `json.info_<sequence>` under the path of its `--zk`, as Mesos' masters do. If there are several
+//! such nodes, the lowest one names the leader. The election itself takes place in our own log;
+//! ZooKeeper only publishes its result.
+//!
+//! With Mesos, every master has a node, and ZooKeeper removes that of a dead one when its session
+//! expires. Here only the leader has a node. A new leader removes the nodes that earlier leaders of
+//! its cluster left behind, so that clients need not wait for a session to expire.
+
+use crate::http::leader::{Leader, LeaderView};
+use std::time::Duration;
+use tepui_base::zookeeper::{Address, Node, PREFIX, node_json};
+use tepui_core::model::MasterInfo;
+use tokio::sync::watch;
+use zookeeper_client::{Acls, Client, CreateMode, Error, EventType, OneshotWatcher, WatchedEvent};
+
+/// How long to wait before ZooKeeper is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The bridge of one master.
+#[derive(Clone, Debug)]
+pub struct Bridge {
+    /// Where the nodes are.
+    pub address: Address,
+    /// ZooKeeper removes a master's node after this long without a sign of life.
+    pub session_timeout: Duration,
+    /// This master.
+    pub me: MasterInfo,
+    /// The addresses of all masters of the cluster. Nodes with other addresses are never removed.
+    pub members: Vec<String>,
+}
+
+impl Bridge {
+    /// Keeps the node for as long as this master leads. Never returns: errors are logged and the
+    /// session is started again, since the cluster works without ZooKeeper.
+    pub async fn run(self, leader: Leader) {
+        let mut view = leader.subscribe();
+        loop {
+            match self.session(&mut view).await {
+                Ok(()) => tracing::info!("the ZooKeeper session is over"),
+                Err(error) => tracing::warn!(%error, "ZooKeeper cannot be used, trying again"),
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// One session with ZooKeeper, until that ends.
+    async fn session(&self, view: &mut watch::Receiver<LeaderView>) -> Result<(), Error> {
+        let connector = Client::connector().with_session_timeout(self.session_timeout);
+        let client = self.address.sign_in(connector);
+        let client = client.connect(&self.address.servers).await?;
+        let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        if self.address.path != "/" {
+            client.mkdir(&self.address.path, &persistent).await?;
+        }
+        let mut state = client.state_watcher();
+        let mut mine: Option<String> = None;
+        loop {
+            let leads = *view.borrow_and_update() == LeaderView::ThisMaster;
+            let changed = if leads {
+                Some(self.announce(&client, &mut mine).await?)
+            } else {
+                self.withdraw(&client, &mut mine).await?;
+                None
+            };
+            tokio::select! {
+                changed = view.changed() => {
+                    if changed.is_err() {
+                        return Ok(());
+                    }
+                }
+                event = next(changed) => {
+                    if event.event_type == EventType::Session {
+                        return Ok(());
+                    }
+                }
+                state = state.changed() => {
+                    if state.is_terminated() {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes this master's node the only one of its cluster. Returns a watcher for the next change.
+    async fn announce(
+        &self,
+        client: &Client,
+        mine: &mut Option<String>,
+    ) -> Result<OneshotWatcher, Error> {
+        let path = &self.address.path;
+        let (children, changed) = client.list_and_watch_children(path).await?;
+        // Another client may have deleted the node.
+        if !mine.as_ref().is_some_and(|name| children.contains(name)) {
+            *mine = None;
+        }
+        for child in children.iter().filter(|child| child.starts_with(PREFIX)) {
+            if Some(child) != mine.as_ref() {
+                self.take_away(client, child).await?;
+            }
+        }
+        if mine.is_none() {
+            let node = self.address.child(PREFIX);
+            let data = node_json(&self.me);
+            let ephemeral = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
+            let (_, sequence) = client.create(&node, data.as_bytes(), &ephemeral).await?;
+            let name = format!("{PREFIX}{sequence}");
+            tracing::info!(node = %name, "ZooKeeper names this master as the leader");
+            *mine = Some(name);
+        }
+        Ok(changed)
+    }
+
+    /// Removes the node of an earlier leader of this cluster. Nodes of other clusters stay.
+    async fn take_away(&self, client: &Client, child: &str) -> Result<(), Error> {
+        let node = self.address.child(child);
+        let data = match client.get_data(&node).await {
+            Ok((data, _)) => data,
+            Err(Error::NoNode) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let theirs = Node::read(&data).map(|node| node.address());
+        if !theirs.is_some_and(|address| self.members.contains(&address)) {
+            tracing::error!(
+                node = %node,
+                "another cluster's master is named there: give each cluster its own path in --zk"
+            );
+            return Ok(());
+        }
+        match client.delete(&node, None).await {
+            Ok(()) | Err(Error::NoNode) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn withdraw(&self, client: &Client, mine: &mut Option<String>) -> Result<(), Error> {
+        let Some(name) = mine.take() else {
+            return Ok(());
+        };
+        match client.delete(&self.address.child(&name), None).await {
+            Ok(()) | Err(Error::NoNode) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Waits for the next change of the nodes, or forever if nothing is watched.
+async fn next(changed: Option<OneshotWatcher>) -> WatchedEvent {
+    match changed {
+        Some(changed) => changed.changed().await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,143 @@
+//! Answers the requests that change jobs.
+
+use crate::chronos::error::{Refusal, aside};
+use crate::chronos::read::{self, Fields};
+use crate::chronos::route::Change;
+use crate::chronos::{Api, write};
+use crate::instance::Parameters;
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_core::ids::TaskId;
+use tepui_core::time::Wall;
+use tepui_jobs::{Done, JobName, Orphans, Post, Request, Trigger, format_utc};
+
+/// How many jobs one request may contain. The scheduler does nothing else while it stores them.
+const POSTS_MAX: usize = 10_000;
+
+/// This host's time.
+pub fn now() -> Wall {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    Wall(since.unwrap_or_default().as_millis() as i64)
+}
+
+pub async fn answer(
+    api: &Api,
+    change: Change,
+    parameters: &Parameters,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    let request = match &change {
+        Change::PostScheduled => post(api, false, body).await?,
+        Change::PostDependent => post(api, true, body).await?,
+        Change::PostMany => post_many(api, body).await?,
+        Change::Delete(name) => Request::Delete {
+            name: JobName::new(name)?,
+            orphans: match read::switch(parameters, "force")? {
+                true => Orphans::Inherit,
+                false => Orphans::Refuse,
+            },
+        },
+        Change::Run(name) | Change::OpenRun(name) => Request::Run {
+            name: JobName::new(name)?,
+            arguments: parameters.get("arguments").unwrap_or_default().to_owned(),
+        },
+        Change::MarkSuccess(name) => Request::MarkSuccess {
+            name: JobName::new(name)?,
+        },
+        Change::Kill(name) => Request::Kill {
+            name: JobName::new(name)?,
+        },
+        Change::KillAll => Request::KillAll,
+        Change::Complete(id) => Request::Complete {
+            task_id: task_id(id)?,
+            status: number(body, "statusCode").await?,
+        },
+        Change::Progress(id) => Request::Progress {
+            task_id: task_id(id)?,
+            elements: number(body, "numAdditionalElementsProcessed").await?,
+        },
+    };
+    Ok(match (change, api.instance.ask(request).await??) {
+        (Change::OpenRun(_), Done::Queued { run, due }) => {
+            let run = json!({ "id": run, "due": format_utc(due) });
+            (StatusCode::CREATED, write::json(&run)).into_response()
+        }
+        (Change::PostMany, Done::Posted { created, replaced }) => {
+            write::json(&json!({ "created": created, "replaced": replaced }))
+        }
+        (Change::MarkSuccess(name), _) => {
+            format!("marked job {name} as successful").into_response()
+        }
+        // chronos-python takes an empty body with any other status for an error.
+        _ => StatusCode::NO_CONTENT.into_response(),
+    })
+}
+
+fn parse(body: &[u8]) -> Result<Value, String> {
+    serde_json::from_slice(body).map_err(|error| format!("the body is not valid JSON: {error}"))
+}
+
+/// For [`aside`]: a short body takes long to read if its constraints have patterns.
+fn effort(body: &[u8]) -> usize {
+    const SEARCHED_MAX: usize = 1 << 20;
+    match body.len() > SEARCHED_MAX || body.windows(4).any(|word| word == b"LIKE") {
+        true => usize::MAX,
+        false => body.len(),
+    }
+}
+
+fn task_id(text: &str) -> Result<TaskId, String> {
+    TaskId::new(text).map_err(|error| format!("the task id is invalid: {error}"))
+}
+
+/// The required whole number `field` of the object in `body`.
+async fn number<T: TryFrom<i64> + Send + 'static>(
+    body: Bytes,
+    field: &'static str,
+) -> Result<T, Refusal> {
+    aside(body.len(), move || {
+        let number = Fields::of(&parse(&body)?, "the body")?.whole(field)?;
+        Ok(number.ok_or_else(|| format!("'{field}' is missing"))?)
+    })
+    .await
+}
+
+async fn post(api: &Api, needs_parents: bool, body: Bytes) -> Result<Request, Refusal> {
+    let settings = Arc::clone(&api.settings);
+    let bytes = effort(&body);
+    let read = move || Ok(read::post(&parse(&body)?, &settings.defaults, now())?);
+    let post: Post = aside(bytes, read).await?;
+    let name = &post.job.name;
+    match (needs_parents, &post.job.trigger) {
+        (false, Trigger::Parents(_)) => Err(format!(
+            "job '{name}' has parents: post it to /scheduler/dependency"
+        ))?,
+        (true, Trigger::Schedule(_) | Trigger::Manual) => Err(format!(
+            "job '{name}' has no parents: name them, or post it to /scheduler/iso8601"
+        ))?,
+        _ => Ok(Request::Post(vec![post])),
+    }
+}
+
+async fn post_many(api: &Api, body: Bytes) -> Result<Request, Refusal> {
+    let settings = Arc::clone(&api.settings);
+    aside(effort(&body), move || {
+        let list = parse(&body)?;
+        let list = list.as_array().filter(|list| list.len() <= POSTS_MAX);
+        let list = list.ok_or(format!(
+            "the body must be a list of at most {POSTS_MAX} jobs"
+        ))?;
+        let now = now();
+        let read = |(index, job)| {
+            let post = read::post(job, &settings.defaults, now);
+            post.map_err(|why| format!("entry {index} of the list: {why}"))
+        };
+        let posts: Result<_, String> = list.iter().enumerate().map(read).collect();
+        Ok(Request::Post(posts?))
+    })
+    .await
+}

@@ -1,0 +1,57 @@
+//! Error answers, in the form of Chronos 3.0.
+
+use crate::instance::Unavailable;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+use tepui_jobs::Error;
+
+/// An answer with `{"status": "400 Bad Request", "message": ..}`.
+#[must_use]
+pub fn refuse(status: StatusCode, message: &str) -> Response {
+    let body = json!({ "status": status.to_string(), "message": message });
+    (status, crate::chronos::write::json(&body)).into_response()
+}
+
+/// Why a request is not answered with success.
+#[derive(Debug)]
+pub struct Refusal(pub StatusCode, pub String);
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        refuse(self.0, &self.1)
+    }
+}
+
+/// A text alone describes invalid input.
+impl From<String> for Refusal {
+    fn from(message: String) -> Refusal {
+        Refusal(StatusCode::BAD_REQUEST, message)
+    }
+}
+
+impl From<Unavailable> for Refusal {
+    fn from(why: Unavailable) -> Refusal {
+        Refusal(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        let status = match error {
+            Error::HasChildren { .. } | Error::Limit { .. } => StatusCode::CONFLICT,
+            // Chronos answers 400 for unknown jobs and tasks, too.
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Refusal(status, error.to_string())
+    }
+}
+
+/// Runs `work` on another thread if it handles many jobs or bytes.
+pub async fn aside<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    let done = crate::instance::aside(bytes, work).await;
+    done.map_err(|_| Refusal::from(Unavailable::NotLeading))?
+}

@@ -1,0 +1,128 @@
+//! Chronos' REST API for the scheduler of jobs: that of Chronos 2.4 and of 3.0, and some paths of
+//! our own for pages and commands.
+//!
+//! - `route`: from a method and a path to a request.
+//! - `read`: from JSON to definitions. `write`: from what the scheduler shows to JSON and text.
+//! - `changes` and `queries`: the handlers.
+//! - `notify`: notifications about failures.
+
+mod changes;
+mod error;
+mod notify;
+mod queries;
+mod read;
+mod route;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use error::refuse;
+pub use notify::{Receiver, ReceiverKind};
+pub use read::Defaults;
+
+use crate::instance::{Instance, Parameters};
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use error::Refusal;
+use route::Route;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::time::Wall;
+use tepui_jobs::{Calendar, CatchUp, Jobs};
+
+/// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.
+pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
+
+/// The settings of the API.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The values of fields that a posted job leaves out.
+    pub defaults: Defaults,
+    /// The framework's user, which is shown for jobs that name no other.
+    pub user: String,
+    /// How many tasks `/job/stat` lists.
+    pub history_limit: usize,
+    /// Where notifications are sent.
+    pub receivers: Vec<Receiver>,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            defaults: Defaults::default(),
+            user: String::from("root"),
+            history_limit: 5,
+            receivers: Vec::new(),
+        }
+    }
+}
+
+/// What all handlers need.
+#[derive(Clone)]
+struct Api {
+    instance: Instance<Jobs>,
+    settings: Arc<Settings>,
+}
+
+/// The API of `instance`. Starts the tokio tasks that log results and send notifications.
+pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
+    notify::start(instance, &settings.receivers);
+    let api = Api {
+        instance: instance.clone(),
+        settings: Arc::new(settings),
+    };
+    let mut router = instance.forwarding(Router::new().fallback(answer).with_state(api), refuse);
+    // Each instance answers these itself: they are for checks of its own health.
+    for prefix in PREFIXES.into_iter().chain([""]) {
+        let instance = instance.clone();
+        let leader = async move || match instance.leader() {
+            Some(leader) => write::json(&json!({ "leader": leader })),
+            None => refuse(StatusCode::SERVICE_UNAVAILABLE, "No instance leads now."),
+        };
+        router = router
+            .route(&format!("{prefix}/ping"), get(async || "pong\n"))
+            .route(&format!("{prefix}/leader"), get(leader));
+    }
+    router
+}
+
+/// Reads and validates one job, without the rules that depend on other jobs.
+///
+/// # Errors
+/// The message with which the API would reject the job.
+pub fn check(job: &Value) -> Result<(), String> {
+    let post = read::post(job, &Defaults::default(), changes::now())?;
+    post.job.validate().map_err(|error| error.to_string())
+}
+
+/// The first due time of a job, if it is too late to run that. A job that `was_disabled` has
+/// skipped all past due times. A new one still runs those within its epsilon.
+#[must_use]
+pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
+    let now = changes::now();
+    let job = read::post(job, &Defaults::default(), now).ok()?.job;
+    let calendar = Calendar::new(job.trigger.schedule()?, now);
+    let due = calendar.due_times(Wall(0)).next()?;
+    let late = Duration::from_millis(u64::try_from(now.0 - due.0).ok()?);
+    let allowed = match was_disabled {
+        true => Duration::ZERO,
+        false if job.catch_up == CatchUp::Never => job.epsilon,
+        false => return None,
+    };
+    (late > allowed).then(|| calendar.format(due))
+}
+
+async fn answer(State(api): State<Api>, method: Method, uri: Uri, body: Bytes) -> Response {
+    let parameters = Parameters::of(uri.query());
+    let answer = match Route::of(&method, uri.path()) {
+        Ok(Route::Change(change)) => changes::answer(&api, change, &parameters, body).await,
+        Ok(Route::Query(query)) => queries::answer(&api, query, &parameters).await,
+        Err(refusal) => Err(refusal),
+    };
+    answer.unwrap_or_else(Refusal::into_response)
+}

@@ -1,0 +1,221 @@
+//! Logs the results of runs, and sends notifications when a job fails, is missed, is disabled or is
+//! deleted. Notifications are not stored: those that wait when the process ends are lost.
+
+use crate::instance::{Instance, Subscription, Update};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use serde_json::{Value, json};
+use std::fmt;
+use std::sync::Arc;
+use tepui_http::{Http, Proxies, Request, Timeouts, Url, split_login};
+use tepui_jobs::{Job, Jobs, Outcome, Output, Record, format_utc};
+
+/// How many notifications may wait for one receiver.
+const QUEUED_MAX: usize = 16_384;
+
+/// A notification is dropped after this many failed attempts, so that it cannot block later ones.
+const ATTEMPTS_MAX: u32 = 3;
+
+/// What a receiver expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReceiverKind {
+    /// Chronos' JSON object with the message and the job's fields.
+    Http,
+    /// `{"text": ..}`, for a webhook of Slack or Mattermost.
+    Chat,
+}
+
+/// A URL to which notifications are posted.
+#[derive(Clone)]
+pub struct Receiver {
+    kind: ReceiverKind,
+    url: Url,
+    headers: HeaderMap,
+}
+
+/// The URL of a webhook is a secret.
+impl fmt::Debug for Receiver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Receiver").field(&self.kind).finish()
+    }
+}
+
+impl Receiver {
+    /// `url` may contain `user:password@`.
+    ///
+    /// # Errors
+    /// If it is not an HTTP or HTTPS URL.
+    pub fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
+        let (url, login) = split_login(url);
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        );
+        if let Some(login) = login.and_then(|login| HeaderValue::try_from(login).ok()) {
+            headers.insert(header::AUTHORIZATION, login);
+        }
+        let url = Url::parse(&url)?;
+        Ok(Receiver { kind, url, headers })
+    }
+
+    async fn send(&self, http: &Http, note: &Note<'_>) {
+        let body = match self.kind {
+            ReceiverKind::Http => note.fields(),
+            ReceiverKind::Chat => json!({ "text": format!("{}\n{}", note.subject, note.message) }),
+        };
+        let request = Request {
+            method: Method::POST,
+            headers: self.headers.clone(),
+            body: body.to_string().into(),
+        };
+        for failures in 1..=ATTEMPTS_MAX {
+            let why = match http.send(&self.url, request.clone()).await {
+                Ok(answer) if answer.status.is_success() => return,
+                Ok(answer) => format!("the receiver answers {}", answer.status),
+                Err(failure) => failure.reason,
+            };
+            match failures {
+                ATTEMPTS_MAX => tracing::warn!("cannot send \"{}\": {why}", note.subject),
+                _ => tokio::time::sleep(http.timeouts().pause(failures, None)).await,
+            }
+        }
+    }
+}
+
+/// Starts one tokio task for the log, and one for each receiver.
+pub fn start(instance: &Instance<Jobs>, receivers: &[Receiver]) {
+    tokio::spawn(log(Outputs::new(instance)));
+    for receiver in receivers {
+        let receiver = receiver.clone();
+        let mut outputs = Outputs::new(instance);
+        let http = match tepui_http::connector(None) {
+            Ok(tls) => Http::new(tls, Timeouts::default(), Proxies::of_environment()),
+            Err(error) => return tracing::error!("cannot send notifications: {error}"),
+        };
+        tokio::spawn(async move {
+            loop {
+                if let Some(note) = Note::of(&*outputs.next().await) {
+                    receiver.send(&http, &note).await;
+                }
+            }
+        });
+    }
+}
+
+async fn log(mut outputs: Outputs) {
+    loop {
+        let output = outputs.next().await;
+        if let Output::OlderZoneRules { stored, jobs } = &*output {
+            tracing::warn!(
+                "{jobs} jobs were scheduled with the zone rules {stored}, but this program has {}: \
+                 upgrade it",
+                tepui_jobs::zone_rules_version()
+            );
+        } else if let Some(note) = Note::of(&output) {
+            tracing::info!("{}: {}", note.subject, note.message);
+        }
+    }
+}
+
+/// The outputs that are worth a note. Some are left out if the reader is too slow.
+struct Outputs {
+    instance: Instance<Jobs>,
+    subscription: Subscription<Output>,
+}
+
+impl Outputs {
+    fn new(instance: &Instance<Jobs>) -> Outputs {
+        let wanted = |output: &Output| match output {
+            Output::Ended { record, .. } => {
+                matches!(record.outcome, Outcome::Failed | Outcome::Missed(_))
+            }
+            Output::Deleted(_) | Output::Disabled(_) | Output::OlderZoneRules { .. } => true,
+            _ => false,
+        };
+        Outputs {
+            instance: instance.clone(),
+            subscription: instance.subscribe(QUEUED_MAX, None, wanted),
+        }
+    }
+
+    async fn next(&mut self) -> Arc<Output> {
+        loop {
+            match self.subscription.next().await {
+                Some(Update::Output(output)) => return output,
+                Some(Update::Elected | Update::Deposed) => {}
+                None => *self = Outputs::new(&self.instance),
+            }
+        }
+    }
+}
+
+struct Note<'a> {
+    job: &'a Job,
+    subject: String,
+    message: String,
+}
+
+impl Note<'_> {
+    fn of(output: &Output) -> Option<Note<'_>> {
+        let (job, what, message) = match output {
+            Output::Deleted(job) => (job, "was deleted", "It will not run again.".into()),
+            Output::Disabled(job) => (job, "was disabled", "It failed too often in a row.".into()),
+            Output::Ended { job, record } => match &record.outcome {
+                Outcome::Failed => (job, "failed", failure(record)),
+                Outcome::Missed(why) => {
+                    let (count, due) = (record.count, format_utc(record.due));
+                    (
+                        job,
+                        "was missed",
+                        format!("{count} due time(s) from {due} on: {why}"),
+                    )
+                }
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let subject = format!("job '{}' {what}", job.name);
+        Some(Note {
+            job,
+            subject,
+            message,
+        })
+    }
+
+    /// All values are strings, as in Chronos.
+    fn fields(&self) -> Value {
+        let job = self.job;
+        json!({
+            "subject": self.subject,
+            "message": self.message,
+            "to": job.owner,
+            "job": job.name,
+            "command": job.command,
+            "cpus": job.cpus.to_string(),
+            "mem": job.mem.to_string(),
+            "disk": job.disk.to_string(),
+            "async": job.is_async.to_string(),
+            "disabled": job.disabled.to_string(),
+            "softError": job.soft_error.to_string(),
+            "epsilon": format!("PT{}S", job.epsilon.as_secs()),
+            "retries": job.retries.to_string(),
+            "executor": job.executor,
+            "executorFlags": job.executor_flags,
+            "uris": job.uris.join(","),
+        })
+    }
+}
+
+fn failure(record: &Record) -> String {
+    let run = format!("The run of {} is not tried again", format_utc(record.due));
+    let last = record.attempts.last();
+    match last.and_then(|last| Some((last, last.end.as_ref()?))) {
+        Some((last, end)) => {
+            format!(
+                "{run}. Task {} on {}: {}",
+                last.task_id, last.hostname, end.message
+            )
+        }
+        None => run,
+    }
+}

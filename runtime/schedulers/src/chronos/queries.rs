@@ -1,0 +1,192 @@
+//! Answers the requests that read. Each copies references to jobs in the scheduler's loop, and
+//! formats them outside of it.
+
+use crate::chronos::error::{Refusal, aside};
+use crate::chronos::read::parameter;
+use crate::chronos::route::Query;
+use crate::chronos::write::{self, graph, list, metrics, statistics, status};
+use crate::chronos::{Api, changes};
+use crate::instance::Parameters;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tepui_core::time::{Now, Wall};
+use tepui_jobs::{Calendar, Error, JobName, JobStatus, Jobs, Schedule, format_utc, parse_time};
+
+/// For [`aside`]: looking at one job takes about as long as parsing so many bytes.
+const JOB_BYTES: usize = 64;
+
+const DAY_MILLIS: i64 = 86_400_000;
+
+pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Response, Refusal> {
+    let user = api.settings.user.clone();
+    Ok(match query {
+        Query::Jobs => list::json("[", all(api).await?, "]", move |one| write::job(one, &user)),
+        Query::Search => {
+            let found = search(all(api).await?, asked).await?;
+            list::json("[", found, "]", move |one| write::job(one, &user))
+        }
+        Query::Summary => list::json("{\"jobs\":[", all(api).await?, "]}", |one| {
+            status::summary(one)
+        }),
+        Query::Job(name) => write::json(&write::job(&*one(api, &name).await?, &user)),
+        Query::JobStatistics(name) => {
+            let limit = api.settings.history_limit;
+            write::json(&statistics::of_job(&*one(api, &name).await?, limit))
+        }
+        Query::Ranking(measure) => {
+            let jobs = all(api).await?;
+            aside(jobs.len() * JOB_BYTES, move || {
+                Ok(statistics::ranking(&jobs, measure))
+            })
+            .await?
+        }
+        Query::Dot => graph::dot(all(api).await?),
+        Query::Csv => graph::csv(
+            all(api).await?,
+            asked.get("tepui").is_some_and(|on| on == "true"),
+        ),
+        Query::Metrics => {
+            let read = |jobs: &Jobs, _| (jobs.metrics(), jobs.jobs().cloned().collect::<Vec<_>>());
+            let (totals, jobs) = api.instance.read(read).await?;
+            metrics::json(&totals, jobs)
+        }
+        Query::Prometheus => {
+            let totals = api.instance.read(|jobs, _| jobs.metrics()).await?;
+            metrics::prometheus(&totals).into_response()
+        }
+        Query::Statuses => statuses(api, asked).await?,
+        Query::Status(name) => detail(api, &name, asked).await?,
+        Query::Calendar => calendar(api, asked).await?,
+        Query::Preview => preview(asked)?,
+    })
+}
+
+async fn all(api: &Api) -> Result<Vec<Arc<JobStatus>>, Refusal> {
+    let copy = |jobs: &Jobs, _| jobs.jobs().cloned().collect();
+    Ok(api.instance.read(copy).await?)
+}
+
+async fn one(api: &Api, name: &str) -> Result<Arc<JobStatus>, Refusal> {
+    let name = JobName::new(name)?;
+    let find = move |jobs: &Jobs, _| jobs.job(name.as_str()).cloned().ok_or(name);
+    api.instance.read(find).await?.map_err(unknown)
+}
+
+fn unknown(name: JobName) -> Refusal {
+    Refusal(StatusCode::NOT_FOUND, Error::UnknownJob(name).to_string())
+}
+
+async fn search(
+    jobs: Vec<Arc<JobStatus>>,
+    asked: &Parameters,
+) -> Result<Vec<Arc<JobStatus>>, Refusal> {
+    let part = |key| asked.get(key).filter(|part| !part.is_empty());
+    let [name, command, any] =
+        ["name", "command", "any"].map(|key| part(key).map(str::to_lowercase));
+    let offset = parameter(asked, "offset", 0, usize::MAX)?;
+    let limit = parameter(asked, "limit", 10, usize::MAX)?;
+    let matches = move |status: &Arc<JobStatus>| {
+        let has = |text: &str, part: &String| text.to_lowercase().contains(part);
+        let in_name = |part: &String| has(status.job().name.as_str(), part);
+        let in_command = |part: &String| has(&status.job().command, part);
+        // `any` adds jobs to those that the other two select. Alone it must not select all.
+        let selects = name.is_some() || command.is_some() || any.is_none();
+        selects && name.iter().all(in_name) && command.iter().all(in_command)
+            || any.iter().any(|part| in_name(part) || in_command(part))
+    };
+    aside(jobs.len() * JOB_BYTES, move || {
+        let found = jobs.into_iter().filter(matches);
+        Ok(found.skip(offset).take(limit).collect())
+    })
+    .await
+}
+
+async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
+    let offset = parameter(asked, "offset", 0, usize::MAX)?;
+    let limit = parameter(asked, "limit", 1_000, 10_000)?;
+    let part = asked.get("name").unwrap_or_default().to_owned();
+    let last = asked.get("status").unwrap_or_default().to_owned();
+    let read = move |jobs: &Jobs, now: Now| {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut chosen = Vec::new();
+        let is_named = |one: &&Arc<JobStatus>| one.job().name.as_str().contains(&part);
+        for one in jobs.jobs().filter(is_named) {
+            let outcome = status::last_outcome(one);
+            *counts.entry(outcome).or_default() += 1;
+            // There are four outcomes. The bound limits the work for a very long parameter.
+            if last.is_empty() || last.split(',').take(4).any(|word| word == outcome) {
+                chosen.push(one);
+            }
+        }
+        let page = chosen.iter().skip(offset).take(limit);
+        let page = page.map(|one| (Arc::clone(one), jobs.why_waiting(one.job().name.as_str())));
+        (
+            now.wall,
+            chosen.len(),
+            json!(counts),
+            page.collect::<Vec<_>>(),
+        )
+    };
+    let (now, total, counts, page) = api.instance.read(read).await?;
+    let open = format!(
+        "{{\"now\":\"{}\",\"total\":{total},\"counts\":{counts},\"jobs\":[",
+        format_utc(now)
+    );
+    Ok(list::json(&open, page, "]}", |(one, waiting)| {
+        status::row(one, waiting)
+    }))
+}
+
+async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, Refusal> {
+    let next = parameter(asked, "next", 10, 1_000)?;
+    let name = JobName::new(name)?;
+    let read = move |jobs: &Jobs, _| {
+        let one = jobs.job(name.as_str()).cloned().ok_or(name.clone())?;
+        let children: Vec<JobName> = jobs.children(&name).cloned().collect();
+        Ok((one, jobs.why_waiting(name.as_str()), children))
+    };
+    let (one, waiting, children) = api.instance.read(read).await?.map_err(unknown)?;
+    let mut detail = status::detail(&one, &waiting, next);
+    detail["job"] = write::job(&one, &api.settings.user);
+    detail["children"] = json!(children);
+    detail["frameworkId"] = json!(api.instance.status().framework_id);
+    Ok(write::json(&detail))
+}
+
+fn time(asked: &Parameters, key: &str, default: Wall) -> Result<Wall, String> {
+    let time = asked.get(key).map_or(Ok(default), parse_time);
+    time.map_err(|error| format!("'{key}': {error}"))
+}
+
+async fn calendar(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
+    let from = time(asked, "from", changes::now())?;
+    let to = time(asked, "to", Wall(from.0 + DAY_MILLIS))?;
+    let limit = parameter(asked, "limit", 200, 1_000)?;
+    let each = parameter(asked, "perJob", 100, 1_000)?;
+    let jobs = all(api).await?;
+    aside(usize::MAX, move || {
+        let mut rows = jobs
+            .iter()
+            .filter_map(|one| status::between(one, from..to, each));
+        let shown: Vec<Value> = rows.by_ref().take(limit).collect();
+        let more = rows.next().is_some();
+        Ok(write::json(&json!({ "jobs": shown, "more": more })))
+    })
+    .await
+}
+
+/// The next due times of a schedule that is not posted yet.
+fn preview(asked: &Parameters) -> Result<Response, Refusal> {
+    let text = |key| asked.get(key).unwrap_or_default();
+    let schedule = Schedule::parse(text("schedule"), text("zone"));
+    let now = changes::now();
+    let calendar = Calendar::new(&schedule.map_err(|error| error.to_string())?, now);
+    let times = calendar
+        .due_times(now)
+        .take(parameter(asked, "next", 10, 100)?);
+    let times: Vec<String> = times.map(|due| calendar.format(due)).collect();
+    Ok(write::json(&json!({ "nextRuns": times })))
+}

@@ -1,0 +1,167 @@
+//! Reads the definition of a job.
+
+use super::container;
+use super::fields::{Fields, text_of};
+use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::resources::Scalar;
+use tepui_core::time::Wall;
+use tepui_jobs::{Counters, Job, JobName, Post, Schedule, Trigger};
+use tepui_jobs::{format_utc, parse_duration, parse_time};
+use tepui_workload::{Constraint, Fetch};
+
+/// The values of fields that a job leaves out, or sets to zero.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Defaults {
+    /// In cpus.
+    pub cpus: f64,
+    /// In MiB.
+    pub mem: f64,
+    /// In MiB.
+    pub disk: f64,
+    /// How late a due time may still start.
+    pub epsilon: Duration,
+}
+
+impl Default for Defaults {
+    fn default() -> Defaults {
+        Defaults {
+            cpus: 0.1,
+            mem: 128.0,
+            disk: 256.0,
+            epsilon: Duration::from_secs(60),
+        }
+    }
+}
+
+/// Reads a job. If it has neither a schedule nor parents, it runs once, at `now`.
+pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, String> {
+    let fields = Fields::of(value, "a job")?;
+    let name = JobName::new(&fields.required_text("name")?).map_err(|error| error.to_string())?;
+    let in_job = |why: String| format!("job '{name}': {why}");
+    Ok(Post {
+        job: Arc::new(job(name.clone(), fields, defaults, now).map_err(in_job)?),
+        counters: counters(fields).map_err(in_job)?,
+    })
+}
+
+fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<Job, String> {
+    let (container, network) =
+        container::read(fields).map_err(|why| format!("container: {why}"))?;
+    Ok(Job {
+        name,
+        trigger: trigger(fields, now)?,
+        after: fields.choice("on", &AFTER)?,
+        command: fields.text("command")?,
+        shell: fields.flag("shell", true)?,
+        arguments: fields.texts("arguments")?,
+        environment: fields.pairs("environmentVariables", "name")?,
+        user: fields.optional_text("runAsUser")?,
+        uris: fields.texts("uris")?,
+        fetch: fields.objects("fetch", fetch)?,
+        container,
+        network,
+        constraints: constraints(fields)?,
+        cpus: resource(fields, "cpus", defaults.cpus)?,
+        mem: resource(fields, "mem", defaults.mem)?,
+        disk: resource(fields, "disk", defaults.disk)?,
+        executor: fields.text("executor")?,
+        executor_flags: fields.text("executorFlags")?,
+        task_data: fields.text("taskInfoData")?,
+        epsilon: duration(fields, "epsilon")?.unwrap_or(defaults.epsilon),
+        retries: fields.whole("retries")?.unwrap_or(2),
+        retry_delay: duration(fields, "retryDelay")?,
+        time_limit: duration(fields, "maxCompletionTime")?.filter(|limit| !limit.is_zero()),
+        catch_up: fields.choice("catchUp", &CATCH_UP)?,
+        on_lost: fields.choice("onLost", &ON_LOST)?,
+        disabled: fields.flag("disabled", false)?,
+        concurrent: fields.flag("concurrent", false)?,
+        is_async: fields.flag("async", false)?,
+        soft_error: fields.flag("softError", false)?,
+        high_priority: fields.flag("highPriority", false)?,
+        data_processing: fields.flag("dataProcessingJobType", false)?,
+        owner: fields.text("owner")?,
+        owner_name: fields.text("ownerName")?,
+        description: fields.text("description")?,
+    })
+}
+
+fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
+    let parents = fields.texts("parents")?;
+    let parents = parents.iter().map(|parent| JobName::new(parent));
+    let parents: Result<BTreeSet<JobName>, _> = parents.collect();
+    let parents = parents.map_err(|why| format!("'parents': {why}"))?;
+    let scheduled = |text: &str, zone: &str| {
+        let schedule = Schedule::parse(text, zone).map(Trigger::Schedule);
+        schedule.map_err(|why| why.to_string())
+    };
+    let schedule = fields.optional_text("schedule")?;
+    match (schedule, parents.is_empty(), fields.flag("manual", false)?) {
+        (Some(text), true, false) => scheduled(&text, &fields.text("scheduleTimeZone")?),
+        (None, false, false) => Ok(Trigger::Parents(parents)),
+        (None, true, true) => Ok(Trigger::Manual),
+        // The time is written out: a schedule with the same text as before would not run again.
+        (None, true, false) => {
+            let text = format!("R1/{}/PT24H", format_utc(now));
+            // The zone must exist, but must not move this time.
+            scheduled(&text, &fields.text("scheduleTimeZone")?)?;
+            scheduled(&text, "")
+        }
+        _ => Err("use only one of 'schedule', 'parents' and 'manual'".into()),
+    }
+}
+
+fn resource(fields: Fields, key: &str, default: f64) -> Result<Scalar, String> {
+    let amount = fields.amount(key)?.filter(|amount| *amount > 0.0);
+    Scalar::from_f64(amount.unwrap_or(default)).map_err(|why| format!("'{key}': {why}"))
+}
+
+/// A number of seconds, or an ISO 8601 duration.
+fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
+    let seconds = fields.amount(key).ok().flatten();
+    match seconds.filter(|seconds| *seconds < f64::from(u32::MAX)) {
+        Some(seconds) => Ok(Some(Duration::from_millis((seconds * 1e3).round() as u64))),
+        None => fields.parsed(key, parse_duration),
+    }
+}
+
+fn fetch(fields: Fields) -> Result<Fetch, String> {
+    Ok(Fetch {
+        uri: fields.required_text("uri")?,
+        extract: fields.flag("extract", false)?,
+        executable: fields.flag("executable", false)?,
+        cache: fields.flag("cache", false)?,
+        output_file: fields.optional_text("output_file")?,
+    })
+}
+
+/// Checks the number of constraints before parsing them, because a pattern takes long to compile.
+fn constraints(fields: Fields) -> Result<Vec<Constraint>, String> {
+    let most = Job::CONSTRAINTS_MAX;
+    if fields.list("constraints", Ok)?.len() > most {
+        return Err(format!("'constraints' must have at most {most} entries"));
+    }
+    fields.list("constraints", constraint)
+}
+
+fn constraint(value: &Value) -> Result<Constraint, String> {
+    let parts = value
+        .as_array()
+        .and_then(|parts| parts.iter().map(text_of).collect());
+    let parts: Vec<String> = parts.ok_or(r#"write it as ["rack", "EQUALS", "r1"]"#)?;
+    Constraint::parse(&parts).map_err(|error| error.to_string())
+}
+
+/// The counters of a job that was read from another scheduler.
+fn counters(fields: Fields) -> Result<Counters, String> {
+    Ok(Counters {
+        success_count: fields.whole("successCount")?.unwrap_or(0),
+        error_count: fields.whole("errorCount")?.unwrap_or(0),
+        errors_since_last_success: fields.whole("errorsSinceLastSuccess")?.unwrap_or(0),
+        last_success: fields.parsed("lastSuccess", parse_time)?,
+        last_error: fields.parsed("lastError", parse_time)?,
+    })
+}

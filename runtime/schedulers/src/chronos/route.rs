@@ -1,0 +1,125 @@
+//! From a method and a path to a request.
+
+use crate::chronos::PREFIXES;
+use crate::chronos::error::Refusal;
+use crate::instance::unescaped;
+use axum::http::{Method, StatusCode};
+use std::time::Duration;
+use tepui_jobs::Statistics;
+
+pub enum Route {
+    Change(Change),
+    Query(Query),
+}
+
+/// A request that changes jobs. The texts are names of jobs, or ids of tasks.
+pub enum Change {
+    PostScheduled,
+    PostDependent,
+    PostMany,
+    Delete(String),
+    Run(String),
+    /// Like `Run`, but the answer identifies the run.
+    OpenRun(String),
+    MarkSuccess(String),
+    Kill(String),
+    KillAll,
+    Complete(String),
+    Progress(String),
+}
+
+/// A request that reads. The texts are names of jobs.
+pub enum Query {
+    Jobs,
+    Search,
+    Summary,
+    Job(String),
+    JobStatistics(String),
+    Ranking(fn(&Statistics) -> Duration),
+    Dot,
+    Csv,
+    Metrics,
+    Prometheus,
+    Statuses,
+    Status(String),
+    Calendar,
+    Preview,
+}
+
+const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
+
+impl Route {
+    pub fn of(method: &Method, path: &str) -> Result<Route, Refusal> {
+        let below = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
+        let below = below.filter(|rest| rest.starts_with('/'));
+        let below = below.or(path.starts_with("/metrics").then_some(path));
+        let parts = below.unwrap_or_default().split('/');
+        let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+        let name = match *method {
+            Method::HEAD => "GET",
+            _ => method.as_str(),
+        };
+        if let Some(route) = find(name, &parts) {
+            return Ok(route);
+        }
+        let allowed = METHODS.into_iter().filter(|m| find(m, &parts).is_some());
+        let allowed = allowed.collect::<Vec<_>>().join(" or ");
+        Err(match allowed.is_empty() {
+            true => Refusal(
+                StatusCode::NOT_FOUND,
+                format!("{path} does not exist: GET /scheduler/jobs lists the jobs"),
+            ),
+            false => Refusal(
+                StatusCode::METHOD_NOT_ALLOWED,
+                format!("{path} does not support {method}: use {allowed}"),
+            ),
+        })
+    }
+}
+
+fn find(method: &str, parts: &[&str]) -> Option<Route> {
+    if method == "GET" {
+        return query(parts).map(Route::Query);
+    }
+    // The arguments in a task's id may contain a plus sign.
+    let task = |id: &str| unescaped(&id.replace('+', "%2B"));
+    Some(Route::Change(match (method, parts) {
+        ("POST" | "PUT", ["iso8601"]) => Change::PostScheduled,
+        ("POST" | "PUT", ["dependency"]) => Change::PostDependent,
+        ("POST", ["jobs"]) => Change::PostMany,
+        ("DELETE", ["job", name]) => Change::Delete(unescaped(name)),
+        ("PUT", ["job", name]) => Change::Run(unescaped(name)),
+        ("POST", ["job", name, "runs"]) => Change::OpenRun(unescaped(name)),
+        ("PUT", ["job", "success", name]) => Change::MarkSuccess(unescaped(name)),
+        ("POST", ["job", _, "task", id, "progress"]) => Change::Progress(task(id)),
+        ("DELETE", ["task", "kill", name]) => Change::Kill(unescaped(name)),
+        ("DELETE", ["task", "all"]) => Change::KillAll,
+        ("PUT", ["task", id]) => Change::Complete(task(id)),
+        _ => return None,
+    }))
+}
+
+fn query(parts: &[&str]) -> Option<Query> {
+    Some(match parts {
+        ["jobs"] => Query::Jobs,
+        ["jobs", "search"] => Query::Search,
+        ["jobs", "summary"] => Query::Summary,
+        ["job", name] => Query::Job(unescaped(name)),
+        ["job", "stat", name] => Query::JobStatistics(unescaped(name)),
+        ["stats", "99thPercentile"] => Query::Ranking(|times| times.p99),
+        ["stats", "98thPercentile"] => Query::Ranking(|times| times.p98),
+        ["stats", "95thPercentile"] => Query::Ranking(|times| times.p95),
+        ["stats", "75thPercentile"] => Query::Ranking(|times| times.p75),
+        ["stats", "median"] => Query::Ranking(|times| times.median),
+        ["stats", "mean"] => Query::Ranking(|times| times.mean),
+        ["graph", "dot"] => Query::Dot,
+        ["graph", "csv"] => Query::Csv,
+        ["metrics"] => Query::Metrics,
+        ["metrics", "prometheus"] => Query::Prometheus,
+        ["status"] => Query::Statuses,
+        ["status", name] => Query::Status(unescaped(name)),
+        ["calendar"] => Query::Calendar,
+        ["preview"] => Query::Preview,
+        _ => return None,
+    })
+}

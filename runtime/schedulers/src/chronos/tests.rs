@@ -1,0 +1,283 @@
+use super::*;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time};
+
+const LATER: &str = "R5/2999-01-31T02:30:00Z/P1M";
+
+/// The API of a scheduler that has no offers.
+struct Client(Router);
+
+impl Client {
+    fn new() -> Client {
+        let now = Now {
+            mono: Time::ZERO,
+            wall: changes::now(),
+        };
+        let (config, rng) = (tepui_jobs::Config::default(), Rng::from_seed(1, "jobs"));
+        let jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
+        Client(start(
+            &crate::instance::alone("here:4400", jobs),
+            Settings::default(),
+        ))
+    }
+
+    /// `line` is a method and a path.
+    async fn send(&self, line: &str, body: &str) -> (u16, String) {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = Request::builder().method(method).uri(path);
+        let request = request.body(Body::from(body.to_owned())).unwrap();
+        let answer = TowerToHyperService::new(self.0.clone())
+            .call(request)
+            .await
+            .unwrap();
+        let status = answer.status().as_u16();
+        let body = to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+        (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    async fn post(&self, job: &Value) {
+        let path = job.get("parents").map_or("iso8601", |_| "dependency");
+        let answer = self
+            .send(&format!("POST /scheduler/{path}"), &job.to_string())
+            .await;
+        assert_eq!(answer, (204, String::new()), "{job}");
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        let (status, body) = self.send(&format!("GET /v1/scheduler/{path}"), "").await;
+        assert_eq!(status, 200, "{path}: {body}");
+        serde_json::from_str(&body).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn every_field_is_shown_as_it_was_posted_and_can_be_posted_again() {
+    let client = Client::new();
+    let mut job = json!({
+        "name": "a b", "command": "run", "shell": false, "arguments": ["-v"], "runAsUser": "web",
+        "schedule": "R5/2999-01-31T02:30:00.000-05:00/P1M", "scheduleTimeZone": "America/New_York",
+        "epsilon": "PT300S", "retries": 7, "retryDelay": "PT1.5S", "maxCompletionTime": 9,
+        "catchUp": "all", "onLost": "retry", "cpus": 0.5, "mem": 64.0, "disk": 1.0,
+        "disabled": true, "concurrent": true, "async": true, "softError": true,
+        "highPriority": true, "dataProcessingJobType": true, "owner": "a@b", "ownerName": "A",
+        "description": "d", "successCount": 4, "lastSuccess": "2016-01-02T03:04:05.678Z",
+    });
+    job["environmentVariables"] = json!([{ "name": "A", "value": "" }]);
+    job["constraints"] = json!([["rack", "EQUALS", "r1"], ["hostname", "UNLIKE", "a.*"]]);
+    job["fetch"] = json!([
+        { "uri": "/f", "extract": true, "executable": false, "cache": true, "output_file": "g" },
+    ]);
+    job["container"] = json!({
+        "type": "DOCKER", "image": "i", "network": "USER", "networkName": "n",
+        "networkInfos": [{ "name": "n", "labels": [{ "key": "k", "value": "v" }] }],
+        "volumes": [{ "hostPath": "/a", "containerPath": "/b", "mode": "RO" }],
+        "forcePullImage": true, "privileged": false, "parameters": [{ "key": "k", "value": "v" }],
+    });
+    client.post(&job).await;
+    let shown = client.get("job/a+b").await;
+    for (key, value) in job.as_object().unwrap() {
+        assert_eq!(&shown[key], value, "{key}");
+    }
+    client.post(&shown).await;
+    assert_eq!(client.get("job//a%20b/").await, shown);
+    assert_eq!(
+        client.get("status/a+b").await["nextRuns"][1],
+        "2999-02-28T02:30:00.000-05:00"
+    );
+}
+
+#[tokio::test]
+async fn bodies_are_read_loosely() {
+    let client = Client::new();
+    let job = json!({
+        "name": 36, "command": "true", "cpus": "0.5", "mem": 0, "disk": "", "retries": "1",
+        "disabled": "True", "disable": 1, "container": null, "schedule": LATER, "epsilon": "PT5M",
+    });
+    client.post(&job).await;
+    client
+        .post(&json!({ "name": "c", "command": "true", "schedule": "", "parents": [36] }))
+        .await;
+    let shown = client.get("job/36").await;
+    let keys = ["cpus", "mem", "disk", "retries", "disabled", "epsilon"];
+    assert_eq!(
+        json!(keys.map(|key| &shown[key])),
+        json!([0.5, 128.0, 256.0, 1, true, "PT300S"])
+    );
+}
+
+#[tokio::test]
+async fn an_invalid_job_is_rejected_with_the_reason_and_changes_nothing() {
+    let client = Client::new();
+    let valid = json!({ "name": "a", "command": "true", "schedule": LATER });
+    client.post(&valid).await;
+    let before = client.get("jobs").await;
+    for (key, value, expected) in [
+        ("name", json!(null), "'name' is missing"),
+        ("name", json!("a/b"), "not a valid job name"),
+        ("command", json!(""), "invalid command"),
+        ("command", json!(["a"]), "'command' must be a string"),
+        ("cpus", json!("NaN"), "'cpus' must be a number"),
+        ("mem", json!(-1), "'mem' must be a number"),
+        ("disk", json!(1e300), "'disk'"),
+        ("retries", json!(-1), "'retries'"),
+        ("epsilon", json!("soon"), "'epsilon'"),
+        ("maxCompletionTime", json!(1e300), "'maxCompletionTime'"),
+        ("schedule", json!("R/now/PT1S"), "not a time"),
+        ("scheduleTimeZone", json!("Mars/Base"), "time zone"),
+        ("parents", json!(["a"]), "only one of"),
+        ("catchUp", json!("some"), "one of none, one, all"),
+        ("constraints", json!(vec![[""; 2]; 65]), "at most 64"),
+        (
+            "constraints",
+            json!([["a", "IS NOT", "b"]]),
+            "constraints[0]",
+        ),
+        (
+            "container",
+            json!({ "image": "i", "network": "USER" }),
+            "networkName",
+        ),
+        (
+            "container",
+            json!({ "image": "i", "volumes": [{ "external": {} }] }),
+            "not supported",
+        ),
+    ] {
+        let mut job = valid.clone();
+        job[key] = value;
+        assert!(check(&job).unwrap_err().contains(expected), "{job}");
+        let (status, body) = client
+            .send("POST /scheduler/iso8601", &job.to_string())
+            .await;
+        let body: Value = serde_json::from_str(&body).unwrap();
+        assert_eq!((status, &body["status"]), (400, &json!("400 Bad Request")));
+        assert!(
+            body["message"].as_str().unwrap().contains(expected),
+            "{body}"
+        );
+    }
+    let half_valid = json!([{ "name": "b", "command": "true" }, { "name": "c" }]);
+    assert_eq!(
+        client
+            .send("POST /scheduler/jobs", &half_valid.to_string())
+            .await
+            .0,
+        400
+    );
+    assert_eq!(client.get("jobs").await, before);
+}
+
+#[tokio::test]
+async fn each_path_answers_with_the_status_that_clients_expect() {
+    let client = Client::new();
+    client
+        .post(&json!({ "name": "a", "command": "true", "schedule": LATER }))
+        .await;
+    client
+        .post(&json!({ "name": "b", "command": "true", "parents": ["a"] }))
+        .await;
+    let cycle = r#"{"name":"a","command":"true","parents":["b"]}"#;
+    for (line, body, status, part) in [
+        ("GET /ping", "", 200, "pong"),
+        ("GET /v1/scheduler/leader", "", 200, "here:4400"),
+        (
+            "GET /metrics/prometheus",
+            "",
+            200,
+            "\ntepui_jobs_defined 2\n",
+        ),
+        ("GET /scheduler/graph/dot", "", 200, "\"a\" -> \"b\";"),
+        (
+            "GET /scheduler/graph/csv",
+            "",
+            200,
+            "node,b,fresh,idle\nlink,a,b\n",
+        ),
+        ("GET /scheduler/jobs/search?limit=-1", "", 400, "limit"),
+        (
+            "GET /scheduler/preview?schedule=0+3+*+*+*&zone=Asia/Tokyo",
+            "",
+            200,
+            "T03:00:00.000+09",
+        ),
+        (
+            "GET /scheduler/calendar?from=2999-02-01&to=2999-03-01",
+            "",
+            200,
+            "[\"2999-02-28T02:30",
+        ),
+        ("GET /scheduler/job/c", "", 404, "does not exist"),
+        ("GET /scheduler/stats/slowest", "", 404, "does not exist"),
+        ("GET /scheduler/iso8601", "", 405, "POST or PUT"),
+        ("POST /scheduler/iso8601", "{", 400, "not valid JSON"),
+        (
+            "POST /scheduler/iso8601",
+            cycle,
+            400,
+            "/scheduler/dependency",
+        ),
+        ("PUT /scheduler/dependency", cycle, 400, "cycle"),
+        ("PUT /scheduler/task/ct:1:0:a:", "{}", 400, "statusCode"),
+        ("PUT /scheduler/job/success/a", "", 200, "successful"),
+        ("GET /scheduler/jobs/summary", "", 200, "queued"),
+        ("POST /scheduler/job/a/runs", "", 201, "\"id\""),
+        ("DELETE /scheduler/task/all", "", 204, ""),
+        ("DELETE /scheduler/task/kill/c", "", 400, "does not exist"),
+        ("DELETE /scheduler/job/a", "", 409, "only parent"),
+        ("DELETE /scheduler/job/a?force=True", "", 204, ""),
+        ("GET /scheduler/job/b", "", 200, "R5/2999-01-31"),
+    ] {
+        let answer = client.send(line, body).await;
+        assert!(
+            answer.0 == status && answer.1.contains(part),
+            "{line}: {answer:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn long_lists_are_complete_and_can_be_searched() {
+    let client = Client::new();
+    let job =
+        |n| json!({ "name": format!("Job-{n:03}"), "command": format!("x{n}y"), "manual": true });
+    let jobs = Value::from_iter((0..900).map(job));
+    assert_eq!(
+        client
+            .send("POST /scheduler/jobs", &jobs.to_string())
+            .await
+            .0,
+        200
+    );
+    assert_eq!(client.get("jobs").await[899]["name"], "Job-899");
+    assert_eq!(
+        client.get("metrics").await["counters"]["jobs.run.failure.Job-899"]["count"],
+        0
+    );
+    let page = client.get("status?name=-1&offset=98&limit=5").await;
+    assert_eq!(
+        (&page["total"], &page["jobs"][1]["name"]),
+        (&json!(100), &json!("Job-199"))
+    );
+    for (query, count) in [
+        ("", 10),
+        ("name=job-1&limit=1000", 100),
+        ("name=job-1&command=X15&offset=3", 7),
+        ("any=x7y", 1),
+        ("name=job-001&any=x7y", 2),
+    ] {
+        let found = client.get(&format!("jobs/search?{query}")).await;
+        assert_eq!(found.as_array().unwrap().len(), count, "{query}");
+    }
+}
+
+#[test]
+fn a_job_without_a_schedule_must_have_a_known_zone() {
+    let job = |zone: &str| json!({ "name": "a", "command": "true", "scheduleTimeZone": zone });
+    assert_eq!(check(&job("Asia/Tokyo")), Ok(()));
+    assert!(check(&job("Mars/Base")).unwrap_err().contains("time zone"));
+}

@@ -1,0 +1,138 @@
+//! The port of an instance's REST API, and the paths that both schedulers have.
+
+use super::flags::{InstanceFlags, Kind};
+use crate::instance::{Hosted, Instance, Refuse};
+use axum::Router;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::AsFd;
+use std::time::Duration;
+use tepui_base::cli::Failure;
+use tepui_base::http::browser::{Guard, Names};
+use tepui_base::http::connections::Connections;
+use tepui_base::http::{self, Served};
+use tepui_base::net::listener::{self, EXHAUSTED_PAUSE};
+use tepui_base::net::socket::Patience;
+use tepui_core::invariant::{self, Cost};
+
+/// The largest size of a request's first line and headers together.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+
+/// The largest number of HTTP connections. One more replaces the one that was idle for longest.
+const CONNECTIONS_MAX: u64 = 16_384;
+
+/// A connection is replaced only after it has been idle for this long.
+const IDLE_MIN: Duration = Duration::from_secs(5);
+
+/// The pause between two checks whether a connection can be accepted.
+const PLACE_PAUSE: Duration = Duration::from_millis(5);
+
+/// Opens the API's port.
+pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, Failure> {
+    if flags.listen_on_stdin {
+        let socket = io::stdin().as_fd().try_clone_to_owned();
+        let failed = |error| Failure::run(format!("--listen_on_stdin: {error}"));
+        return socket.map(TcpListener::from).map_err(failed);
+    }
+    let address = SocketAddr::new(flags.ip(), flags.port(kind));
+    listener::for_many_clients(address).map_err(|error| {
+        Failure::run(format!(
+            "cannot listen on {address}: {error}; choose another --http_port or --http_address"
+        ))
+    })
+}
+
+/// Adds the common paths, the credentials, the rules for browsers and the limits to `api`.
+pub(super) fn served<L: Hosted>(
+    flags: &InstanceFlags,
+    kind: Kind,
+    instance: &Instance<L>,
+    api: Router,
+    refuse: Refuse,
+) -> Served {
+    let (reading, first) = (instance.clone(), flags.master.addresses()[0].clone());
+    let page = get(move |headers: HeaderMap| async move {
+        let master = reading.status().master.unwrap_or(first);
+        to_page(&master, kind.page, &headers)
+    });
+    let reading = instance.clone();
+    let invariants = get(move || async move {
+        let check = |logic: &L, _| invariant::check(L::INVARIANTS, logic, Cost::Linear);
+        match reading.read(check).await {
+            Ok(violations) => http::invariants(&violations),
+            Err(why) => refuse(StatusCode::SERVICE_UNAVAILABLE, &why.to_string()),
+        }
+    });
+    let debug = Router::new().route("/debug/invariants", invariants);
+    let mut router = Router::new()
+        .route("/", page.clone())
+        .route("/ui", page)
+        .merge(instance.forwarding(debug, refuse).reset_fallback())
+        .fallback_service(api);
+    if let Some(credentials) = flags.http_credentials.clone() {
+        router = credentials.require(router, refuse);
+    }
+    let mut names = Names::of_host();
+    names.add(&flags.host());
+    names.allow(&flags.allowed_hosts);
+    Served {
+        // This prepares the routes once. Otherwise each request would do it.
+        router: router.with_state(()),
+        guard: Guard::new(names, false),
+        connections: Connections::new(connections_max()),
+        head_bytes_max: HEAD_BYTES_MAX,
+    }
+}
+
+/// Sends a browser to the page of `master`.
+fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
+    let asked = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    let asked = asked.and_then(|host| host.rsplit_once(':'));
+    let location = match (master.parse::<SocketAddr>(), asked) {
+        // The master runs on this host, but the browser may not.
+        (Ok(master), Some((host, _))) if master.ip().is_loopback() => {
+            format!("http://{host}:{}{page}", master.port())
+        }
+        _ => format!("http://{master}{page}"),
+    };
+    (StatusCode::FOUND, [(header::LOCATION, location)]).into_response()
+}
+
+/// Raises this process' limit of open files as far as allowed. A follower needs two files for each
+/// request, and a third of the files remains for masters and health checks.
+fn connections_max() -> usize {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    // If this fails, the former limit applies.
+    let _ = setrlimit(Resource::Nofile, files);
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    (files / 3).min(CONNECTIONS_MAX) as usize
+}
+
+/// Serves connections for ever.
+pub(super) async fn accept(listener: tokio::net::TcpListener, served: Served) {
+    loop {
+        // Further clients wait in the kernel's queue, so that a burst is slow but loses no request.
+        while !served.connections.has_place(IDLE_MIN) {
+            tokio::time::sleep(PLACE_PAUSE).await;
+        }
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                // An error means that the connection has ended already.
+                if stream.set_nodelay(true).is_ok() && Patience::HTTP.apply(&stream).is_ok() {
+                    tokio::spawn(http::serve(stream, served.clone()));
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection; trying again");
+                tokio::time::sleep(EXHAUSTED_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The flags that `tepui service` and `tepui cron` share.
+
+use crate::instance::Credentials;
+use clap::Args;
+use serde_json::json;
+use std::net::{IpAddr, Ipv4Addr};
+use tepui_base::cli::flags::{EndWithParent, Logging, allowed_host};
+use tepui_base::cli::{Failure, process};
+use tepui_base::http::browser::Authority;
+use tepui_base::net::address;
+use tepui_base::net::find::Masters;
+use tepui_core::model::FrameworkInfo;
+use tepui_mesos::convert::framework;
+
+/// What distinguishes the two schedulers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Kind {
+    /// The subcommand.
+    pub command: &'static str,
+    /// The program whose API is served. It is also the default name of the framework.
+    pub api: &'static str,
+    /// The default port.
+    pub port: u16,
+    /// The path of the masters' page about this scheduler's work.
+    pub page: &'static str,
+    /// The path that answers with success while an instance leads.
+    pub leader: &'static str,
+}
+
+/// Flags of every instance of a scheduler.
+#[derive(Clone, Debug, Args)]
+pub struct InstanceFlags {
+    /// How to find the leading master: host:port[,host:port..] of any masters,
+    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
+    #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
+    pub(super) master: Masters,
+    /// The port of the REST API [default: $PORT0 in a task, else 8080 for service, 4400 for cron].
+    #[arg(long = "http_port", env = "TEPUI_HTTP_PORT")]
+    http_port: Option<u16>,
+    /// The address to listen on [default: 127.0.0.1, or all addresses if --hostname names another
+    /// address].
+    #[arg(long = "http_address", env = "TEPUI_HTTP_ADDRESS", alias = "ip")]
+    http_address: Option<IpAddr>,
+    /// The host name or address at which other instances, masters and clients reach this one
+    /// [default: $HOST in a task, else --http_address].
+    #[arg(long, env = "TEPUI_HOSTNAME")]
+    hostname: Option<String>,
+    /// The port at which others reach this instance [default: the host's port that a task maps to
+    /// --http_port, else --http_port].
+    #[arg(long = "advertise_port", env = "TEPUI_ADVERTISE_PORT")]
+    advertise_port: Option<u16>,
+    /// More names by which clients reach this instance, for example of a proxy or a DNS alias:
+    /// host[:port][,..]. *.example.com allows all names below example.com.
+    #[arg(long = "allowed_hosts", env = "TEPUI_ALLOWED_HOSTS", value_delimiter = ',',
+          value_parser = allowed_host)]
+    pub(super) allowed_hosts: Vec<Authority>,
+    /// USER:PASSWORD that every request must carry. Give all instances the same, preferably in the
+    /// variable: all users of a host can read command lines.
+    #[arg(
+        long = "http_credentials",
+        env = "TEPUI_HTTP_CREDENTIALS",
+        hide_env_values = true
+    )]
+    pub(super) http_credentials: Option<Credentials>,
+    /// The framework's name. Instances with the same name share one state and elect one leader
+    /// [default: marathon for service, chronos for cron].
+    #[arg(
+        long = "framework_name",
+        env = "TEPUI_FRAMEWORK_NAME",
+        alias = "mesos_framework_name"
+    )]
+    framework_name: Option<String>,
+    /// The role whose offers are used.
+    #[arg(long = "mesos_role", env = "TEPUI_MESOS_ROLE", default_value = "*")]
+    pub(super) mesos_role: String,
+    /// The user that runs tasks which name no other [default: the user of this process].
+    #[arg(long = "mesos_user", env = "TEPUI_MESOS_USER", alias = "user")]
+    mesos_user: Option<String>,
+    /// For how many seconds the masters keep the tasks while no instance runs.
+    #[arg(long = "failover_timeout", env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
+          value_parser = clap::value_parser!(u32).range(10..))]
+    pub(super) failover_timeout: u32,
+    /// Serve the API on the listening socket that is standard input.
+    #[arg(long = "listen_on_stdin", hide = true)]
+    pub(super) listen_on_stdin: bool,
+    #[command(flatten)]
+    pub(super) logging: Logging,
+    #[command(flatten)]
+    pub(super) parent: EndWithParent,
+}
+
+/// A variable that the scheduler of this process' task has set. Shells set `HOST` too, so it counts
+/// only in a task.
+fn task_variable(name: &str) -> Option<String> {
+    std::env::var_os("MESOS_TASK_ID")?;
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+impl InstanceFlags {
+    fn given_hostname(&self) -> Option<String> {
+        self.hostname.clone().or_else(|| task_variable("HOST"))
+    }
+
+    /// The address to listen on.
+    pub(super) fn ip(&self) -> IpAddr {
+        let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        let for_name = |name: String| match name.parse::<IpAddr>() {
+            // A task in a network of its own is not reached through its own loopback address.
+            _ if self.http_port.and_then(mapped_port).is_some() => Ipv4Addr::UNSPECIFIED.into(),
+            Ok(ip) if ip.is_loopback() || ip.is_ipv6() => ip,
+            _ if name == "localhost" => loopback,
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let derived = || self.given_hostname().map_or(loopback, for_name);
+        self.http_address.unwrap_or_else(derived)
+    }
+
+    /// The port to listen on.
+    pub(super) fn port(&self, kind: Kind) -> u16 {
+        let assigned = || task_variable("PORT0")?.parse().ok();
+        self.http_port.or_else(assigned).unwrap_or(kind.port)
+    }
+
+    /// The name or address under which others reach this instance.
+    pub(super) fn host(&self) -> String {
+        self.given_hostname().unwrap_or_else(|| match self.ip() {
+            ip if ip.is_unspecified() => address::host_name().unwrap_or_else(|| "localhost".into()),
+            ip => ip.to_string(),
+        })
+    }
+
+    /// `host:port` under which others reach this instance, which listens on `port`.
+    pub(super) fn advertised(&self, port: u16) -> String {
+        let advertised = self.advertise_port.or_else(|| mapped_port(port));
+        let (host, port) = (self.host(), advertised.unwrap_or(port));
+        match host.parse() {
+            Ok(IpAddr::V6(_)) => format!("[{host}]:{port}"),
+            _ => format!("{host}:{port}"),
+        }
+    }
+
+    /// The framework's name.
+    pub(super) fn name(&self, kind: Kind) -> &str {
+        self.framework_name.as_deref().unwrap_or(kind.api)
+    }
+
+    /// The user that runs tasks by default.
+    pub(super) fn user(&self) -> Result<String, Failure> {
+        let user = self.mesos_user.clone().or_else(process::user_name);
+        user.ok_or_else(|| Failure::usage("this user has no name here: add --mesos_user=NAME"))
+    }
+
+    /// The framework as the masters see it while the instance at `address` leads.
+    pub(super) fn framework(&self, kind: Kind, address: &str) -> Result<FrameworkInfo, Failure> {
+        let capabilities = [
+            "GPU_RESOURCES",
+            "MULTI_ROLE",
+            "PARTITION_AWARE",
+            "RESERVATION_REFINEMENT",
+            "TASK_KILLING_STATE",
+        ];
+        let info = json!({
+            "name": self.name(kind),
+            "user": self.user()?,
+            "roles": [self.mesos_role],
+            "failover_timeout": self.failover_timeout,
+            "checkpoint": true,
+            "hostname": self.host(),
+            "webui_url": format!("http://{address}"),
+            "capabilities": capabilities.map(|name| json!({ "type": name })),
+        });
+        let invalid = |why: String| {
+            Failure::usage(format!(
+                "--framework_name, --mesos_role or --mesos_user: {why}"
+            ))
+        };
+        let info = tepui_mesos::json::decode(info.to_string().as_bytes());
+        let info = info.map_err(|error| invalid(error.to_string()))?;
+        framework::to_core(&info).map_err(|error| invalid(error.to_string()))
+    }
+}
+
+/// The host's port that leads to `port` of this task's container.
+fn mapped_port(port: u16) -> Option<u16> {
+    let mapped = task_variable(&format!("PORT_{port}"))?.parse().ok();
+    mapped.filter(|mapped| *mapped != port)
+}

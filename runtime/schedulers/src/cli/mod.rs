@@ -1,0 +1,107 @@
+//! `tepui service` and `tepui cron`: instances of the schedulers of services and of jobs.
+
+mod api;
+pub mod cron;
+mod flags;
+pub mod service;
+mod unneeded;
+
+pub use flags::Kind;
+
+use crate::instance::{Hosted, Instance, Refuse};
+use crate::node::InstanceLoop;
+use axum::Router;
+use flags::InstanceFlags;
+use std::num::NonZero;
+use std::process::ExitCode;
+use std::time::Duration;
+use tepui_base::cli::process::{self, Signals};
+use tepui_base::cli::{Failure, logging};
+use tepui_base::driver::{Clock, Ended};
+use tepui_base::node::fresh_rng;
+use tepui_core::scheduler::replicated::{Config, Input, ReplicatedNode};
+use tokio::net::TcpListener;
+
+/// The scheduler of services.
+pub const SERVICE: Kind = Kind {
+    command: "service",
+    api: "marathon",
+    port: 8080,
+    page: "/ui/apps",
+    leader: "/v2/leader",
+};
+
+/// The scheduler of jobs.
+pub const CRON: Kind = Kind {
+    command: "cron",
+    api: "chronos",
+    port: 4400,
+    page: "/ui/jobs",
+    leader: "/leader",
+};
+
+/// The most threads that serve clients.
+const THREADS_MAX: usize = 8;
+
+/// After a signal, how long the masters may take to store the pending writes.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// At the end, the time for sending the last answers to clients.
+const ANSWERS_PAUSE: Duration = Duration::from_millis(50);
+
+/// Runs an instance until a signal stops it. `router` builds its API, and may start tokio tasks.
+fn run<L: Hosted>(
+    flags: &InstanceFlags,
+    kind: Kind,
+    config: L::Config,
+    refuse: Refuse,
+    router: impl FnOnce(Instance<L>) -> Router,
+) -> Result<ExitCode, Failure> {
+    logging::start(&flags.logging, kind.command)?;
+    let failed = |error: std::io::Error| Failure::run(format!("cannot serve the API: {error}"));
+    let listener = api::listen(flags, kind)?;
+    let address = flags.advertised(listener.local_addr().map_err(failed)?.port());
+    let info = flags.framework(kind, &address)?;
+    // With the command in the name, the two schedulers never read each other's entries. Pages find
+    // them by this name too.
+    let node = Config::new(&format!("{}/{}", kind.command, info.name), &address);
+    node.validate()
+        .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;
+    let rng = fresh_rng(kind.command).map_err(|error| Failure::run(error.to_string()))?;
+    let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
+    process::block_on_apart(threads.clamp(2, THREADS_MAX), |serving| async move {
+        let signals = Signals::listen(&flags.parent)?;
+        tracing::info!("serves the API of {} at http://{address}", kind.api);
+        let (instance, owner) = Instance::new(address);
+        {
+            let _entered = serving.enter();
+            let served = api::served(flags, kind, &instance, router(instance.clone()), refuse);
+            let listener = TcpListener::from_std(listener).map_err(failed)?;
+            serving.spawn(api::accept(listener, served));
+        }
+        let (clock, masters) = (Clock::start(), flags.master.addresses().to_vec());
+        let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
+        let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner);
+        until_stopped(node, signals).await
+    })
+}
+
+async fn until_stopped<L: Hosted>(
+    node: InstanceLoop<L>,
+    mut signals: Signals,
+) -> Result<ExitCode, Failure> {
+    let handle = node.handle();
+    tokio::spawn(async move {
+        signals.next().await;
+        handle.input(Input::Stop).await;
+        // A second signal ends the wait.
+        let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next()).await;
+        handle.stop().await;
+    });
+    let ended = node.run().await;
+    tokio::time::sleep(ANSWERS_PAUSE).await;
+    match ended {
+        Ended::Done | Ended::Stopped => Ok(ExitCode::SUCCESS),
+        Ended::Failed(why) => Err(Failure::run(why)),
+    }
+}

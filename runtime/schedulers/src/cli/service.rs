@@ -1,0 +1,149 @@
+//! `tepui service`: one instance of the scheduler of services, with Marathon's API and its flags'
+//! names.
+
+use super::flags::InstanceFlags;
+use super::unneeded::Unneeded;
+use super::{CRON, SERVICE};
+use crate::marathon::Settings;
+use axum::Router;
+use clap::Args;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::ExitCode;
+use std::time::Duration;
+use tepui_base::cli::Failure;
+use tepui_base::net::address;
+use tepui_core::resources::Role;
+use tepui_services::{Config, Services};
+
+/// Flags of `tepui service`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(flatten)]
+    instance: InstanceFlags,
+    /// The instance of 'tepui cron' that answers /scheduler and /v1/scheduler on this port:
+    /// host:port [default: port 4400 of this host].
+    #[arg(long, env = "TEPUI_CRON", value_parser = address::parse)]
+    cron: Option<String>,
+    /// The roles whose resources an application uses if it names none: role[,role..], where * is
+    /// unreserved [default: all that are offered].
+    #[arg(long = "default_accepted_resource_roles", env = "TEPUI_DEFAULT_ACCEPTED_RESOURCE_ROLES",
+          value_delimiter = ',', value_parser = role)]
+    accepted_roles: Vec<Role>,
+    /// The lowest service port that is assigned to applications.
+    #[arg(long = "local_port_min", env = "TEPUI_LOCAL_PORT_MIN", default_value_t = 10_000,
+          value_parser = clap::value_parser!(u16).range(1..))]
+    local_port_min: u16,
+    /// The highest service port that is assigned to applications.
+    #[arg(
+        long = "local_port_max",
+        env = "TEPUI_LOCAL_PORT_MAX",
+        default_value_t = 20_000
+    )]
+    local_port_max: u16,
+    /// Put before the names of HOST and of the PORT variables of tasks.
+    #[arg(long = "env_vars_prefix", env = "TEPUI_ENV_VARS_PREFIX")]
+    env_vars_prefix: Option<String>,
+    /// For how many milliseconds a task with ports is shown as TASK_KILLING before it receives a
+    /// signal, so that load balancers stop sending requests to it.
+    #[arg(long = "task_drain_time", env = "TEPUI_TASK_DRAIN_TIME",
+          default_value_t = millis(Config::default().drain))]
+    task_drain_time: u32,
+    /// A task that is not running after this many milliseconds is replaced.
+    #[arg(long = "task_launch_timeout", env = "TEPUI_TASK_LAUNCH_TIMEOUT",
+          default_value_t = millis(Config::default().launch_timeout),
+          value_parser = clap::value_parser!(u32).range(1_000..))]
+    task_launch_timeout: u32,
+    /// A reservation that is not offered after this many milliseconds is given up.
+    #[arg(long = "task_reservation_timeout", env = "TEPUI_TASK_RESERVATION_TIMEOUT",
+          default_value_t = millis(Config::default().reservation_timeout),
+          value_parser = clap::value_parser!(u32).range(1_000..))]
+    task_reservation_timeout: u32,
+    /// How many versions of each application, and of the groups, are kept.
+    #[arg(long = "max_versions", env = "TEPUI_MAX_VERSIONS", alias = "zk_max_versions",
+          default_value_t = Config::default().versions_max as u32,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    max_versions: u32,
+    /// How many deployments may run at once.
+    #[arg(long = "max_running_deployments", env = "TEPUI_MAX_RUNNING_DEPLOYMENTS",
+          default_value_t = Config::default().deployments_max as u32,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    max_running_deployments: u32,
+    #[command(flatten)]
+    unneeded: Unneeded,
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    Role::new(text).map_err(|error| error.to_string())
+}
+
+fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+impl Flags {
+    fn config(&self) -> Result<Config, Failure> {
+        if self.local_port_min > self.local_port_max {
+            return Err(Failure::usage(
+                "--local_port_min must not be above --local_port_max",
+            ));
+        }
+        let own = role(&self.instance.mesos_role);
+        Ok(Config {
+            role: own.map_err(|why| Failure::usage(format!("--mesos_role: {why}")))?,
+            accepted_roles: self.accepted_roles.clone(),
+            service_ports: self.local_port_min..=self.local_port_max,
+            env_prefix: self.env_vars_prefix.clone().unwrap_or_default(),
+            drain: Duration::from_millis(self.task_drain_time.into()),
+            launch_timeout: Duration::from_millis(self.task_launch_timeout.into()),
+            reservation_timeout: Duration::from_millis(self.task_reservation_timeout.into()),
+            versions_max: self.max_versions as usize,
+            deployments_max: self.max_running_deployments as usize,
+            ..Config::default()
+        })
+    }
+
+    /// The routes of Chronos' API, which another process answers.
+    fn to_cron(&self) -> Router {
+        let beside = match self.instance.ip() {
+            ip if ip.is_unspecified() => SocketAddr::new(Ipv4Addr::LOCALHOST.into(), CRON.port),
+            ip => SocketAddr::new(ip, CRON.port),
+        };
+        let address = self.cron.clone().unwrap_or_else(|| beside.to_string());
+        let remedy = "Start 'tepui cron' there, or name an instance with 'tepui service --cron'.";
+        let proxy = crate::instance::proxy(address, remedy, crate::chronos::refuse);
+        let add = |router: Router, prefix| {
+            router.route_service(&format!("{prefix}/{{*rest}}"), proxy.clone().into_service())
+        };
+        crate::chronos::PREFIXES
+            .into_iter()
+            .fold(Router::new(), add)
+    }
+}
+
+/// Runs the instance until a signal stops it.
+///
+/// # Errors
+/// When a flag is invalid, the port is taken, or the masters reject the instance.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    flags.unneeded.report();
+    let config = flags.config()?;
+    let settings = Settings {
+        master: flags.instance.master.addresses().join(","),
+        framework_name: flags.instance.name(SERVICE).to_owned(),
+        failover_timeout: Duration::from_secs(flags.instance.failover_timeout.into()),
+        user: Some(flags.instance.user()?),
+        webui_url: None,
+        config: config.clone(),
+    };
+    let router = |instance| {
+        let marathon = crate::marathon::start(instance, settings);
+        flags.to_cron().fallback_service(marathon)
+    };
+    super::run::<Services>(
+        &flags.instance,
+        SERVICE,
+        config,
+        crate::marathon::refuse,
+        router,
+    )
+}

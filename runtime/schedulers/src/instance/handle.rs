@@ -1,0 +1,250 @@
+//! The handle of an instance.
+
+use crate::instance::attempt::{Trace, record};
+use crate::instance::outputs::{Subscribers, Subscription};
+use crate::instance::owner::{Command, Owner, Release};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::Now;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+
+/// How many requests and reads may be queued or wait for the masters. Further callers wait.
+const PENDING_MAX: usize = 1_024;
+
+/// How long a caller waits for its turn, and then for its answer.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A replicated scheduler whose values may move between threads.
+pub trait Hosted:
+    Replicated<Config: Send, Request: Send, Answer: Send, Output: Send + Sync> + Send
+{
+}
+
+impl<L> Hosted for L where
+    L: Replicated<Config: Send, Request: Send, Answer: Send, Output: Send + Sync> + Send
+{
+}
+
+/// Why there is no answer. An HTTP API answers 503 with this text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unavailable {
+    /// Nothing was changed.
+    #[error("This instance does not lead. Nothing was changed. Try again.")]
+    NotLeading,
+    /// Nothing was changed.
+    #[error("Too many requests are waiting. Nothing was changed. Try again later.")]
+    Busy,
+    /// The instance stopped leading, or the masters did not answer in time.
+    #[error(
+        "The masters did not confirm the request, for example because the leader changed. A change \
+         was stored completely or not at all. Read the current state before you try again."
+    )]
+    Unconfirmed,
+    /// Nothing was changed.
+    #[error(
+        "The stored state has {bytes} bytes, and the limit is {limit}. Nothing was changed. Delete \
+         something first."
+    )]
+    Full {
+        /// What the stored entries count against the limit.
+        bytes: u64,
+        /// From this size on, requests that add to the state are rejected.
+        limit: u64,
+    },
+}
+
+/// Which instance leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Leader {
+    /// There is an election, or no master can be reached.
+    #[default]
+    Unknown,
+    /// This instance leads and has restored its state.
+    This {
+        /// Higher than the term of every earlier leader.
+        term: u64,
+    },
+    /// Another instance leads.
+    Other {
+        /// `host:port` of its API.
+        address: String,
+    },
+}
+
+/// The relation of an instance to the other instances and to the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// Which instance leads.
+    pub leader: Leader,
+    /// The framework's id, once this instance has subscribed as the leader.
+    pub framework_id: Option<String>,
+    /// `host:port` of the master to which this instance connected last.
+    pub master: Option<String>,
+}
+
+/// Asks and reads one instance. Clones are cheap.
+pub struct Instance<L: Replicated>(Arc<Shared<L>>);
+
+struct Shared<L: Replicated> {
+    address: String,
+    commands: mpsc::Sender<Command<L>>,
+    places: Semaphore,
+    status: watch::Receiver<Status>,
+    subscribers: Subscribers<L::Output>,
+}
+
+impl<L: Replicated> Clone for Instance<L> {
+    fn clone(&self) -> Self {
+        Instance(Arc::clone(&self.0))
+    }
+}
+
+impl<L: Replicated> fmt::Debug for Instance<L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Instance").field(&self.0.address).finish()
+    }
+}
+
+impl<L: Hosted> Instance<L> {
+    /// A handle and the loop's end of it. `address` is `host:port` of this instance's API.
+    #[must_use]
+    pub fn new(address: String) -> (Instance<L>, Owner<L>) {
+        let (commands, received) = mpsc::channel(PENDING_MAX);
+        let (publish, status) = watch::channel(Status::default());
+        let subscribers = Subscribers::default();
+        let owner = Owner::new(received, publish, subscribers.clone());
+        let shared = Shared {
+            address,
+            commands,
+            places: Semaphore::new(PENDING_MAX),
+            status,
+            subscribers,
+        };
+        (Instance(Arc::new(shared)), owner)
+    }
+
+    /// Passes a request to the scheduler. Returns its answer when its writes are stored.
+    ///
+    /// # Errors
+    /// See [`Unavailable`].
+    pub async fn ask(&self, request: L::Request) -> Result<L::Answer, Unavailable> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Command::Ask { request, answer }, answered).await
+    }
+
+    /// Reads the scheduler's state. Returns the result when all that `read` saw is stored.
+    ///
+    /// `read` runs in the loop, and the scheduler waits for it: copy what is needed, and format it
+    /// afterwards.
+    ///
+    /// # Errors
+    /// See [`Unavailable`].
+    pub async fn read<T, F>(&self, read: F) -> Result<T, Unavailable>
+    where
+        T: Send + 'static,
+        F: FnOnce(&L, Now) -> T + Send + 'static,
+    {
+        let (answer, answered) = oneshot::channel();
+        let reading = Box::new(move |state: Option<(&L, Now)>| -> Release {
+            let state = state.filter(|_| !answer.is_closed());
+            let result = state.map(|(logic, now)| read(logic, now));
+            // The caller may have stopped waiting.
+            Box::new(move || drop(answer.send(result.ok_or(Unavailable::NotLeading))))
+        });
+        self.send(Command::Read(reading), answered).await
+    }
+
+    /// Gives up the leadership. Another instance is elected if there is one.
+    ///
+    /// # Errors
+    /// See [`Unavailable`].
+    pub async fn abdicate(&self) -> Result<(), Unavailable> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Command::Abdicate { answer }, answered).await
+    }
+
+    async fn send<T>(
+        &self,
+        command: Command<L>,
+        answered: oneshot::Receiver<Result<T, Unavailable>>,
+    ) -> Result<T, Unavailable> {
+        let is_read = matches!(command, Command::Read(_));
+        let result = self.exchange(command, answered).await;
+        record(match result {
+            Ok(_) if is_read => Trace::Nothing,
+            Err(Unavailable::NotLeading) => Trace::Refused,
+            Err(_) if is_read => Trace::Refused,
+            _ => Trace::Changed,
+        });
+        result
+    }
+
+    async fn exchange<T>(
+        &self,
+        command: Command<L>,
+        answered: oneshot::Receiver<Result<T, Unavailable>>,
+    ) -> Result<T, Unavailable> {
+        let queued = async {
+            let place = self.0.places.acquire().await;
+            let sent = self.0.commands.send(command).await;
+            sent.map(|()| place).map_err(|_| Unavailable::NotLeading)
+        };
+        let queued = tokio::time::timeout(TIMEOUT, queued).await;
+        let _place = queued.map_err(|_| Unavailable::Busy)??;
+        match tokio::time::timeout(TIMEOUT, answered).await {
+            Ok(Ok(result)) => result,
+            // The loop drops what waits for the masters when the term ends.
+            Ok(Err(_)) | Err(_) => Err(Unavailable::Unconfirmed),
+        }
+    }
+
+    /// Subscribes to the outputs that `wanted` accepts, and to the changes of leadership. The
+    /// subscription ends if more than `queued_max` updates wait for the subscriber; then `hangup`
+    /// closes the subscriber's connection. Every request has a [`Hangup`](super::Hangup) as an
+    /// extension.
+    #[must_use]
+    pub fn subscribe(
+        &self,
+        queued_max: usize,
+        hangup: Option<crate::instance::Hangup>,
+        wanted: impl Fn(&L::Output) -> bool + Send + 'static,
+    ) -> Subscription<L::Output> {
+        self.0.subscribers.add(queued_max, hangup, Box::new(wanted))
+    }
+
+    /// `host:port` of this instance's API.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    /// The current status.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.0.status.borrow().clone()
+    }
+
+    /// The status and its changes.
+    #[must_use]
+    pub fn statuses(&self) -> watch::Receiver<Status> {
+        self.0.status.clone()
+    }
+
+    /// Whether this instance leads.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        matches!(self.0.status.borrow().leader, Leader::This { .. })
+    }
+
+    /// `host:port` of the leader's API. `None` during an election.
+    #[must_use]
+    pub fn leader(&self) -> Option<String> {
+        match &self.0.status.borrow().leader {
+            Leader::Unknown => None,
+            Leader::This { .. } => Some(self.0.address.clone()),
+            Leader::Other { address } => Some(address.clone()),
+        }
+    }
+}

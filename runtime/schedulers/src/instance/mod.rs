@@ -1,0 +1,29 @@
+//! One instance of a replicated scheduler, as its HTTP API sees it.
+//!
+//! One loop owns the scheduler's state machine. [`Instance`] is the handle by which request
+//! handlers ask and read it, and [`Owner`] is the loop's end of that handle. Only the leading
+//! instance has a state, so [`Instance::forwarding`] sends the requests that reach a follower to
+//! the leader.
+
+mod alone;
+mod attempt;
+mod credentials;
+mod forward;
+mod handle;
+mod outputs;
+mod owner;
+mod proxy;
+
+pub use alone::alone;
+pub use credentials::Credentials;
+pub use forward::{BODY_BYTES_MAX, Refuse};
+pub use handle::{Hosted, Instance, Leader, Status, Unavailable};
+pub use outputs::{Subscription, Update};
+pub use owner::{Command, Owner, Reading, Release};
+pub use proxy::proxy;
+pub use tepui_http::server::body::aside;
+pub use tepui_http::server::hangup::Hangup;
+pub use tepui_http::server::{Parameters, unescaped};
+
+#[cfg(test)]
+mod tests;

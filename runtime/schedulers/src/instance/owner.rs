@@ -1,0 +1,97 @@
+//! The loop's end of an instance's handle.
+
+use crate::instance::outputs::{Subscribers, Update};
+use crate::instance::{Leader, Status, Unavailable};
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::Now;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// Sends a result to its caller. If it is dropped instead, the caller receives
+/// [`Unavailable::Unconfirmed`].
+pub type Release = Box<dyn FnOnce() + Send>;
+
+/// Reads the state, which is `None` on a follower. The loop calls the returned function when all
+/// writes so far are stored.
+pub type Reading<L> = Box<dyn FnOnce(Option<(&L, Now)>) -> Release + Send>;
+
+/// What a handle asks of the loop.
+pub enum Command<L: Replicated> {
+    /// A request for the scheduler.
+    Ask {
+        /// The request.
+        request: L::Request,
+        /// Receives the answer when its writes are stored.
+        answer: oneshot::Sender<Result<L::Answer, Unavailable>>,
+    },
+    /// A read.
+    Read(Reading<L>),
+    /// Ends the term.
+    Abdicate {
+        /// Receives an error if the instance does not lead.
+        answer: oneshot::Sender<Result<(), Unavailable>>,
+    },
+}
+
+/// Receives the commands of all handles, and publishes status and outputs.
+pub struct Owner<L: Replicated> {
+    commands: mpsc::Receiver<Command<L>>,
+    status: watch::Sender<Status>,
+    subscribers: Subscribers<L::Output>,
+}
+
+impl<L: Replicated> Owner<L> {
+    pub(crate) fn new(
+        commands: mpsc::Receiver<Command<L>>,
+        status: watch::Sender<Status>,
+        subscribers: Subscribers<L::Output>,
+    ) -> Owner<L> {
+        Owner {
+            commands,
+            status,
+            subscribers,
+        }
+    }
+
+    /// The next command. `None` if all handles were dropped. Cancel safe.
+    pub async fn next(&mut self) -> Option<Command<L>> {
+        self.commands.recv().await
+    }
+
+    /// The next command, if one is waiting.
+    pub fn try_next(&mut self) -> Option<Command<L>> {
+        self.commands.try_recv().ok()
+    }
+
+    /// Changes the status. Subscribers are notified when a term of this instance begins or ends.
+    pub fn update(&self, change: impl FnOnce(&mut Status)) {
+        let mut status = self.status.borrow().clone();
+        change(&mut status);
+        if *self.status.borrow() == status {
+            return;
+        }
+        let term = |status: &Status| match status.leader {
+            Leader::This { term } => Some(term),
+            _ => None,
+        };
+        let after = term(&status);
+        let before = term(&self.status.send_replace(status));
+        if before != after && before.is_some() {
+            self.subscribers.announce(|| Update::Deposed);
+        }
+        if before != after && after.is_some() {
+            self.subscribers.announce(|| Update::Elected);
+        }
+    }
+
+    /// Passes an output to the subscribers.
+    pub fn publish(&self, output: L::Output) {
+        self.subscribers.publish(output);
+    }
+}
+
+impl<L: Replicated> Drop for Owner<L> {
+    fn drop(&mut self) {
+        self.update(|status| *status = Status::default());
+        self.subscribers.end();
+    }
+}

@@ -1,0 +1,124 @@
+//! Sends a received request to another server.
+
+use crate::instance::Refuse;
+use crate::instance::forward::{BODY_TIMEOUT, bodies};
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::Response;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long the head of an answer may take. The leader's own timeouts are shorter.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// Headers that describe one connection or the encoding of a body on it.
+const OF_CONNECTION: [&str; 8] = [
+    "connection",
+    "expect",
+    "keep-alive",
+    "proxy-authorization",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Headers of requests that the first server has already acted on. Its guard has accepted the
+/// origin, and it decompresses and compresses bodies itself.
+const CONSUMED: [&str; 6] = [
+    "accept-encoding",
+    "content-encoding",
+    "content-length",
+    "host",
+    "origin",
+    "sec-fetch-site",
+];
+
+/// A connection for one request.
+pub(crate) struct Link {
+    address: HeaderValue,
+    sender: SendRequest<Full<Bytes>>,
+}
+
+impl Link {
+    /// If this fails, the other server has received nothing.
+    pub(crate) async fn open(address: &str) -> Result<Link, String> {
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
+        let stream = connecting.await.map_err(|_| "no connection in time")?;
+        let stream = stream.map_err(|error| error.to_string())?;
+        stream.set_nodelay(true).map_err(|e| e.to_string())?;
+        let shaken = handshake(TokioIo::new(stream)).await;
+        let (sender, connection) = shaken.map_err(|error| error.to_string())?;
+        // The task ends when the sender and the answer's body are dropped.
+        tokio::spawn(connection);
+        let address = HeaderValue::from_str(address).map_err(|error| error.to_string())?;
+        Ok(Link { address, sender })
+    }
+
+    pub(crate) async fn send(
+        mut self,
+        head: &Parts,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, String> {
+        let mut request = Request::new(Full::new(body));
+        *request.method_mut() = head.method.clone();
+        if let Some(path) = head.uri.path_and_query() {
+            *request.uri_mut() = path.clone().into();
+        }
+        let headers = request.headers_mut();
+        headers.clone_from(&head.headers);
+        remove(headers, &OF_CONNECTION);
+        remove(headers, &CONSUMED);
+        headers.insert(header::HOST, self.address);
+        if let Some(host) = head.headers.get(header::HOST) {
+            headers.entry("x-forwarded-host").or_insert(host.clone());
+        }
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.sender.send_request(request));
+        let answer = answer.await.map_err(|_| "no answer in time")?;
+        let mut answer = answer.map_err(|error| error.to_string())?;
+        remove(answer.headers_mut(), &OF_CONNECTION);
+        Ok(answer)
+    }
+}
+
+fn remove(headers: &mut HeaderMap, names: &[&str]) {
+    for name in names {
+        headers.remove(*name);
+    }
+}
+
+/// Answers every request with the answer of the server at `address`. `remedy` ends the message of
+/// the 502 that is sent if the server cannot be reached.
+pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
+    /// Marks a request that passed a proxy, in case `address` leads back to it.
+    const PROXIED: &str = "x-tepui-proxied";
+    let bodies = bodies();
+    Router::new().fallback(move |request: Request| async move {
+        let (mut head, body) = request.into_parts();
+        let body = match bodies.read(body, BODY_TIMEOUT).await {
+            Ok(body) => body,
+            Err(refusal) => return refusal,
+        };
+        let mark = HeaderValue::from_static("1");
+        let answer = match head.headers.insert(PROXIED, mark) {
+            Some(_) => Err(String::from("the request came back")),
+            None => async { Link::open(&address).await?.send(&head, body).await }.await,
+        };
+        match answer {
+            Ok(answer) => answer.map(Body::new),
+            Err(why) => {
+                let why = format!("{address} does not answer: {why}. {remedy}");
+                refuse(StatusCode::BAD_GATEWAY, &why)
+            }
+        }
+    })
+}

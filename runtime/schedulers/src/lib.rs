@@ -1,0 +1,13 @@
+//! The schedulers of services and jobs as processes. Their decisions are in `tepui-services` and
+//! `tepui-jobs`.
+//!
+//! - [`cli`]: the flags of `tepui service` and `tepui cron`, and their start.
+//! - [`node`]: the loop of one instance.
+//! - [`instance`]: that instance, as its HTTP API sees it.
+//! - [`marathon`], [`chronos`]: the two REST APIs.
+
+pub mod chronos;
+pub mod cli;
+pub mod instance;
+pub mod marathon;
+pub mod node;

@@ -1,0 +1,131 @@
+//! Errors, in the shapes that Marathon's clients read.
+//!
+//! A mistake of the client is never answered with 5xx: go-marathon marks the server as dead then.
+
+use crate::instance::Unavailable;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use tepui_services::{PathId, Problem};
+
+/// Further problems of a request are not reported.
+pub const PROBLEMS_MAX: usize = 100;
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Error {
+    pub status: StatusCode,
+    pub body: Value,
+}
+
+impl Error {
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Error {
+        let message: String = message.into();
+        Error {
+            status,
+            body: json!({ "message": message }),
+        }
+    }
+
+    pub fn bad_request(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub fn not_found(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::NOT_FOUND, message)
+    }
+
+    /// `kind` is `App`, `Group`, `Task` or `Pod`.
+    pub fn unknown(kind: &str, id: impl std::fmt::Display) -> Error {
+        Error::not_found(format!("{kind} '{id}' does not exist"))
+    }
+
+    /// For a text that is not the time of any version.
+    pub fn no_version(kind: &str, id: &PathId, version: &str) -> Error {
+        let version = tepui_http::excerpt(version);
+        Error::not_found(format!("{kind} '{id}' does not exist in version {version}"))
+    }
+
+    /// The body is not JSON.
+    pub fn malformed(error: &serde_json::Error) -> Error {
+        let problem = Problem::new("/", error.to_string());
+        Error::with_details(StatusCode::BAD_REQUEST, "Invalid JSON", vec![problem])
+    }
+
+    /// Values have the wrong type or are missing.
+    pub fn wrong_shape(problems: Vec<Problem>) -> Error {
+        Error::with_details(StatusCode::UNPROCESSABLE_ENTITY, "Invalid JSON", problems)
+    }
+
+    /// Values break rules.
+    pub fn invalid(problems: Vec<Problem>) -> Error {
+        let status = StatusCode::UNPROCESSABLE_ENTITY;
+        Error::with_details(status, "Object is not valid", problems)
+    }
+
+    /// One value breaks a rule.
+    pub fn invalid_at(path: &str, error: impl Into<String>) -> Error {
+        Error::invalid(vec![Problem::new(path, error)])
+    }
+
+    fn with_details(status: StatusCode, message: &str, problems: Vec<Problem>) -> Error {
+        let mut by_path: Vec<(String, Vec<String>)> = Vec::new();
+        for Problem {
+            path,
+            message: error,
+        } in problems.into_iter().take(PROBLEMS_MAX)
+        {
+            match by_path.iter_mut().find(|(known, _)| *known == path) {
+                Some((_, errors)) => errors.push(error),
+                None => by_path.push((path, vec![error])),
+            }
+        }
+        let details = by_path
+            .iter()
+            .map(|(path, errors)| json!({ "path": path, "errors": errors }));
+        let details: Vec<Value> = details.collect();
+        Error {
+            status,
+            body: json!({ "message": message, "details": details }),
+        }
+    }
+}
+
+impl From<Unavailable> for Error {
+    fn from(why: Unavailable) -> Error {
+        Error::new(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+    }
+}
+
+impl From<tepui_services::Error> for Error {
+    fn from(error: tepui_services::Error) -> Error {
+        use tepui_services::Error as Rejected;
+        let message = error.to_string();
+        match error {
+            Rejected::Invalid(problems) => Error::invalid(problems),
+            Rejected::NoApp(_)
+            | Rejected::NoAppVersion(..)
+            | Rejected::NoGroup(_)
+            | Rejected::NoGroupVersion(..)
+            | Rejected::NoTask(_)
+            | Rejected::NoDeployment(_) => Error::not_found(message),
+            Rejected::AppExists(_) | Rejected::GroupExists(_) => {
+                Error::new(StatusCode::CONFLICT, message)
+            }
+            Rejected::Locked(ids) => {
+                let ids: Vec<Value> = ids.iter().map(|id| json!({ "id": id.as_str() })).collect();
+                Error {
+                    status: StatusCode::CONFLICT,
+                    body: json!({ "message": message, "deployments": ids }),
+                }
+            }
+            Rejected::TooManyDeployments(_) => Error::new(StatusCode::FORBIDDEN, message),
+        }
+    }
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        (self.status, axum::Json(self.body)).into_response()
+    }
+}

@@ -1,0 +1,215 @@
+//! Passes events to the streams and callbacks that asked for them.
+
+use super::callback;
+use super::mailbox::Mailbox;
+use crate::instance::Hangup;
+use crate::marathon::write::{self, Object, Timestamp};
+use axum::body::Bytes;
+use parking_lot::Mutex;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tepui_http::Http;
+use tokio::task::AbortHandle;
+
+/// The most streams that may be open at once.
+pub const STREAMS_MAX: usize = 256;
+
+/// Which events a stream asked for.
+#[derive(Clone, Debug, Default)]
+pub struct Filter {
+    /// All types if it is empty.
+    pub types: BTreeSet<String>,
+    pub plans: PlanFormat,
+}
+
+/// Whether the plans of deployments contain the definitions before and after.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PlanFormat {
+    #[default]
+    Full,
+    Light,
+}
+
+/// All subscribers of this instance.
+#[derive(Debug, Default)]
+pub struct Hub {
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    streams: BTreeMap<u64, (Filter, Arc<Mailbox>, Hangup)>,
+    next_stream: u64,
+    callbacks: BTreeMap<String, (Arc<Mailbox>, AbortHandle)>,
+    counts: Counts,
+}
+
+/// Figures for `/metrics`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Counts {
+    pub streams: usize,
+    pub streams_cut_off: u64,
+    pub callback_overflows: u64,
+}
+
+impl Hub {
+    /// Opens a stream. `None` if there are [`STREAMS_MAX`] already. `hangup` closes its
+    /// connection if the client is too slow.
+    pub fn attach(&self, filter: Filter, hangup: Hangup) -> Option<(u64, Arc<Mailbox>)> {
+        let mut state = self.state.lock();
+        if state.streams.len() >= STREAMS_MAX {
+            return None;
+        }
+        state.next_stream += 1;
+        let (id, mailbox) = (state.next_stream, Arc::<Mailbox>::default());
+        state
+            .streams
+            .insert(id, (filter, Arc::clone(&mailbox), hangup));
+        Some((id, mailbox))
+    }
+
+    pub fn detach(&self, id: u64) {
+        self.state.lock().streams.remove(&id);
+    }
+
+    /// Ends all streams, because their events may have a gap. Clients read the state again when
+    /// they reconnect.
+    pub fn close_streams(&self) {
+        let streams = std::mem::take(&mut self.state.lock().streams);
+        streams.values().for_each(|(_, mailbox, _)| mailbox.close());
+    }
+
+    /// Sends further events to exactly these URLs.
+    pub fn set_callbacks(&self, urls: &[String], http: &Arc<Http>) {
+        let callbacks = &mut self.state.lock().callbacks;
+        callbacks.retain(|url, (_, task)| {
+            if !urls.contains(url) {
+                task.abort();
+            }
+            urls.contains(url)
+        });
+        for url in urls {
+            callbacks.entry(url.clone()).or_insert_with(|| {
+                let mailbox = Arc::<Mailbox>::default();
+                let task = callback::deliver(Arc::clone(http), url.clone(), Arc::clone(&mailbox));
+                (mailbox, tokio::spawn(task).abort_handle())
+            });
+        }
+    }
+
+    /// Sends an event of the type `kind`. `keys` writes its other keys, and is called only if a
+    /// subscriber needs them.
+    pub fn publish(&self, kind: &str, at: Timestamp, keys: &dyn Fn(&mut Object<'_>, PlanFormat)) {
+        let [full, light, full_frame, light_frame]: [OnceCell<Bytes>; 4] = Default::default();
+        let render = |format| {
+            Bytes::from(write::object(|json| {
+                json.put("eventType", kind);
+                json.put("timestamp", at);
+                keys(json, format);
+            }))
+        };
+        let frame = |json: &Bytes| {
+            let parts = [
+                b"event: ",
+                kind.as_bytes(),
+                b"\r\ndata: ",
+                json,
+                b"\r\n\r\n",
+            ];
+            Bytes::from(parts.concat())
+        };
+        let State {
+            streams,
+            callbacks,
+            counts,
+            ..
+        } = &mut *self.state.lock();
+        streams.retain(|_, (filter, mailbox, hangup)| {
+            if !filter.types.is_empty() && !filter.types.contains(kind) {
+                return true;
+            }
+            let (json, framed) = match filter.plans {
+                PlanFormat::Full => (&full, &full_frame),
+                PlanFormat::Light => (&light, &light_frame),
+            };
+            let framed = framed.get_or_init(|| frame(json.get_or_init(|| render(filter.plans))));
+            let fits = mailbox.push(framed.clone());
+            if !fits {
+                tracing::warn!("an event stream is closed because its client reads too slowly");
+                counts.streams_cut_off += 1;
+                mailbox.close();
+                hangup.now();
+            }
+            fits
+        });
+        for (mailbox, _) in callbacks.values() {
+            let json = full.get_or_init(|| render(PlanFormat::Full));
+            // Receivers read the state again at each event, so the newest one must arrive.
+            if !mailbox.push(json.clone()) {
+                counts.callback_overflows += 1;
+                mailbox.clear();
+                mailbox.push(json.clone());
+            }
+        }
+    }
+
+    pub fn counts(&self) -> Counts {
+        let state = self.state.lock();
+        Counts {
+            streams: state.streams.len(),
+            ..state.counts
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::mailbox::BYTES_MAX;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_reader_is_cut_off_and_others_lose_nothing() {
+        let hub = Hub::default();
+        let (_, slow) = hub.attach(Filter::default(), Hangup::default()).unwrap();
+        let (_, fast) = hub.attach(Filter::default(), Hangup::default()).unwrap();
+        let filler = "x".repeat(BYTES_MAX / 8);
+        for _ in 0..9 {
+            hub.publish("big", Timestamp::now(), &|json, _| json.put("a", &filler));
+            assert!(fast.pop().await.is_some());
+        }
+        assert_eq!(slow.pop().await, None);
+        let counts = hub.counts();
+        assert_eq!((counts.streams, counts.streams_cut_off), (1, 1));
+    }
+
+    #[test]
+    fn only_events_that_were_asked_for_are_rendered() {
+        let hub = Hub::default();
+        let filter = Filter {
+            types: BTreeSet::from([String::from("wanted")]),
+            plans: PlanFormat::Light,
+        };
+        let (_, mailbox) = hub.attach(filter, Hangup::default()).unwrap();
+        hub.publish("other", Timestamp::now(), &|_, _| {
+            panic!("no subscriber needs it")
+        });
+        hub.publish("wanted", Timestamp::now(), &|json, plans| {
+            json.put("a", plans == PlanFormat::Light);
+        });
+        let frame = String::from_utf8(mailbox.try_pop().unwrap().to_vec()).unwrap();
+        assert!(frame.starts_with("event: wanted\r\ndata: {\"eventType\":\"wanted\","));
+        assert!(frame.ends_with("Z\",\"a\":true}\r\n\r\n"));
+        assert_eq!(mailbox.try_pop(), None);
+    }
+
+    #[test]
+    fn the_number_of_streams_is_bounded() {
+        let hub = Hub::default();
+        let ids: Vec<_> =
+            std::iter::from_fn(|| hub.attach(Filter::default(), Hangup::default())).collect();
+        assert_eq!(ids.len(), STREAMS_MAX);
+        hub.detach(ids[0].0);
+        assert!(hub.attach(Filter::default(), Hangup::default()).is_some());
+    }
+}

@@ -1,0 +1,164 @@
+//! Requests to the old and the new schedulers.
+
+use crate::marathon::events::address;
+use axum::body::Bytes;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use serde_json::Value;
+use std::path::PathBuf;
+use tepui_http::{Http, Proxies, Request, Timeouts, Url, excerpt};
+
+const ANSWER_BYTES_MAX: usize = 1 << 30;
+const REDIRECTS_MAX: usize = 5;
+
+/// Where definitions are read from.
+pub enum Source {
+    Server(Box<Server>),
+    File(PathBuf),
+}
+
+impl Source {
+    pub fn new(flag: &'static str, text: &str) -> Result<Source, String> {
+        Ok(match text.contains("://") {
+            true => Source::Server(Box::new(Server::new(flag, text)?)),
+            false => Source::File(PathBuf::from(text)),
+        })
+    }
+
+    /// The content of the file, or the server's answer for the first of `paths` that it has.
+    pub async fn read(&self, paths: &[&str]) -> Result<Value, String> {
+        match self {
+            Source::Server(server) => server.get(paths).await,
+            Source::File(path) => {
+                let name = path.display();
+                let bytes = std::fs::read(path).map_err(|error| {
+                    format!("cannot read the file {name}: {error}. A URL begins with http://")
+                })?;
+                serde_json::from_slice(&bytes)
+                    .map_err(|error| format!("the file {name} is not JSON: {error}"))
+            }
+        }
+    }
+}
+
+/// A scheduler's REST API.
+pub struct Server {
+    flag: &'static str,
+    base: Url,
+    headers: HeaderMap,
+    http: Http,
+}
+
+/// The reason for which a server refused a change.
+pub type Refusal = String;
+
+impl Server {
+    pub fn new(flag: &'static str, url: &str) -> Result<Server, String> {
+        let (base, mut headers) = address(url).map_err(|error| format!("{flag}: {error}"))?;
+        headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+        let tls = tepui_http::connector(None).map_err(|error| error.to_string())?;
+        Ok(Server {
+            flag,
+            base,
+            headers,
+            http: Http::new(tls, Timeouts::default(), Proxies::of_environment()),
+        })
+    }
+
+    /// The answer for the first of `paths` that the server has.
+    pub async fn get(&self, paths: &[&str]) -> Result<Value, String> {
+        let mut problems = Vec::new();
+        for path in paths {
+            let (status, body) = self.send(Method::GET, path, Bytes::new()).await?;
+            problems.push(match (status, serde_json::from_slice(&body)) {
+                (StatusCode::OK, Ok(value)) => return Ok(value),
+                (StatusCode::OK, Err(_)) => format!("GET {path} is not answered with JSON"),
+                (StatusCode::UNAUTHORIZED, _) => {
+                    return Err(self.failed("it needs a login: use http://USER:PASSWORD@HOST:PORT"));
+                }
+                _ => format!("GET {path} is answered with {status}"),
+            });
+        }
+        Err(self.failed(&format!("{}. Check the address.", problems.join("; "))))
+    }
+
+    /// Sends a change. The outer error means that the import cannot continue.
+    pub async fn change(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Result<(), Refusal>, String> {
+        let (status, body) = self.send(method, path, body.to_string().into()).await?;
+        match status {
+            _ if status.is_success() => Ok(Ok(())),
+            _ if status.is_client_error() => Ok(Err(reason(status, &body))),
+            _ => Err(self.failed(&format!(
+                "{}. Run the command again to import the rest.",
+                reason(status, &body)
+            ))),
+        }
+    }
+
+    pub fn failed(&self, reason: &str) -> String {
+        format!("{}={}: {reason}", self.flag, self.base)
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(StatusCode, Vec<u8>), String> {
+        let target = format!("{}{path}", self.base.target.trim_end_matches('/'));
+        let mut url = self.base.with_target(&target)?;
+        for _ in 0..REDIRECTS_MAX {
+            let mut request = Request {
+                method: method.clone(),
+                headers: self.headers.clone(),
+                body: body.clone(),
+            };
+            if !url.same_origin(&self.base) {
+                request.headers.remove(header::AUTHORIZATION);
+            }
+            let response = self.http.send(&url, request).await;
+            let mut response = response.map_err(|failure| self.failed(&failure.reason))?;
+            // Followers of Chronos 3.0 redirect to their leader.
+            match response.header("location") {
+                Some(location) if response.status.is_redirection() => url = url.join(location)?,
+                _ => {
+                    let body = response.read(ANSWER_BYTES_MAX).await;
+                    let body = body.map_err(|failure| self.failed(&failure.reason))?;
+                    return Ok((response.status, body));
+                }
+            }
+        }
+        Err(self.failed("it redirects too often"))
+    }
+}
+
+/// The text of an error of either API.
+fn reason(status: StatusCode, body: &[u8]) -> String {
+    let error: Value = serde_json::from_slice(body).unwrap_or_default();
+    let details = error["details"].as_array().into_iter().flatten();
+    let details = details.map(|detail| {
+        let path = detail["path"].as_str().unwrap_or_default();
+        // Applications are sent in lists. Their position there means nothing to the user.
+        let within = path
+            .strip_prefix("/(")
+            .and_then(|rest| rest.split_once(')'));
+        let path = within
+            .map_or(path, |(_, path)| path)
+            .trim_start_matches('/');
+        let error = detail["errors"][0].as_str().unwrap_or_default();
+        match path {
+            "" => error.to_owned(),
+            _ => format!("{path}: {error}"),
+        }
+    });
+    let details: Vec<String> = details.collect();
+    match error["message"].as_str() {
+        _ if !details.is_empty() => details.join("; "),
+        Some(message) => message.to_owned(),
+        None => format!("{status} {}", excerpt(&String::from_utf8_lossy(body))),
+    }
+}

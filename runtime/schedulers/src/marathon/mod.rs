@@ -1,0 +1,67 @@
+//! Marathon's REST API for the scheduler of services.
+//!
+//! The answers are a superset of those of Marathon 1.4, and requests may use the forms of 0.13 to
+//! 1.9. Every answer is accepted as a request. marathon-python rejects unknown keys, so additions
+//! are sent only with the parameter `embed=tepui`.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `request` | paths, parameters and label selectors |
+//! | `read` | JSON to definitions, with the path of each error |
+//! | `routes` | what each request does |
+//! | `write` | snapshots of the scheduler to JSON |
+//! | `events` | events as streams and as callbacks |
+//! | `probes` | health and readiness checks over the network |
+//! | [`import`] | the command that copies definitions from Marathon and Chronos |
+
+mod error;
+mod events;
+pub mod import;
+mod probes;
+mod read;
+mod request;
+mod routes;
+mod write;
+
+use crate::instance::Instance;
+use axum::Router;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use std::time::Duration;
+use tepui_services::{Config, Services};
+
+/// The settings that `/v2/info` shows.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The value of `--master`.
+    pub master: String,
+    /// The framework's name.
+    pub framework_name: String,
+    /// How long the masters keep the tasks while no instance leads.
+    pub failover_timeout: Duration,
+    /// The user of tasks whose app names none.
+    pub user: Option<String>,
+    /// The address of the web interface, if the operator has set one.
+    pub webui_url: Option<String>,
+    /// The scheduler's own settings.
+    pub config: Config,
+}
+
+/// Starts the tasks that make health checks and deliver events, and returns the API. The router
+/// answers every path, also on a follower.
+///
+/// Call it in a tokio runtime before the instance can be elected, so that no output is missed.
+pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
+    probes::start(&instance);
+    let events = events::Events::start(&instance);
+    routes::router(instance, events, settings)
+}
+
+/// An error in the form that Marathon's clients read.
+#[must_use]
+pub fn refuse(status: StatusCode, message: &str) -> Response {
+    error::Error::new(status, message.trim_end()).into_response()
+}
+
+#[cfg(test)]
+mod tests;

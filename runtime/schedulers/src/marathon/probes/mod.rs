@@ -1,0 +1,233 @@
+//! Makes the health and readiness checks that the scheduler requests.
+
+mod tls;
+
+use crate::instance::{Instance, Subscription, Update};
+use axum::http::{HeaderMap, HeaderValue, header};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_http::{Http, Proxies, Request, Stream, Timeouts, TlsConnector, Url};
+use tepui_services::{Output, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Response, Services};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+/// The most probes that run at once. Their results then take at most half of the instance's places
+/// for requests.
+const RUNNING_MAX: usize = 512;
+
+/// If more probes wait, they are dropped, and the scheduler requests them again later.
+const WAITING_MAX: usize = 200_000;
+
+/// The rest of a response's body is not read.
+const BODY_BYTES_MAX: usize = 4096;
+
+/// Makes probes until the instance ends.
+pub fn start(instance: &Instance<Services>) {
+    let subscribe = |instance: &Instance<Services>| -> Subscription<Output> {
+        instance.subscribe(WAITING_MAX, None, |output| {
+            matches!(output, Output::Probe(_))
+        })
+    };
+    let (instance, mut probes) = (instance.clone(), subscribe(instance));
+    let prober = Arc::new(Prober::new());
+    let places = Arc::new(Semaphore::new(RUNNING_MAX));
+    tokio::spawn(async move {
+        loop {
+            let output = match probes.next().await {
+                Some(Update::Output(output)) if instance.leads() => output,
+                Some(_) => continue,
+                None if instance.statuses().has_changed().is_err() => return,
+                None => {
+                    probes = subscribe(&instance);
+                    continue;
+                }
+            };
+            let place = Arc::clone(&places).acquire_owned().await;
+            let (instance, prober) = (instance.clone(), Arc::clone(&prober));
+            tokio::spawn(async move {
+                if let Output::Probe(probe) = &*output {
+                    prober.report(&instance, probe).await;
+                }
+                drop(place);
+            });
+        }
+    });
+}
+
+/// A probe without its id.
+struct Target<'a> {
+    protocol: ProbeProtocol,
+    host: &'a str,
+    port: u16,
+    path: &'a str,
+    timeout: Duration,
+    wants_body: bool,
+}
+
+struct Prober {
+    tls: TlsConnector,
+    http: Http,
+}
+
+impl Prober {
+    fn new() -> Prober {
+        let tls = tls::unverified();
+        // Each probe has its own time limit.
+        let unlimited = Duration::from_secs(24 * 3600);
+        let timeouts = Timeouts {
+            response: unlimited,
+            stall: unlimited,
+            ..Timeouts::default()
+        };
+        Prober {
+            http: Http::new(tls.clone(), timeouts, Proxies::default()),
+            tls,
+        }
+    }
+
+    async fn report(&self, instance: &Instance<Services>, probe: &Probe) {
+        let target = Target {
+            protocol: probe.protocol,
+            host: &probe.host,
+            port: probe.port,
+            path: &probe.path,
+            timeout: probe.timeout,
+            wants_body: probe.wants_body,
+        };
+        if let Some(outcome) = self.probe(&target).await {
+            let id = probe.id.clone();
+            let result = tepui_services::Request::Probed(ProbeResult { id, outcome });
+            // The next leader makes its own probes.
+            let _ = instance.ask(result).await;
+        }
+    }
+
+    /// `None` if this host has no socket left. That must not count against the task, or an
+    /// overloaded leader would kill healthy tasks.
+    async fn probe(&self, target: &Target<'_>) -> Option<ProbeOutcome> {
+        let probe = async {
+            Some(match TcpStream::connect((target.host, target.port)).await {
+                Err(error) if is_local(&error) => {
+                    tracing::warn!("a health check is skipped: {error}");
+                    return None;
+                }
+                Err(error) => Err(format!("cannot connect: {error}")),
+                Ok(_) if target.protocol == ProbeProtocol::Tcp => Ok(ProbeOutcome::Connected),
+                Ok(stream) => self.get(stream, target).await.map(ProbeOutcome::Response),
+            })
+        };
+        let late = |_| Some(Err(format!("no answer within {:?}", target.timeout)));
+        let result = tokio::time::timeout(target.timeout, probe).await;
+        Some(result.unwrap_or_else(late)?.unwrap_or_else(|reason| {
+            ProbeOutcome::Failed(format!("{}:{}: {reason}", target.host, target.port))
+        }))
+    }
+
+    async fn get(&self, stream: TcpStream, target: &Target<'_>) -> Result<Response, String> {
+        let url = Url {
+            secure: target.protocol == ProbeProtocol::Https,
+            host: target.host.to_owned(),
+            port: target.port,
+            target: String::new(),
+        };
+        let url = url.with_target(&escaped(target.path))?;
+        let stream: Box<dyn Stream> = match url.secure {
+            false => Box::new(stream),
+            true => Box::new(tls::connect(&self.tls, &url.host, stream).await?),
+        };
+        let headers = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static("*/*"))]);
+        let response = self
+            .http
+            .exchange(stream, &url, Request::get(headers))
+            .await;
+        let mut response = response.map_err(|failure| failure.reason)?;
+        let mut body = Vec::new();
+        while target.wants_body
+            && body.len() < BODY_BYTES_MAX
+            && let Some(chunk) = response.chunk().await.map_err(|failure| failure.reason)?
+        {
+            body.extend_from_slice(&chunk);
+        }
+        body.truncate(BODY_BYTES_MAX);
+        let content_type = response.header("content-type").unwrap_or_default();
+        Ok(Response {
+            status: response.status.as_u16(),
+            content_type: tepui_http::excerpt(content_type),
+            body: String::from_utf8_lossy(&body).into_owned(),
+        })
+    }
+}
+
+/// `AddrNotAvailable` means that all local ports are in use.
+fn is_local(error: &io::Error) -> bool {
+    use io::ErrorKind::{AddrNotAvailable, OutOfMemory};
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+        || matches!(error.kind(), OutOfMemory | AddrNotAvailable)
+}
+
+/// Encodes spaces and other bytes that a request line cannot contain.
+fn escaped(path: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_graphic() {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    path.bytes().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    async fn probe(protocol: ProbeProtocol, port: u16, timeout: Duration) -> ProbeOutcome {
+        let target = Target {
+            protocol,
+            host: "127.0.0.1",
+            port,
+            path: "a b",
+            timeout,
+            wants_body: true,
+        };
+        Prober::new().probe(&target).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_endless_body_is_cut_and_silence_fails() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let server = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut line = [0; 10];
+            stream.read_exact(&mut line).await.unwrap();
+            assert_eq!(&line, b"GET /a%20b");
+            stream
+                .write_all(b"HTTP/1.1 302 Found\r\n\r\n")
+                .await
+                .unwrap();
+            while stream.write_all(&[b'x'; 1000]).await.is_ok() {}
+            listener
+        });
+        let long = Duration::from_secs(60);
+        let ProbeOutcome::Response(response) = probe(ProbeProtocol::Http, port, long).await else {
+            panic!("no response");
+        };
+        assert_eq!(
+            (response.status, response.body.len()),
+            (302, BODY_BYTES_MAX)
+        );
+
+        let listener = server.await.unwrap();
+        let connected = probe(ProbeProtocol::Tcp, port, long).await;
+        assert_eq!(connected, ProbeOutcome::Connected);
+        let silent = probe(ProbeProtocol::Http, port, Duration::from_millis(50)).await;
+        let expected = format!("127.0.0.1:{port}: no answer within 50ms");
+        assert_eq!(silent, ProbeOutcome::Failed(expected));
+        drop(listener);
+        let refused = probe(ProbeProtocol::Tcp, port, long).await;
+        assert!(matches!(refused, ProbeOutcome::Failed(why) if why.contains("cannot connect")));
+    }
+}

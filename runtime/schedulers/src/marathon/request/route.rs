@@ -1,0 +1,167 @@
+//! What a path names.
+//!
+//! Ids contain slashes, and words such as `tasks` follow them, so axum's patterns cannot tell the
+//! routes apart. Empty segments are ignored: clients append `/a/b` to `/v2/apps/`.
+
+use crate::instance::unescaped;
+
+/// A resource of the API. Ids are absolute paths that were not validated yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    Apps,
+    App(String),
+    /// All applications below a group.
+    AppsBelow(String),
+    Restart(String),
+    AppTasks(String),
+    AppTask(String, String),
+    AppVersions(String),
+    AppVersion(String, String),
+    Group(String),
+    GroupApps(String),
+    GroupVersions(String),
+    GroupVersion(String, String),
+    Tasks,
+    DeleteTasks,
+    Deployments,
+    Deployment(String),
+    Queue,
+    Delay(String),
+    Events,
+    Subscriptions,
+    Balancers,
+    Info,
+    Leader,
+    /// Whether this instance leads.
+    Leads,
+    Plugins,
+    Pods,
+    Pod(String),
+    Ping,
+    Metrics,
+    Prometheus,
+}
+
+impl Route {
+    pub fn of(path: &str) -> Option<Route> {
+        let path = unescaped(&path.replace('+', "%2B"));
+        let segments: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
+        // `..` would lead out of a group, past a proxy that allows only that group's path.
+        if segments.iter().any(|part| matches!(*part, "." | "..")) {
+            return None;
+        }
+        // The command line of DC/OS sends this prefix.
+        let segments = segments
+            .strip_prefix(&["service", "marathon"])
+            .unwrap_or(&segments);
+        Some(match segments {
+            ["ping"] => Route::Ping,
+            ["metrics"] => Route::Metrics,
+            ["metrics", "prometheus"] => Route::Prometheus,
+            ["v2", "apps", rest @ ..] => Route::of_apps(rest),
+            ["v2", "groups", rest @ ..] => Route::of_groups(rest),
+            ["v2", "tasks"] => Route::Tasks,
+            ["v2", "tasks", "delete"] => Route::DeleteTasks,
+            ["v2", "deployments"] => Route::Deployments,
+            ["v2", "deployments", id] => Route::Deployment((*id).to_owned()),
+            ["v2", "queue"] => Route::Queue,
+            ["v2", "queue", id @ .., "delay"] => Route::Delay(joined(id)),
+            ["v2", "events"] => Route::Events,
+            ["v2", "eventSubscriptions"] => Route::Subscriptions,
+            ["v2", "balancers"] => Route::Balancers,
+            ["v2", "info"] => Route::Info,
+            ["v2", "leader"] | ["leader"] => Route::Leader,
+            ["v2", "leader", "self"] => Route::Leads,
+            ["v2", "plugins"] => Route::Plugins,
+            ["v2", "pods"] | ["v2", "pods", "::status"] => Route::Pods,
+            ["v2", "pods", id @ ..] => Route::Pod(joined(id)),
+            _ => return None,
+        })
+    }
+
+    fn of_apps(segments: &[&str]) -> Route {
+        match segments {
+            [] => Route::Apps,
+            [id @ .., "*"] => Route::AppsBelow(joined(id)),
+            [_] => Route::App(joined(segments)),
+            [id @ .., "restart"] => Route::Restart(joined(id)),
+            [id @ .., "tasks"] => Route::AppTasks(joined(id)),
+            [id @ .., "versions"] => Route::AppVersions(joined(id)),
+            [id @ .., "tasks", task] if !id.is_empty() => {
+                Route::AppTask(joined(id), (*task).to_owned())
+            }
+            [id @ .., "versions", version] if !id.is_empty() => {
+                Route::AppVersion(joined(id), (*version).to_owned())
+            }
+            _ => Route::App(joined(segments)),
+        }
+    }
+
+    fn of_groups(segments: &[&str]) -> Route {
+        match segments {
+            [id @ .., "apps"] => Route::GroupApps(joined(id)),
+            [id @ .., "versions"] => Route::GroupVersions(joined(id)),
+            [id @ .., "versions", version] => {
+                Route::GroupVersion(joined(id), (*version).to_owned())
+            }
+            _ => Route::Group(joined(segments)),
+        }
+    }
+
+    /// The route for a method other than `GET` and `HEAD`. A group's list of applications can only
+    /// be read, so its path then names a group that is called `apps`.
+    pub fn for_change(self) -> Route {
+        match self {
+            Route::GroupApps(id) => Route::Group(format!("{}/apps", id.trim_end_matches('/'))),
+            other => other,
+        }
+    }
+
+    /// The value of the header `Allow`.
+    pub fn methods(&self) -> &'static str {
+        match self {
+            Route::Apps => "GET, HEAD, POST, PUT, PATCH",
+            Route::App(_) => "GET, HEAD, PUT, PATCH, DELETE",
+            Route::Group(_) => "GET, HEAD, POST, PUT, PATCH, DELETE",
+            Route::GroupVersion(..) => "GET, HEAD, PUT",
+            Route::Restart(_) | Route::DeleteTasks => "POST",
+            Route::AppTask(..) | Route::Delay(_) => "DELETE",
+            Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
+            Route::Balancers => "GET, HEAD, POST",
+            Route::Subscriptions => "GET, HEAD, POST, DELETE",
+            _ => "GET, HEAD",
+        }
+    }
+}
+
+fn joined(segments: &[&str]) -> String {
+    format!("/{}", segments.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_with_slashes_are_separated_from_what_follows() {
+        let id = || String::from("/a/b");
+        let cases = [
+            ("/v2/apps/", Route::Apps),
+            ("/v2/apps//a/b/", Route::App(id())),
+            ("/v2/apps/%2Fa%2Fb", Route::App(id())),
+            ("/service/marathon/v2/apps/a/b/*", Route::AppsBelow(id())),
+            ("/v2/apps/a/b/restart", Route::Restart(id())),
+            ("/v2/apps/a/b/tasks/x", Route::AppTask(id(), "x".into())),
+            ("/v2/apps/tasks/x", Route::App("/tasks/x".into())),
+            ("/v2/apps/a/b/versions", Route::AppVersions(id())),
+            ("/v2/groups", Route::Group("/".into())),
+            ("/v2/groups/versions", Route::GroupVersions("/".into())),
+            ("/v2/queue//a/b/delay", Route::Delay(id())),
+        ];
+        for (path, route) in cases {
+            assert_eq!(Route::of(path), Some(route), "{path}");
+        }
+        assert_eq!(Route::of("/v2/nothing"), None);
+        assert_eq!(Route::of("/v2/groups/a/%2e%2e"), None);
+    }
+}

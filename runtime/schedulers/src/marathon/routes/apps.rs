@@ -1,0 +1,187 @@
+//! `/v2/apps`.
+
+use super::call::{Answer, Call, aside, existing, json, set_header, valid};
+use crate::marathon::error::Error;
+use crate::marathon::read::{self, Problems};
+use crate::marathon::request::{Embed, Query, Selector};
+use crate::marathon::write::status::Context;
+use crate::marathon::write::{self, Timestamp};
+use std::collections::BTreeMap;
+use tepui_services::{App, Change, Mode, Version};
+
+/// The parameters that choose apps from a list.
+struct Filter {
+    id: String,
+    cmd: Option<String>,
+    labels: Selector,
+}
+
+impl Filter {
+    fn of(query: &Query) -> Result<Filter, Error> {
+        let labels = Selector::parse(query.text("label").unwrap_or_default());
+        let invalid = |error| Error::invalid_at("/label", format!("Invalid selector: {error}"));
+        Ok(Filter {
+            id: query.text("id").unwrap_or_default().to_lowercase(),
+            cmd: query.text("cmd").map(str::to_lowercase),
+            labels: labels.map_err(invalid)?,
+        })
+    }
+
+    fn matches(&self, app: &App) -> bool {
+        let has = |part: &String| {
+            app.cmd
+                .as_ref()
+                .is_some_and(|cmd| cmd.to_lowercase().contains(part))
+        };
+        app.id.as_str().contains(&self.id)
+            && self.cmd.as_ref().is_none_or(has)
+            && self.labels.matches(&app.labels)
+    }
+}
+
+/// The apps in a group and below it, as a list under `key`.
+pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
+    let (group, filter) = (existing("Group", group)?, Filter::of(&call.query)?);
+    let embed = Embed::of_lists().with(&call.query);
+    let status = call.query.text("status").filter(|_| embed.tepui);
+    let status = status.map(str::to_owned);
+    let offset = call.query.number("offset", 0)?;
+    let limit = call.query.number("limit", usize::MAX)?;
+    let read = call.read(move |services, now| {
+        let apps = services.apps(&group);
+        if apps.is_empty() && services.group(&group).is_none() {
+            return Err(Error::unknown("Group", &group));
+        }
+        Ok((Context::read(services, now, embed, &apps), apps))
+    });
+    let (context, mut apps) = read.await??;
+    aside(context.size(&apps), move || {
+        apps.retain(|view| filter.matches(&view.definition.app));
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        if embed.tepui {
+            apps.retain(|view| {
+                let own = context.status(view);
+                *counts.entry(own).or_default() += 1;
+                // There are five statuses. The bound limits the work for a very long parameter.
+                let has = |words: &String| words.split(',').take(5).any(|word| word == own);
+                status.as_ref().is_none_or(has)
+            });
+        }
+        let page = apps.iter().skip(offset).take(limit);
+        let body = write::object(|json| {
+            json.objects(key, page, |json, view| context.app(json, view));
+            if embed.tepui {
+                json.object("tepui", |json| json.put("counts", &counts));
+            }
+        });
+        let mut response = json(body);
+        set_header(&mut response, "x-total-count", &apps.len().to_string());
+        response
+    })
+    .await
+}
+
+pub async fn show(call: &Call, id: &str) -> Answer {
+    let (id, embed) = (existing("App", id)?, Embed::of_one().with(&call.query));
+    let read = call.read(move |services, now| {
+        let apps = [services
+            .app(&id)
+            .ok_or_else(|| Error::unknown("App", &id))?];
+        Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
+    });
+    let (context, apps) = read.await??;
+    aside(context.size(&apps), move || {
+        json(write::object(|json| {
+            json.object("app", |json| context.app(json, &apps[0]));
+        }))
+    })
+    .await
+}
+
+pub async fn create(call: &Call) -> Answer {
+    let (id, app) = call.body(read::new_app).await?;
+    let (apps, mode) = (vec![(id.clone(), app)], Mode::Create);
+    let changed = call.change(Change::Apps { apps, mode }).await?;
+    let body = write::object(|json| {
+        changed
+            .apps
+            .iter()
+            .for_each(|app| write::app::definition(json, app));
+        for key in [
+            "tasksStaged",
+            "tasksRunning",
+            "tasksHealthy",
+            "tasksUnhealthy",
+        ] {
+            json.put(key, 0);
+        }
+        json.objects("deployments", [&changed.deployment.id], |json, id| {
+            json.put("id", id.as_str());
+        });
+        json.empty_list("tasks");
+    });
+    call.deployed(&changed, Some(format!("/v2/apps{id}")), Some(body))
+}
+
+pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
+    let (id, is_partial) = (valid(id)?, is_partial(call, mode)?);
+    let location = format!("/v2/apps{id}");
+    let app = call.body(move |body| {
+        let problems = Problems::default();
+        problems.or(read::app_change(
+            &problems.root(body).required(),
+            Some(id),
+            is_partial,
+        ))
+    });
+    let apps = vec![app.await?];
+    let changed = call.change(Change::Apps { apps, mode }).await?;
+    call.deployed(&changed, changed.created.then_some(location), None)
+}
+
+pub async fn update_all(call: &Call, mode: Mode) -> Answer {
+    let is_partial = is_partial(call, mode)?;
+    let apps = call.body(move |body| {
+        let problems = Problems::default();
+        let list = problems.root(body).required();
+        problems.or(list
+            .objects()
+            .map(|app| read::app_change(&app, None, is_partial))
+            .collect())
+    });
+    let apps = apps.await?;
+    call.deploy(Change::Apps { apps, mode }).await
+}
+
+fn is_partial(call: &Call, mode: Mode) -> Result<bool, Error> {
+    Ok(mode == Mode::Update || call.query.flag("partialUpdate", true)?)
+}
+
+pub async fn delete(call: &Call, id: &str) -> Answer {
+    call.deploy(Change::DeleteApp(existing("App", id)?)).await
+}
+
+pub async fn restart(call: &Call, id: &str) -> Answer {
+    call.deploy(Change::Restart(existing("App", id)?)).await
+}
+
+pub async fn versions(call: &Call, id: &str) -> Answer {
+    let id = existing("App", id)?;
+    let read = call.read(move |services, _| services.app_versions(&id).ok_or(id));
+    let versions = read.await?.map_err(|id| Error::unknown("App", id))?;
+    let versions = versions.into_iter().map(Timestamp::from);
+    Ok(json(write::object(|json| {
+        json.values("versions", versions);
+    })))
+}
+
+pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
+    let id = existing("App", id)?;
+    let version = Version::parse(version).ok_or_else(|| Error::no_version("App", &id, version))?;
+    let definition = call
+        .read(move |services, _| services.app_at(&id, version))
+        .await??;
+    Ok(json(write::object(|json| {
+        write::app::definition(json, &definition);
+    })))
+}

@@ -1,0 +1,35 @@
+//! `/v2/balancers`: load balancers for which kills wait. Marathon has no such path.
+
+use super::call::{Answer, Call, json};
+use crate::marathon::read::Problems;
+use crate::marathon::write;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use tepui_core::ids::TaskId;
+use tepui_services::Request;
+
+pub async fn list(call: &Call) -> Answer {
+    let balancers = call.read(|services, _| services.balancers()).await?;
+    Ok(json(write::object(|json| {
+        json.objects("balancers", &balancers, |json, (name, unconfirmed)| {
+            json.put("name", &**name);
+            json.put("unconfirmedTasks", unconfirmed);
+        });
+    })))
+}
+
+pub async fn report(call: &Call) -> Answer {
+    call.refuse_dry_run()?;
+    let request = call.body(|body| {
+        let problems = Problems::default();
+        let root = problems.root(body);
+        let name = root.at("name").required().string().unwrap_or_default();
+        let removed = root.at("removed").strings();
+        // An invalid id names no task, like the id of a task that has ended.
+        let removed = removed.iter().filter_map(|id| TaskId::new(id).ok());
+        let removed = removed.collect();
+        problems.or(Request::Balancer { name, removed })
+    });
+    call.ask(request.await?).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,194 @@
+//! One request, and the steps that its handlers share.
+
+use super::Api;
+use crate::marathon::error::Error;
+use crate::marathon::request::Query;
+use crate::marathon::write::{self, Timestamp, deployment};
+use axum::body::Bytes;
+use axum::extract::ConnectInfo;
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tepui_core::time::Now;
+use tepui_services::{Change, Changed, PathId, Reply, Request, Services};
+
+pub type Answer = Result<Response, Error>;
+
+pub struct Call {
+    pub api: Arc<Api>,
+    pub query: Query,
+    pub head: Parts,
+    body: Bytes,
+}
+
+impl Call {
+    pub fn new(api: Arc<Api>, head: Parts, body: Bytes) -> Call {
+        Call {
+            api,
+            query: Query::of(head.uri.query()),
+            head,
+            body,
+        }
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
+    }
+
+    /// The client's address, for events only: the client can choose it.
+    pub fn client(&self) -> String {
+        let forwarded = self
+            .header("x-forwarded-for")
+            .and_then(|all| all.split(',').next());
+        let peer = self.head.extensions.get::<ConnectInfo<SocketAddr>>();
+        let peer = || peer.map(|peer| peer.0.ip().to_string());
+        forwarded
+            .map(tepui_http::excerpt)
+            .or_else(peer)
+            .unwrap_or_default()
+    }
+
+    pub fn embeds(&self, name: &str) -> bool {
+        self.query.all("embed").any(|value| value == name)
+    }
+
+    /// Parses the body as JSON, whatever its `Content-Type`, and passes it to `read`.
+    pub async fn body<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Value) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let body = self.body.clone();
+        let read =
+            move || read(&serde_json::from_slice(&body).map_err(|error| Error::malformed(&error))?);
+        aside(self.body.len(), read).await?
+    }
+
+    /// `read` runs in the scheduler's loop.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Services, Now) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        Ok(self.api.instance.read(read).await?)
+    }
+
+    pub async fn ask(&self, request: Request) -> Result<Reply, Error> {
+        Ok(self.api.instance.ask(request).await??)
+    }
+
+    pub fn is_dry_run(&self) -> Result<bool, Error> {
+        self.query.flag("dryRun", false)
+    }
+
+    /// For requests that have no dry run. Ignoring the parameter would do what the client wants to
+    /// avoid.
+    pub fn refuse_dry_run(&self) -> Result<(), Error> {
+        match self.is_dry_run()? {
+            true => Err(Error::bad_request(
+                "This request has no dry run. Remove 'dryRun'.",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes a change with the request's parameters `force` and `dryRun`.
+    pub async fn change(&self, change: Change) -> Result<Changed, Error> {
+        // Marathon's default differs for this one request.
+        let force = self
+            .query
+            .flag("force", matches!(change, Change::DeleteApp(_)))?;
+        let dry_run = self.is_dry_run()?;
+        let Reply::Changed(changed) = self
+            .ask(Request::Change {
+                change,
+                force,
+                dry_run,
+            })
+            .await?
+        else {
+            unreachable!("the answer to a change is Reply::Changed");
+        };
+        // A change of labels restarts no task, so it causes no status event. Send `api_post_event`
+        // for groups and rollbacks too, or marathon-lb would miss the change.
+        let others = changed
+            .deployment
+            .apps
+            .iter()
+            .filter(|_| changed.apps.is_empty());
+        let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
+        for definition in definitions.filter(|_| !dry_run) {
+            self.api
+                .events
+                .hub()
+                .publish("api_post_event", Timestamp::now(), &|json, _| {
+                    json.put("clientIp", self.client());
+                    json.put("uri", self.head.uri.path());
+                    json.object("appDefinition", |json| {
+                        write::app::definition(json, definition);
+                    });
+                });
+        }
+        Ok(changed)
+    }
+
+    /// Makes a change, and answers with its deployment.
+    pub async fn deploy(&self, change: Change) -> Answer {
+        self.deployed(&self.change(change).await?, None, None)
+    }
+
+    /// The answer to a change. `created` is the path of what it has created. The default `body`
+    /// names the deployment.
+    pub fn deployed(
+        &self,
+        changed: &Changed,
+        created: Option<String>,
+        body: Option<Vec<u8>>,
+    ) -> Answer {
+        let plan = &*changed.deployment;
+        if self.is_dry_run()? {
+            return Ok(json(write::object(|json| deployment::steps(json, plan))));
+        }
+        let started = || write::object(|json| deployment::started(json, plan));
+        let mut response = json(body.unwrap_or_else(started));
+        set_header(&mut response, "marathon-deployment-id", plan.id.as_str());
+        if let Some(path) = created {
+            *response.status_mut() = StatusCode::CREATED;
+            let host = self.header("host").unwrap_or(self.api.instance.address());
+            set_header(&mut response, "location", &format!("http://{host}{path}"));
+        }
+        Ok(response)
+    }
+}
+
+/// The id of an app or a group that must exist. An invalid id names nothing.
+pub fn existing(kind: &str, id: &str) -> Result<PathId, Error> {
+    PathId::parse(id).map_err(|_| Error::unknown(kind, tepui_http::excerpt(id)))
+}
+
+/// The id of an app or a group that may be created.
+pub fn valid(id: &str) -> Result<PathId, Error> {
+    PathId::parse(id).map_err(|error| Error::invalid_at("/id", error.to_string()))
+}
+
+pub fn set_header(response: &mut Response, name: &'static str, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response
+            .headers_mut()
+            .insert(HeaderName::from_static(name), value);
+    }
+}
+
+pub fn json(body: Vec<u8>) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+/// Runs `work` on another thread if it handles many bytes.
+pub async fn aside<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let done = crate::instance::aside(bytes, work).await;
+    done.map_err(|_| Error::new(StatusCode::SERVICE_UNAVAILABLE, "This instance is ending."))
+}

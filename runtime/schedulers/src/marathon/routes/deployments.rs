@@ -1,0 +1,92 @@
+//! `/v2/deployments` and `/v2/queue`.
+
+use super::call::{Answer, Call, aside, existing, json};
+use crate::marathon::request::Embed;
+use crate::marathon::write::status::Context;
+use crate::marathon::write::{self, Object};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use tepui_services::{AppView, Change, DeploymentId, DeploymentView, Request, Services};
+
+/// All deployments that have not ended, or the one with this id.
+pub async fn list(call: &Call, id: Option<&str>) -> Answer {
+    let (embed, id) = (
+        Embed::default().with(&call.query),
+        id.map(DeploymentId::new),
+    );
+    let only = id.clone();
+    let read = call.read(move |services, now| {
+        let mut views = services.deployments();
+        views.retain(|view| only.as_ref().is_none_or(|id| *id == view.deployment.id));
+        let current = |view: &DeploymentView| -> Vec<AppView> {
+            let step = view.deployment.steps.get(view.step).filter(|_| embed.tepui);
+            step.into_iter()
+                .flatten()
+                .filter_map(|action| services.app(&action.app))
+                .collect()
+        };
+        let apps: Vec<Vec<AppView>> = views.iter().map(current).collect();
+        (
+            Context::read(services, now, embed, &apps.concat()),
+            views,
+            apps,
+        )
+    });
+    let (context, views, apps) = read.await?;
+    let size = views
+        .iter()
+        .map(|view| 300 + view.deployment.apps.len() * 200)
+        .sum();
+    aside(size, move || {
+        let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, &Vec<AppView>)| {
+            write::deployment::running(json, view);
+            if embed.tepui {
+                json.object("tepui", |json| progress(json, &context, apps));
+            }
+        };
+        let mut all = views.iter().zip(&apps);
+        let Some(id) = id else {
+            return Ok(json(write::array(all, one)));
+        };
+        let found = all.next().ok_or(tepui_services::Error::NoDeployment(id))?;
+        Ok(json(write::object(|json| one(json, found))))
+    })
+    .await?
+}
+
+fn progress(json: &mut Object<'_>, context: &Context, apps: &[AppView]) {
+    json.objects("apps", apps, |json, view| {
+        json.put("id", view.definition.app.id.as_str());
+        json.put("instances", view.definition.app.instances);
+        context.progress(json, view);
+    });
+}
+
+pub async fn cancel(call: &Call, id: &str) -> Answer {
+    let id = DeploymentId::new(id);
+    if !call.query.flag("force", false)? {
+        return call.deploy(Change::Rollback(id)).await;
+    }
+    call.refuse_dry_run()?;
+    call.ask(Request::Cancel(id)).await?;
+    Ok(StatusCode::ACCEPTED.into_response())
+}
+
+pub async fn queue(call: &Call) -> Answer {
+    let (with_offers, with_tepui) = (call.embeds("lastUnusedOffers"), call.embeds("tepui"));
+    let entries = call.read(Services::queue).await?;
+    aside(entries.len() * 4000, move || {
+        json(write::object(|json| {
+            json.objects("queue", &entries, |json, entry| {
+                write::queue::entry(json, entry, with_offers, with_tepui);
+            });
+        }))
+    })
+    .await
+}
+
+pub async fn reset_delay(call: &Call, id: &str) -> Answer {
+    call.refuse_dry_run()?;
+    call.ask(Request::ResetDelay(existing("App", id)?)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

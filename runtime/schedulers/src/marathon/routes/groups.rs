@@ -1,0 +1,91 @@
+//! `/v2/groups`.
+
+use super::call::{Answer, Call, aside, existing, json, valid};
+use crate::marathon::error::Error;
+use crate::marathon::read;
+use crate::marathon::request::GroupEmbed;
+use crate::marathon::write::status::Context;
+use crate::marathon::write::{self, Object, Timestamp};
+use axum::response::IntoResponse;
+use tepui_services::{Change, Definition, Mode, PathId, Version};
+
+pub async fn show(call: &Call, id: &str) -> Answer {
+    let (id, embed) = (existing("Group", id)?, GroupEmbed::of(&call.query));
+    let read = call.read(move |services, now| {
+        let group = services
+            .group(&id)
+            .ok_or_else(|| Error::unknown("Group", &id))?;
+        let apps = services.apps(&id);
+        Ok::<_, Error>((
+            group,
+            Context::read(services, now, embed.of_apps, &apps),
+            apps,
+        ))
+    });
+    let (group, context, apps) = read.await??;
+    aside(context.size(&apps), move || {
+        let app = |json: &mut Object<'_>, definition: &Definition| match apps
+            .binary_search_by_key(&&definition.app.id, |view| &view.definition.app.id)
+        {
+            Ok(index) => context.app(json, &apps[index]),
+            Err(_) => write::app::definition(json, definition),
+        };
+        json(write::object(|json| {
+            write::group::group(json, &group, embed, &app);
+        }))
+    })
+    .await
+}
+
+pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
+    let path = valid(id)?;
+    let change = call
+        .body(move |body| read::group_change(body, &path, mode))
+        .await?;
+    let created = match &change {
+        Change::Group { group, .. } if mode == Mode::Create => {
+            Some(format!("/v2/groups{}", group.id))
+        }
+        _ => None,
+    };
+    call.deployed(&call.change(change).await?, created, None)
+}
+
+pub async fn delete(call: &Call, id: &str) -> Answer {
+    call.deploy(Change::DeleteGroup(existing("Group", id)?))
+        .await
+}
+
+pub async fn versions(call: &Call, id: &str) -> Answer {
+    let id = existing("Group", id)?;
+    let read = call.read(move |services, _| services.group_versions(&id).ok_or(id));
+    let versions = read.await?.map_err(|id| Error::unknown("Group", id))?;
+    let versions: Vec<Timestamp> = versions.into_iter().map(Timestamp::from).collect();
+    Ok(axum::Json(versions).into_response())
+}
+
+pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
+    let ((id, version), embed) = (versioned(id, version)?, GroupEmbed::of(&call.query));
+    let group = call
+        .read(move |services, _| services.group_at(&id, version))
+        .await??;
+    aside(usize::MAX, move || {
+        json(write::object(|json| {
+            write::group::group(json, &group, embed, &write::app::definition);
+        }))
+    })
+    .await
+}
+
+/// Marathon has no such request, but marathon-python's `rollback_group` sends it.
+pub async fn revert(call: &Call, id: &str, version: &str) -> Answer {
+    let (id, version) = versioned(id, version)?;
+    call.deploy(Change::RevertGroup(id, version)).await
+}
+
+fn versioned(id: &str, version: &str) -> Result<(PathId, Version), Error> {
+    let id = existing("Group", id)?;
+    let version =
+        Version::parse(version).ok_or_else(|| Error::no_version("Group", &id, version))?;
+    Ok((id, version))
+}

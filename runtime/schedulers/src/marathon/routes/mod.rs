@@ -1,0 +1,149 @@
+//! What each request does.
+//!
+//! A handler takes a snapshot in the scheduler's loop, and writes its JSON afterwards.
+
+mod apps;
+mod balancers;
+mod call;
+mod deployments;
+mod groups;
+mod instance;
+mod metrics;
+mod subscriptions;
+mod tasks;
+
+use crate::instance::Instance;
+use crate::marathon::Settings;
+use crate::marathon::error::Error;
+use crate::marathon::events::Events;
+use crate::marathon::request::Route;
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use call::{Answer, Call, json};
+use std::sync::Arc;
+use std::time::Instant;
+use tepui_services::{Mode, Services};
+
+/// Marathon sends these with every answer.
+const HEADERS: [(&str, &str); 5] = [
+    ("cache-control", "no-cache, no-store, must-revalidate"),
+    ("pragma", "no-cache"),
+    ("expires", "0"),
+    ("x-frame-options", "DENY"),
+    ("x-xss-protection", "1; mode=block"),
+];
+
+/// What all requests share.
+struct Api {
+    instance: Instance<Services>,
+    events: Arc<Events>,
+    settings: Settings,
+    started: Instant,
+}
+
+pub fn router(instance: Instance<Services>, events: Arc<Events>, settings: Settings) -> Router {
+    let api = Arc::new(Api {
+        instance,
+        events,
+        settings,
+        started: Instant::now(),
+    });
+    let on_leader = Router::new()
+        .fallback(on_leader)
+        .with_state(Arc::clone(&api));
+    let forwarded = api.instance.forwarding(on_leader, crate::marathon::refuse);
+    forwarded.layer(from_fn_with_state(api, on_any_instance))
+}
+
+/// Answers what is about this instance, and passes the rest on to the leader.
+async fn on_any_instance(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    let mut response = match Route::of(request.uri().path()) {
+        None => Error::not_found("URI not found").into_response(),
+        Some(Route::Ping) if reads => "pong".into_response(),
+        Some(Route::Leader) if reads => instance::leader(&api).into_response(),
+        Some(Route::Leads) if reads => instance::leads(&api).into_response(),
+        Some(Route::Metrics) if reads => metrics::as_json(&api).await,
+        Some(Route::Prometheus) if reads => metrics::as_text(&api).await,
+        Some(_) => next.run(request).await,
+    };
+    let headers = response.headers_mut();
+    for (name, value) in HEADERS {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    let leader = api
+        .instance
+        .leader()
+        .map(|leader| format!("http://{leader}"));
+    if let Some(leader) = leader.and_then(|leader| HeaderValue::try_from(leader).ok()) {
+        headers.insert("x-marathon-leader", leader);
+    }
+    response
+}
+
+async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Answer {
+    let route = Route::of(head.uri.path()).ok_or_else(|| Error::not_found("URI not found"))?;
+    let (method, route) = match head.method {
+        Method::GET | Method::HEAD => (Method::GET, route),
+        _ => (head.method.clone(), route.for_change()),
+    };
+    let call = &Call::new(api, head, body);
+    match (method.as_str(), &route) {
+        ("GET", Route::Apps) => apps::list(call, "/", "apps").await,
+        ("GET", Route::AppsBelow(id) | Route::GroupApps(id)) => apps::list(call, id, "*").await,
+        ("POST", Route::Apps) => apps::create(call).await,
+        ("PUT", Route::Apps) => apps::update_all(call, Mode::Put).await,
+        ("PATCH", Route::Apps) => apps::update_all(call, Mode::Update).await,
+        ("GET", Route::App(id)) => apps::show(call, id).await,
+        ("PUT", Route::App(id)) => apps::update(call, id, Mode::Put).await,
+        ("PATCH", Route::App(id)) => apps::update(call, id, Mode::Update).await,
+        ("DELETE", Route::App(id)) => apps::delete(call, id).await,
+        ("POST", Route::Restart(id)) => apps::restart(call, id).await,
+        ("GET", Route::AppVersions(id)) => apps::versions(call, id).await,
+        ("GET", Route::AppVersion(id, version)) => apps::version(call, id, version).await,
+        ("GET", Route::AppTasks(id)) => tasks::of_app(call, id).await,
+        ("DELETE", Route::AppTasks(id)) => tasks::kill_of_app(call, id).await,
+        ("DELETE", Route::AppTask(id, task)) => tasks::kill_one(call, id, task).await,
+        ("GET", Route::Tasks) => tasks::of_all(call).await,
+        ("POST", Route::DeleteTasks) => tasks::kill_listed(call).await,
+        ("GET", Route::Group(id)) => groups::show(call, id).await,
+        ("POST", Route::Group(id)) => groups::change(call, id, Mode::Create).await,
+        ("PUT", Route::Group(id)) => groups::change(call, id, Mode::Put).await,
+        ("PATCH", Route::Group(id)) => groups::change(call, id, Mode::Update).await,
+        ("DELETE", Route::Group(id)) => groups::delete(call, id).await,
+        ("GET", Route::GroupVersions(id)) => groups::versions(call, id).await,
+        ("GET", Route::GroupVersion(id, version)) => groups::version(call, id, version).await,
+        ("PUT", Route::GroupVersion(id, version)) => groups::revert(call, id, version).await,
+        ("GET", Route::Deployments) => deployments::list(call, None).await,
+        ("GET", Route::Deployment(id)) => deployments::list(call, Some(id)).await,
+        ("DELETE", Route::Deployment(id)) => deployments::cancel(call, id).await,
+        ("GET", Route::Queue) => deployments::queue(call).await,
+        ("DELETE", Route::Delay(id)) => deployments::reset_delay(call, id).await,
+        ("GET", Route::Events) => subscriptions::stream(call),
+        ("GET", Route::Subscriptions) => subscriptions::list(call).await,
+        ("POST", Route::Subscriptions) => subscriptions::change(call, true).await,
+        ("DELETE", Route::Subscriptions) => subscriptions::change(call, false).await,
+        ("GET", Route::Balancers) => balancers::list(call).await,
+        ("POST", Route::Balancers) => balancers::report(call).await,
+        ("GET", Route::Info) => instance::info(call).await,
+        ("DELETE", Route::Leader) => instance::abdicate(call).await,
+        ("GET", Route::Plugins) => Ok(json(br#"{"plugins":[]}"#.to_vec())),
+        ("GET", Route::Pods) => Ok(json(b"[]".to_vec())),
+        ("GET" | "DELETE", Route::Pod(id)) => Err(Error::unknown("Pod", id)),
+        ("POST" | "PUT", Route::Pods | Route::Pod(_)) => {
+            let error = "Pods are not supported: define an app for each container.";
+            Err(Error::invalid_at("/", error))
+        }
+        _ => {
+            let allowed = route.methods();
+            let message = format!("{method} is not allowed here. Use one of {allowed}.");
+            let error = Error::new(StatusCode::METHOD_NOT_ALLOWED, message);
+            Ok(([(header::ALLOW, allowed)], error).into_response())
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! `/v2/events` and `/v2/eventSubscriptions`.
+
+use super::call::{Answer, Call, json};
+use crate::instance::{Hangup, Unavailable};
+use crate::marathon::error::Error;
+use crate::marathon::events;
+use crate::marathon::write::{self, Object, Timestamp};
+use std::sync::Arc;
+use tepui_services::Request;
+
+pub fn stream(call: &Call) -> Answer {
+    let hangup = call.head.extensions.get::<Hangup>().cloned();
+    let hub = call.api.events.hub();
+    let stream = events::open(hub, &call.query, &call.client(), hangup.unwrap_or_default())?;
+    // Streams are closed when the term ends. One that was opened later would stay silent for ever.
+    match call.api.instance.leads() {
+        true => Ok(stream),
+        false => Err(Unavailable::NotLeading.into()),
+    }
+}
+
+pub async fn list(call: &Call) -> Answer {
+    let urls = call.read(|services, _| services.callbacks()).await?;
+    Ok(json(write::object(|json| json.put("callbackUrls", urls))))
+}
+
+/// Adds or removes a callback.
+pub async fn change(call: &Call, adds: bool) -> Answer {
+    call.refuse_dry_run()?;
+    let url = call.query.text("callbackUrl");
+    let url = url.ok_or_else(|| Error::bad_request("The parameter 'callbackUrl' is missing."))?;
+    let (kind, request) = match adds {
+        true => ("subscribe_event", Request::Subscribe(url.to_owned())),
+        false => ("unsubscribe_event", Request::Unsubscribe(url.to_owned())),
+    };
+    if adds && let Err(error) = events::address(url) {
+        return Err(Error::invalid_at("/callbackUrl", error));
+    }
+    // A task of its own, so that deliveries follow the stored list also if the client disconnects.
+    let api = Arc::clone(&call.api);
+    let stored = tokio::spawn(async move {
+        let answer = api.instance.ask(request).await;
+        api.events.reload_callbacks().await;
+        answer
+    });
+    stored.await.map_err(|_| Unavailable::Unconfirmed)???;
+    // The event goes to other subscribers, which must not learn the password.
+    let (url, at) = (tepui_http::split_login(url).0, Timestamp::now());
+    let keys = |json: &mut Object<'_>| {
+        json.put("clientIp", call.client());
+        json.put("callbackUrl", &url);
+    };
+    call.api
+        .events
+        .hub()
+        .publish(kind, at, &|json, _| keys(json));
+    Ok(json(write::object(|json| {
+        json.put("eventType", kind);
+        json.put("timestamp", at);
+        keys(json);
+    })))
+}

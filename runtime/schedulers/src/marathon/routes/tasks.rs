@@ -1,0 +1,115 @@
+//! Lists and kills tasks.
+
+use super::call::{Answer, Call, aside, existing, json};
+use crate::marathon::error::Error;
+use crate::marathon::read;
+use crate::marathon::request::Embed;
+use crate::marathon::write::{self, task};
+use axum::response::IntoResponse;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
+
+pub async fn of_all(call: &Call) -> Answer {
+    list(
+        call,
+        call.read(|services, _| services.apps(&PathId::root()))
+            .await?,
+    )
+    .await
+}
+
+pub async fn of_app(call: &Call, id: &str) -> Answer {
+    if let Some(group) = id.strip_suffix("/*") {
+        let group = existing("Group", group)?;
+        return list(
+            call,
+            call.read(move |services, _| services.apps(&group)).await?,
+        )
+        .await;
+    }
+    let id = existing("App", id)?;
+    let view = call
+        .read(move |services, _| services.app(&id).ok_or(id))
+        .await?;
+    list(call, vec![view.map_err(|id| Error::unknown("App", id))?]).await
+}
+
+async fn list(call: &Call, apps: Vec<AppView>) -> Answer {
+    let size = apps.iter().map(|view| 50 + view.tasks.len() * 400).sum();
+    let accepted = call.header("accept").unwrap_or_default();
+    if accepted.contains("text/plain") && !accepted.contains("application/json") {
+        return aside(size, move || task::table(&apps).into_response()).await;
+    }
+    let mut states = Vec::new();
+    for status in call.query.all("status").chain(call.query.all("status[]")) {
+        match status.to_lowercase().as_str() {
+            "running" => states.push(TaskState::Running),
+            "staging" => states.extend([TaskState::Staging, TaskState::Starting]),
+            _ => {
+                let message = format!("The status must be running or staging, not '{status}'.");
+                return Err(Error::bad_request(message));
+            }
+        }
+    }
+    let with_tepui = Embed::default().with(&call.query).tepui;
+    aside(size, move || {
+        let tasks = apps
+            .iter()
+            .flat_map(|view| view.tasks.values().map(move |task| (task, view)));
+        let tasks = tasks.filter(|(task, _)| states.is_empty() || states.contains(&task.state()));
+        json(write::object(|json| {
+            json.objects("tasks", tasks, |json, (one, view)| {
+                task::task(json, one, &view.definition.app, with_tepui);
+            });
+        }))
+    })
+    .await
+}
+
+pub async fn kill_of_app(call: &Call, id: &str) -> Answer {
+    let host = call
+        .query
+        .text("host")
+        .filter(|host| *host != "*")
+        .map(str::to_owned);
+    let id = existing("App", id)?;
+    kill(call, Selection::App { id, host }).await
+}
+
+pub async fn kill_one(call: &Call, id: &str, task: &str) -> Answer {
+    let task = TaskId::new(task).map_err(|_| Error::unknown("Task", tepui_http::excerpt(task)))?;
+    kill(call, Selection::Task(existing("App", id)?, task)).await
+}
+
+pub async fn kill_listed(call: &Call) -> Answer {
+    kill(call, Selection::Tasks(call.body(read::task_ids).await?)).await
+}
+
+async fn kill(call: &Call, tasks: Selection) -> Answer {
+    let wipe = call.query.flag("wipe", false)?;
+    if call.query.flag("scale", false)? {
+        if wipe {
+            return Err(Error::bad_request(
+                "You cannot use scale and wipe at the same time.",
+            ));
+        }
+        return call.deploy(Change::KillAndScale(tasks)).await;
+    }
+    call.refuse_dry_run()?;
+    let is_one = matches!(tasks, Selection::Task(..));
+    let Reply::Killed(killed) = call.ask(Request::Kill { tasks, wipe }).await? else {
+        unreachable!("the answer to a kill is Reply::Killed");
+    };
+    aside(killed.len() * 400, move || {
+        json(write::object(|json| match &killed[..] {
+            [one] if is_one => json.object("task", |json| {
+                task::task(json, one, &one.definition.app, false);
+            }),
+            all => json.objects("tasks", all, |json, one| {
+                task::task(json, one, &one.definition.app, false);
+            }),
+        }))
+    })
+    .await
+}

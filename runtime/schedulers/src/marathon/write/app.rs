@@ -1,0 +1,138 @@
+//! The definition of an app.
+
+use super::{Number, Object, Timestamp, container};
+use crate::marathon::read::HEALTH_PROTOCOLS;
+use tepui_core::resources::Role;
+use tepui_services::{
+    App, Definition, HealthCheck, KillSelection, PathId, ReadinessCheck, UnreachableStrategy,
+};
+use tepui_workload::Constraint;
+
+/// All keys of one version of an app, without its status.
+pub fn definition(json: &mut Object<'_>, definition: &Definition) {
+    queued(json, definition);
+    if definition.app.accepted_roles.is_empty() {
+        json.null("acceptedResourceRoles");
+    }
+}
+
+/// An app in the queue. There, DC/OS' command line fails on `"acceptedResourceRoles": null`.
+pub fn queued(json: &mut Object<'_>, definition: &Definition) {
+    let app = &*definition.app;
+    json.put("id", app.id.as_str());
+    json.put("cmd", &app.cmd);
+    json.put("args", Some(&app.args).filter(|args| !args.is_empty()));
+    json.put("user", &app.user);
+    json.put("env", &app.env);
+    json.put("instances", app.instances);
+    json.put("cpus", Number(app.cpus.to_f64()));
+    json.put("mem", Number(app.mem.to_f64()));
+    json.put("disk", Number(app.disk.to_f64()));
+    json.put("gpus", app.gpus);
+    json.put("executor", &app.executor);
+    json.values("constraints", app.constraints.iter().map(Constraint::parts));
+    json.values("uris", app.fetch.iter().map(|file| &file.uri));
+    json.objects("fetch", &app.fetch, |json, file| {
+        json.put("uri", &file.uri);
+        json.put("extract", file.extract);
+        json.put("executable", file.executable);
+        json.put("cache", file.cache);
+        json.put_some("destPath", file.output_file.as_ref());
+    });
+    json.empty_list("storeUrls");
+    container::container_and_ports(json, app);
+    json.objects("healthChecks", &app.health_checks, health_check);
+    json.objects("readinessChecks", &app.readiness_checks, readiness_check);
+    json.values("dependencies", app.dependencies.iter().map(PathId::as_str));
+    json.put("labels", &app.labels);
+    json.object("secrets", |_| {});
+    json.put_some("role", app.role.as_ref().map(Role::as_str));
+    if !app.accepted_roles.is_empty() {
+        let roles = app.accepted_roles.iter().map(Role::as_str);
+        json.values("acceptedResourceRoles", roles);
+    }
+    policies(json, app);
+    json.put("version", Timestamp::from(definition.version));
+    json.object("versionInfo", |json| {
+        json.put("lastScalingAt", Timestamp::from(definition.last_scaling_at));
+        json.put(
+            "lastConfigChangeAt",
+            Timestamp::from(definition.last_config_change_at),
+        );
+    });
+}
+
+fn policies(json: &mut Object<'_>, app: &App) {
+    json.put("backoffSeconds", Number::seconds(app.backoff.first));
+    json.put("backoffFactor", Number(app.backoff.factor.to_f64()));
+    json.put("maxLaunchDelaySeconds", Number::seconds(app.backoff.max));
+    json.put(
+        "taskKillGracePeriodSeconds",
+        app.kill_grace.map(Number::seconds),
+    );
+    json.object("upgradeStrategy", |json| {
+        let strategy = app.upgrade;
+        json.put(
+            "minimumHealthCapacity",
+            Number(strategy.minimum_health_capacity.to_f64()),
+        );
+        json.put(
+            "maximumOverCapacity",
+            Number(strategy.maximum_over_capacity.to_f64()),
+        );
+    });
+    let selection = match app.kill_selection {
+        KillSelection::YoungestFirst => "YOUNGEST_FIRST",
+        KillSelection::OldestFirst => "OLDEST_FIRST",
+    };
+    json.put("killSelection", selection);
+    match app.unreachable {
+        UnreachableStrategy::Disabled => json.put("unreachableStrategy", "disabled"),
+        UnreachableStrategy::Enabled {
+            inactive_after,
+            expunge_after,
+        } => json.object("unreachableStrategy", |json| {
+            json.put("inactiveAfterSeconds", Number::seconds(inactive_after));
+            json.put("expungeAfterSeconds", Number::seconds(expunge_after));
+        }),
+    }
+    match app.is_resident() {
+        false => json.null("residency"),
+        true => json.object("residency", |json| {
+            json.put("relaunchEscalationTimeoutSeconds", 3600);
+            json.put("taskLostBehavior", "WAIT_FOREVER");
+        }),
+    }
+}
+
+pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
+    let named = HEALTH_PROTOCOLS
+        .iter()
+        .find(|(_, protocol)| *protocol == check.protocol);
+    json.put_some("protocol", named.map(|(name, _)| name));
+    json.put_some("path", check.path.as_ref());
+    if let Some(command) = &check.command {
+        json.object("command", |json| json.put("value", command));
+    }
+    json.put_some("portIndex", check.port_index);
+    json.put_some("port", check.port);
+    json.put("gracePeriodSeconds", Number::seconds(check.grace_period));
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("maxConsecutiveFailures", check.max_consecutive_failures);
+    match check.protocol.is_by_agent() {
+        true => json.put("delaySeconds", Number::seconds(check.delay)),
+        false => json.put("ignoreHttp1xx", check.ignore_http_1xx),
+    }
+}
+
+fn readiness_check(json: &mut Object<'_>, check: &ReadinessCheck) {
+    json.put("name", &check.name);
+    json.put("protocol", if check.https { "HTTPS" } else { "HTTP" });
+    json.put("path", &check.path);
+    json.put("portName", &check.port_name);
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("httpStatusCodesForReady", &check.statuses);
+    json.put("preserveLastResponse", check.preserve_last_response);
+}

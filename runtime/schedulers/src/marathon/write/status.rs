@@ -1,0 +1,198 @@
+//! Apps with the state of their tasks.
+
+use super::{Number, Object, Timestamp, app, task};
+use crate::marathon::request::Embed;
+use std::collections::BTreeMap;
+use tepui_core::model::TaskState;
+use tepui_core::time::{Now, Wall};
+use tepui_services::{AppView, Failure, PathId, Services, Task};
+
+/// What an answer with apps needs beside their views.
+#[derive(Clone, Debug)]
+pub struct Context {
+    embed: Embed,
+    now: Wall,
+    /// Only the apps that are not as they are defined, and only for `embed=tepui`.
+    unsettled: BTreeMap<PathId, Unsettled>,
+}
+
+#[derive(Clone, Debug)]
+struct Unsettled {
+    why: String,
+    /// `waiting` or `delayed`, if the app has tasks to launch.
+    queued: Option<&'static str>,
+}
+
+impl Context {
+    /// Runs in the scheduler's loop.
+    pub fn read(services: &Services, now: Now, embed: Embed, apps: &[AppView]) -> Context {
+        let mut unsettled = BTreeMap::new();
+        if embed.tepui {
+            // The queue bounds its work over all apps. `why` examines all agents for each one.
+            let queue = match apps {
+                [one] => Vec::from_iter(services.queue_entry(now, &one.definition.app.id)),
+                _ => services.queue(now),
+            };
+            for entry in queue {
+                let queued = Some(if entry.delay_left.is_zero() {
+                    "waiting"
+                } else {
+                    "delayed"
+                });
+                let why = entry.explanation.sentence;
+                unsettled.insert(entry.definition.app.id.clone(), Unsettled { why, queued });
+            }
+            for id in apps.iter().map(|view| &view.definition.app.id) {
+                let queued = unsettled.get(id).and_then(|known| known.queued);
+                if (queued.is_none() || apps.len() == 1)
+                    && let Some(why) = services.why(now, id)
+                {
+                    unsettled.insert(id.clone(), Unsettled { why, queued });
+                }
+            }
+        }
+        Context {
+            embed,
+            now: now.wall,
+            unsettled,
+        }
+    }
+
+    /// About how many bytes these apps take.
+    pub fn size(&self, apps: &[AppView]) -> usize {
+        let reads_tasks = self.embed.tasks || self.embed.task_stats || self.embed.tepui;
+        let tasks = apps
+            .iter()
+            .filter(|_| reads_tasks)
+            .map(|view| view.tasks.len());
+        apps.len() * 1200 + tasks.sum::<usize>() * 400
+    }
+
+    pub fn app(&self, json: &mut Object<'_>, view: &AppView) {
+        let embed = self.embed;
+        app::definition(json, &view.definition);
+        if embed.counts {
+            json.put("tasksStaged", view.counts.staged);
+            json.put("tasksRunning", view.counts.running);
+            json.put("tasksHealthy", view.counts.healthy);
+            json.put("tasksUnhealthy", view.counts.unhealthy);
+        }
+        if embed.deployments {
+            json.objects("deployments", &view.deployment, |json, id| {
+                json.put("id", id.as_str());
+            });
+        }
+        if embed.readiness {
+            let tasks = view.tasks.values().filter(|_| view.deployment.is_some());
+            let results = tasks.filter_map(|task| task.readiness.as_ref());
+            json.objects("readinessCheckResults", results, task::readiness);
+        }
+        if embed.tasks {
+            json.objects("tasks", view.tasks.values(), |json, one| {
+                task::task(json, one, &view.definition.app, embed.tepui);
+            });
+        }
+        if let Some(last) = view
+            .last_failure
+            .as_ref()
+            .filter(|_| embed.last_task_failure)
+        {
+            json.object("lastTaskFailure", |json| {
+                failure(json, &view.definition.app.id, last);
+            });
+        }
+        if embed.task_stats {
+            json.object("taskStats", |json| self.task_stats(json, view));
+        }
+        if embed.tepui {
+            json.object("tepui", |json| self.progress(json, view));
+        }
+    }
+
+    /// An app's state in one word. It is `waiting` or `delayed` only with `embed=tepui`.
+    pub fn status(&self, view: &AppView) -> &'static str {
+        let unsettled = self.unsettled.get(&view.definition.app.id);
+        match unsettled.and_then(|unsettled| unsettled.queued) {
+            Some(queued) => queued,
+            None if view.deployment.is_some() => "deploying",
+            None if view.definition.app.instances == 0 => "suspended",
+            None => "running",
+        }
+    }
+
+    /// How far an app is from its definition, and why.
+    pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
+        let app = &view.definition.app;
+        let unsettled = self.unsettled.get(&app.id);
+        json.put("status", self.status(view));
+        json.put("why", unsettled.map(|unsettled| &unsettled.why));
+        json.put("everyAgent", app.every_agent);
+        let current = view.tasks.values().filter(|task| !task.is_outdated);
+        json.put(
+            "serving",
+            current.clone().filter(|task| task.is_serving()).count(),
+        );
+        json.put("outdated", view.tasks.len() - current.count());
+    }
+
+    fn task_stats(&self, json: &mut Object<'_>, view: &AppView) {
+        let scaled_at = view.definition.last_scaling_at.0;
+        let mut part = |key, belongs: &dyn Fn(&Task) -> bool| {
+            let tasks = view.tasks.values().map(|task| &**task);
+            let tasks: Vec<&Task> = tasks.filter(|task| belongs(task)).collect();
+            if !tasks.is_empty() {
+                json.object(key, |json| {
+                    json.object("stats", |json| self.stats(json, &tasks));
+                });
+            }
+        };
+        part("startedAfterLastScaling", &|task| {
+            task.staged_at >= scaled_at
+        });
+        part("withLatestConfig", &|task| !task.is_outdated);
+        part("withOutdatedConfig", &|task| task.is_outdated);
+        part("totalSummary", &|_| true);
+    }
+
+    fn stats(&self, json: &mut Object<'_>, tasks: &[&Task]) {
+        let running = || {
+            tasks
+                .iter()
+                .filter(|task| task.state() == TaskState::Running)
+        };
+        json.object("counts", |json| {
+            let is_staged =
+                |task: &&&Task| matches!(task.state(), TaskState::Staging | TaskState::Starting);
+            let with_health = |alive| {
+                running()
+                    .filter(|task| task.is_healthy() == Some(alive))
+                    .count()
+            };
+            json.put("staged", tasks.iter().filter(is_staged).count());
+            json.put("running", running().count());
+            json.put("healthy", with_health(true));
+            json.put("unhealthy", with_health(false));
+        });
+        let starts = tasks.iter().filter_map(|task| task.started_at);
+        let mut ages: Vec<i64> = starts.map(|start| (self.now.0 - start.0).max(0)).collect();
+        ages.sort_unstable();
+        if let Some(median) = ages.get(ages.len() / 2) {
+            let average = ages.iter().sum::<i64>() / ages.len() as i64;
+            json.object("lifeTime", |json| {
+                json.put("averageSeconds", Number(average as f64 / 1e3));
+                json.put("medianSeconds", Number(*median as f64 / 1e3));
+            });
+        }
+    }
+}
+
+fn failure(json: &mut Object<'_>, app: &PathId, failure: &Failure) {
+    json.put("appId", app.as_str());
+    json.put("host", &failure.host);
+    json.put("message", &failure.message);
+    json.put("state", failure.state.name());
+    json.put("taskId", failure.task_id.as_str());
+    json.put("timestamp", Timestamp(failure.at));
+    json.put("version", Timestamp::from(failure.version));
+    json.put("slaveId", failure.agent_id.as_str());
+}

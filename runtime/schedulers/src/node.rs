@@ -1,0 +1,246 @@
+//! One instance of a replicated scheduler: its ports and its loop. Nothing is stored on disk,
+//! because the masters store the state.
+
+use crate::instance::{Command, Hosted, Leader, Owner, Release, Status, Unavailable};
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_base::driver::{Clock, Ended, Event, Handle, NodeLoop, Ports};
+use tepui_base::net::dial::{Call, dial};
+use tepui_base::net::find::Masters;
+use tepui_base::net::{FrameRoom, Kind, Links};
+use tepui_core::message::scheduler::ToMaster;
+use tepui_core::scheduler::replicated::{Effect, Failure, Input, Replicated, ReplicatedNode};
+use tepui_core::time::Now;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+/// How many calls may wait for the master. One step may launch or kill all tasks of a cluster.
+const CALLS_QUEUED_MAX: usize = 1 << 21;
+
+/// How many messages of the master are handled before the next command of a client.
+const MESSAGES_AT_ONCE_MAX: usize = 256;
+
+/// At the end, how long to wait until the last messages have reached the master.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The loop of one instance.
+pub struct InstanceLoop<L: Hosted> {
+    node: NodeLoop<ReplicatedNode<L>, InstancePorts<L>>,
+    inputs: mpsc::Receiver<Event<ReplicatedNode<L>>>,
+    clock: Clock,
+    last_id: u64,
+}
+
+impl<L: Hosted> InstanceLoop<L> {
+    /// A loop that connects to `masters`, and serves the handles of `owner`.
+    #[must_use]
+    pub fn new(
+        machine: ReplicatedNode<L>,
+        clock: Clock,
+        masters: Masters,
+        owner: Owner<L>,
+    ) -> Self {
+        let (node, inputs) = Handle::queue();
+        let ports = InstancePorts {
+            masters,
+            links: Links::with_queue_max(CALLS_QUEUED_MAX),
+            last_link: None,
+            node,
+            owner,
+            answers: HashMap::new(),
+            reads: HashMap::new(),
+            to_publish: Vec::new(),
+            is_subscribed: false,
+        };
+        InstanceLoop {
+            node: NodeLoop::new(machine, ports),
+            inputs,
+            clock,
+            last_id: 0,
+        }
+    }
+
+    /// A handle for inputs, such as [`Input::Stop`].
+    #[must_use]
+    pub fn handle(&self) -> Handle<ReplicatedNode<L>> {
+        self.node.ports().node.clone()
+    }
+
+    /// Runs until the instance ends.
+    pub async fn run(mut self) -> Ended {
+        let mut batch = Vec::with_capacity(MESSAGES_AT_ONCE_MAX);
+        let ended = loop {
+            if let ControlFlow::Break(ended) = self.turn(&mut batch).await {
+                break ended;
+            }
+        };
+        let ports = self.node.ports_mut();
+        ports.links.close_all();
+        if let Some(link) = ports.last_link.take() {
+            // A master that no longer reads notices the end of the connection.
+            let _ = tokio::time::timeout(LEAVE_TIMEOUT, link).await;
+        }
+        ended
+    }
+
+    /// Handles some messages, a due tick and one command, so that none of them starves the others.
+    async fn turn(&mut self, batch: &mut Vec<Event<ReplicatedNode<L>>>) -> ControlFlow<Ended> {
+        let deadline = self.node.deadline().map(|due| self.clock.instant(due));
+        let sleep = async {
+            match deadline {
+                Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
+                None => std::future::pending().await,
+            }
+        };
+        let owner = &mut self.node.ports_mut().owner;
+        let command = tokio::select! {
+            biased;
+            // The ports own a sender, so this queue never ends.
+            _ = self.inputs.recv_many(batch, MESSAGES_AT_ONCE_MAX) => None,
+            Some(command) = owner.next() => Some(command),
+            () = sleep => None,
+        };
+        for event in batch.drain(..) {
+            match event {
+                Event::Input(input) => self.node.handle(self.clock.now(), input)?,
+                Event::Inspect(read) => read(self.node.machine()),
+                Event::Stop => return ControlFlow::Break(Ended::Stopped),
+            }
+        }
+        self.node.tick(&self.clock)?;
+        match command.or_else(|| self.node.ports_mut().owner.try_next()) {
+            Some(command) => self.obey(command),
+            None => ControlFlow::Continue(()),
+        }
+    }
+
+    fn obey(&mut self, command: Command<L>) -> ControlFlow<Ended> {
+        self.last_id += 1;
+        let (id, now) = (self.last_id, self.clock.now());
+        let input = match (command, self.node.machine().logic()) {
+            (Command::Ask { request, answer }, _) => {
+                self.node.ports_mut().answers.insert(id, answer);
+                Input::Request { id, request }
+            }
+            (Command::Read(read), Some(logic)) => {
+                let release = read(Some((logic, now)));
+                self.node.ports_mut().reads.insert(id, release);
+                Input::Barrier { id }
+            }
+            (Command::Read(read), None) => {
+                read(None)();
+                return ControlFlow::Continue(());
+            }
+            (Command::Abdicate { answer }, logic) => {
+                // The caller may have stopped waiting.
+                let _ = answer.send(logic.map(drop).ok_or(Unavailable::NotLeading));
+                Input::Abdicate
+            }
+        };
+        self.node.handle(self.clock.now(), input)
+    }
+}
+
+type Answer<L> = oneshot::Sender<Result<<L as Replicated>::Answer, Unavailable>>;
+
+/// A change of the leader, or an output.
+enum Publication<O> {
+    Leader {
+        address: Option<String>,
+        is_self: bool,
+    },
+    Output(O),
+}
+
+struct InstancePorts<L: Hosted> {
+    masters: Masters,
+    links: Links<ToMaster>,
+    last_link: Option<JoinHandle<()>>,
+    node: Handle<ReplicatedNode<L>>,
+    owner: Owner<L>,
+    /// The node answers each request and each barrier exactly once, and bounds their number.
+    answers: HashMap<u64, Answer<L>>,
+    reads: HashMap<u64, Release>,
+    /// These wait for [`Ports::observe`], which can read the term.
+    to_publish: Vec<Publication<L::Output>>,
+    is_subscribed: bool,
+}
+
+impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
+    fn perform(&mut self, _now: Now, effect: Effect<L::Answer, L::Output>) -> ControlFlow<Ended> {
+        match effect {
+            Effect::Connect { peer, address } => {
+                let call = Call {
+                    kind: Kind::Scheduler,
+                    peer,
+                    connected: |peer| Input::Connected { peer },
+                    disconnected: |peer| Input::Disconnected { peer },
+                    to_input: |peer, message| Input::FromMaster { peer, message },
+                    room: FrameRoom::default(),
+                };
+                let target = self.masters.target(address);
+                self.last_link = Some(dial(target, call, &self.links, self.node.clone()));
+            }
+            Effect::Close { peer } => self.links.close(peer),
+            Effect::ToMaster { peer, message } => self.links.send(peer, message),
+            Effect::Answer { id, result } => {
+                if let Some(answer) = self.answers.remove(&id) {
+                    // The caller may have stopped waiting.
+                    let _ = answer.send(result.map_err(|failure| unavailable(&failure)));
+                }
+            }
+            Effect::Barrier { id, result } => {
+                if let (Some(release), Ok(())) = (self.reads.remove(&id), result) {
+                    release();
+                }
+            }
+            Effect::Output(output) => self.to_publish.push(Publication::Output(output)),
+            Effect::Leader { address, is_self } => {
+                self.to_publish
+                    .push(Publication::Leader { address, is_self });
+            }
+            Effect::Notice(notice) => tracing::info!("{notice}"),
+            Effect::Exit(exit) if exit.code == 0 => return ControlFlow::Break(Ended::Done),
+            Effect::Exit(exit) => return ControlFlow::Break(Ended::Failed(exit.message)),
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn observe(&mut self, node: &ReplicatedNode<L>) {
+        let driver = node.driver();
+        let describe = |status: &mut Status| {
+            status.framework_id = node.framework_id().map(ToString::to_string);
+            // Only the leader's driver has subscribed, and so has the master's own address.
+            let subscribed = driver.master().filter(|_| driver.is_subscribed());
+            let subscribed = subscribed.map(|master| master.address.clone());
+            status.master = subscribed.or_else(|| self.masters.called());
+        };
+        if self.is_subscribed != driver.is_subscribed() {
+            self.is_subscribed = driver.is_subscribed();
+            self.owner.update(describe);
+        }
+        for publication in self.to_publish.drain(..) {
+            match publication {
+                Publication::Output(output) => self.owner.publish(output),
+                Publication::Leader { address, is_self } => self.owner.update(|status| {
+                    describe(status);
+                    status.leader = match (address, node.term()) {
+                        (_, Some(term)) if is_self => Leader::This { term },
+                        (Some(address), _) if !is_self => Leader::Other { address },
+                        _ => Leader::Unknown,
+                    };
+                }),
+            }
+        }
+    }
+}
+
+fn unavailable(failure: &Failure) -> Unavailable {
+    match *failure {
+        Failure::NotLeading { .. } => Unavailable::NotLeading,
+        Failure::UnknownOutcome => Unavailable::Unconfirmed,
+        Failure::Busy => Unavailable::Busy,
+        Failure::Full { bytes, limit } => Unavailable::Full { bytes, limit },
+    }
+}

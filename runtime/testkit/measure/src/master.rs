@@ -1,0 +1,147 @@
+//! One master as a real process, and what it uses.
+
+use super::cluster::own_binary;
+use nix::sys::resource::{Resource as Limit, getrlimit, setrlimit};
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+use tepui_base::http::client;
+use tepui_testkit::ports::free_ports;
+
+/// How long the master may take until a metric has the expected value.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// The unit of CPU time in `/proc`. It is the same on all platforms that we support.
+const TICKS_PER_SECOND: u64 = 100;
+
+/// A master with an empty disk. Its process ends when this value is dropped.
+#[derive(Debug)]
+pub struct Master {
+    process: Child,
+    address: String,
+    _folder: TempDir,
+}
+
+impl Drop for Master {
+    fn drop(&mut self) {
+        // The master may have ended already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+impl Master {
+    /// Starts a master, and waits until it leads. This process and the master may then open as many
+    /// connections as the host allows.
+    ///
+    /// # Errors
+    /// If the master does not start.
+    pub async fn start() -> Result<Master, String> {
+        let (_, most) = getrlimit(Limit::RLIMIT_NOFILE).map_err(|error| error.to_string())?;
+        setrlimit(Limit::RLIMIT_NOFILE, most, most).map_err(|error| error.to_string())?;
+        let master = Master::spawn().map_err(|error| error.to_string())?;
+        master.wait_for("master/elected", 1.0).await?;
+        Ok(master)
+    }
+
+    fn spawn() -> std::io::Result<Master> {
+        let folder = tempfile::tempdir()?;
+        let port = free_ports(1)?[0];
+        let log = fs::File::create(folder.path().join("master.log"))?;
+        let work_dir = folder.path().join("master");
+        let process = Command::new(own_binary())
+            .arg("master")
+            .arg(format!("--port={port}"))
+            .arg(format!("--work_dir={}", work_dir.display()))
+            .arg("--logging_level=ERROR")
+            .arg("--end_with_parent")
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()?;
+        Ok(Master {
+            process,
+            address: format!("127.0.0.1:{port}"),
+            _folder: folder,
+        })
+    }
+
+    /// The master's `host:port`.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// The master's resident memory, in bytes.
+    #[must_use]
+    pub fn memory(&self) -> u64 {
+        self.status("VmRSS:")
+    }
+
+    /// The most resident memory that the master ever had, in bytes.
+    #[must_use]
+    pub fn memory_peak(&self) -> u64 {
+        self.status("VmHWM:")
+    }
+
+    fn status(&self, field: &str) -> u64 {
+        let path = format!("/proc/{}/status", self.process.id());
+        let status = fs::read_to_string(path).unwrap_or_default();
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
+        let kib = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
+        kib.unwrap_or(0) * 1024
+    }
+
+    /// The CPU time that the master has used.
+    #[must_use]
+    pub fn cpu(&self) -> Duration {
+        cpu_of(&self.process.id().to_string())
+    }
+
+    /// Waits until a metric has this value.
+    ///
+    /// # Errors
+    /// If that takes too long.
+    pub async fn wait_for(&self, metric: &str, value: f64) -> Result<(), String> {
+        let start = Instant::now();
+        loop {
+            let answer = client::get(&self.address, "/metrics/snapshot").await;
+            let metrics = answer.ok().and_then(|answer| {
+                let metrics: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
+                metrics[metric].as_f64()
+            });
+            if metrics == Some(value) {
+                return Ok(());
+            }
+            if start.elapsed() > PATIENCE {
+                return Err(format!("{metric} is {metrics:?} and not {value}"));
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+/// The CPU time that `/proc/<name>` has used: a process by its pid, `self` or `thread-self`.
+#[must_use]
+pub fn cpu_of(name: &str) -> Duration {
+    let stat = fs::read_to_string(format!("/proc/{name}/stat")).unwrap_or_default();
+    // The name of the program may contain blanks, so the fields are counted from its end.
+    let fields = stat.rsplit(") ").next().unwrap_or_default();
+    let times = fields.split(' ').skip(11).take(2);
+    let ticks: u64 = times.filter_map(|time| time.parse::<u64>().ok()).sum();
+    Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND)
+}
+
+/// The CPU time that all processes of this host have used.
+#[must_use]
+pub fn cpu_of_host() -> Duration {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let all = stat.lines().next().unwrap_or_default();
+    let times = all.split_ascii_whitespace().skip(1);
+    let times: Vec<u64> = times.filter_map(|time| time.parse().ok()).collect();
+    // The fourth and the fifth figure are idle time. Those after the eighth are already contained
+    // in others.
+    let busy = times.iter().take(8).sum::<u64>() - times.iter().skip(3).take(2).sum::<u64>();
+    Duration::from_millis(busy * 1_000 / TICKS_PER_SECOND)
+}

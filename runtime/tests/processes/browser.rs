@@ -1,0 +1,151 @@
+//! The web interface in a real browser: the scripts in `browser/`, on real masters and tasks.
+
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, task};
+use crate::support::{Running, free_ports, tepui, until};
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tepui_page::routes::{Method, ROUTES};
+
+/// The scripts also read this file.
+const TASKS: &str = include_str!("../browser/tasks.json");
+
+fn scripts() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser")
+}
+
+/// What the host lacks.
+fn missing() -> Option<&'static str> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let has = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    if !has("node") {
+        Some("node is not installed")
+    } else if !has("chromium") && !has("chromium-headless-shell") {
+        Some("chromium is not installed")
+    } else if !scripts().join("node_modules").is_dir() {
+        Some("packages are missing: run `npm ci` in runtime/tests/browser")
+    } else {
+        None
+    }
+}
+
+/// Starts the tasks, some of them with hostile names and output, and waits for their states.
+fn launch(cluster: &Cluster) -> Framework {
+    let info = json!({
+        "user": "root",
+        "name": "shop <script>window.hit=1</script>",
+        "role": "web",
+        "failover_timeout": 600.0,
+        "capabilities": [{ "type": "PARTITION_AWARE" }],
+    });
+    let mut shop = Framework::subscribe(&cluster.masters[cluster.leader()], &info);
+    let tasks: Vec<Value> = serde_json::from_str(TASKS).unwrap();
+    let text = |task: &Value, field: &str| task[field].as_str().unwrap().to_owned();
+    let infos = tasks.iter().map(|one| {
+        let mut resources = [amount("cpus", 0.1), amount("mem", 32.0)];
+        for resource in &mut resources {
+            resource["allocation_info"] = json!({ "role": "web" });
+        }
+        let mut info = task(&text(one, "id"), &text(one, "shell"), &resources);
+        if let Some(labels) = one["labels"].as_object() {
+            let labels = labels.iter();
+            let labels = labels.map(|(key, value)| json!({ "key": key, "value": value }));
+            info["labels"] = json!({ "labels": labels.collect::<Vec<_>>() });
+        }
+        if let Some(uri) = one["uri"].as_str() {
+            info["command"]["uris"] = json!([{ "value": uri }]);
+        }
+        info
+    });
+    shop.launch(&infos.collect::<Vec<_>>());
+    for one in &tasks {
+        shop.until(&text(one, "id"), &text(one, "ends"));
+    }
+    shop
+}
+
+/// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
+/// tasks.
+fn schedule(cluster: &Cluster) -> [Running; 2] {
+    let (folder, leader) = (cluster.folder.path(), cluster.leader());
+    let running = [("service", "apps"), ("cron", "jobs")].map(|(scheduler, list)| {
+        let mut command = tepui();
+        command.arg(scheduler);
+        command.arg(format!("--master={}", cluster.masters.join(",")));
+        command.arg(format!("--http_port={}", free_ports(1)[0]));
+        let running = Running::start(&mut command, &folder.join(format!("{scheduler}.log")));
+        until("the scheduler answers", || {
+            cluster.get(leader, &format!("/tepui/v1/{list}"))?["total"].as_u64()
+        });
+        running
+    });
+    let hostile = "</textarea><img src=x onerror=window.hit=1>";
+    for definition in [
+        json!({ "id": "/store/web", "cmd": hostile, "cpus": 64 }),
+        json!({ "name": "export", "command": hostile, "schedule": "R/2100-01-01T02:00:00Z/PT6H" }),
+        json!({ "name": "report", "command": hostile, "parents": ["export"] }),
+    ] {
+        let file = folder.join("definition.json");
+        std::fs::write(&file, definition.to_string()).unwrap();
+        cluster.says(leader, &["run", file.to_str().unwrap(), "--no-wait"]);
+    }
+    running
+}
+
+/// Runs a script, and kills or starts masters when it asks for that.
+fn run(script: &str, cluster: &mut Cluster, about: &Value) {
+    let mut about = about.clone();
+    // A stall during an earlier script may have changed the leader.
+    about["leader"] = json!(cluster.leader());
+    let mut node = Command::new("node")
+        .arg(scripts().join(script))
+        .arg(about.to_string())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut answers = node.stdin.take().unwrap();
+    let mut complaints = String::new();
+    for line in BufReader::new(node.stdout.take().unwrap()).lines() {
+        let line = line.unwrap();
+        let words = line.split_once(' ');
+        let request = words.and_then(|(word, master)| Some((word, master.parse::<usize>().ok()?)));
+        match request {
+            Some(("kill", master)) => cluster.running[master].take().unwrap().kill(),
+            Some(("start", master)) => cluster.start_master(master),
+            _ => {
+                complaints.push_str(&line);
+                complaints.push('\n');
+                continue;
+            }
+        }
+        answers.write_all(b"done\n").unwrap();
+    }
+    assert!(node.wait().unwrap().success(), "{script}:\n{complaints}");
+}
+
+#[test]
+fn operators_find_and_do_everything_in_a_browser() {
+    if let Some(missing) = missing() {
+        println!("skipped: {missing}");
+        return;
+    }
+    let mut cluster = Cluster::start();
+    let shop = launch(&cluster);
+    let routes = ROUTES.iter().filter(|route| route.method == Method::Get);
+    let about = json!({
+        "masters": cluster.masters,
+        "framework": shop.id,
+        "routes": routes.map(|route| route.path).collect::<Vec<_>>(),
+    });
+    let schedulers = schedule(&cluster);
+    run("pages.mjs", &mut cluster, &about);
+    drop(schedulers);
+    for name in ["marathon", "chronos"] {
+        cluster.says(cluster.leader(), &["teardown", name, "--yes"]);
+    }
+    run("hostile.mjs", &mut cluster, &about);
+    run("steer.mjs", &mut cluster, &about);
+}

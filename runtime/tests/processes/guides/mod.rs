@@ -1,0 +1,208 @@
+//! Runs the guides as their readers do.
+//!
+//! In `docs/tutorial.md`, each `sh` block is a script. All of them run in order, in one folder.
+//! - A script that begins with [`STAYS`] keeps running beside those after it.
+//! - A `text` block directly below a script shows its output. The test repeats the script until it
+//!   succeeds and its output has the same words, because a reader who looks too early looks again.
+//! - Numbers, times and ids differ from run to run, so words with digits are not compared.
+
+use crate::support::{Folder, Running, tepui, until};
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
+
+/// All guides with commands that must exist.
+const GUIDES: [&str; 9] = [
+    TUTORIAL,
+    include_str!("../../../docs/coming-from-mesos.md"),
+    include_str!("../../../docs/jobs.md"),
+    include_str!("../../../docs/masters.md"),
+    include_str!("../../../docs/services.md"),
+    include_str!("../../../docs/operating.md"),
+    include_str!("../../../docs/troubleshooting.md"),
+    include_str!("../../../README.md"),
+    include_str!("../../../../README.md"),
+];
+
+const STAYS: &str = "# In a terminal of its own:\n";
+
+/// The port of the first master in the tutorial, and how many ports from there on it uses.
+const FIRST_PORT: u16 = 5050;
+const PORTS: u16 = 32;
+
+/// The port of the web server in the tutorial. It belongs to the first agent of `tepui local`.
+const SERVER_PORT: u16 = 31_000;
+const SERVER_PORTS: u16 = 500;
+
+#[test]
+fn the_tutorial_runs_as_it_is_written() {
+    let folder = Folder::new();
+    let first = free_ports_in_a_row();
+    let guide = with_ports(TUTORIAL, first);
+    // Without --port and --master, the tutorial's commands use port 5050.
+    let settings = folder.path().join(".config/tepui");
+    fs::create_dir_all(&settings).unwrap();
+    let context = format!("current = 'test'\ncontexts.test.master = '127.0.0.1:{first}'\n");
+    fs::write(settings.join("contexts.toml"), context).unwrap();
+
+    let mut running = Vec::new();
+    for (place, (script, expected)) in scripts(&guide).into_iter().enumerate() {
+        let file = folder.path().join(format!("{place}.sh"));
+        let log = folder.path().join(format!("{place}.log"));
+        fs::write(&file, script).unwrap();
+        let start = || {
+            let _ = fs::remove_file(&log);
+            Running::start(&mut shell(folder.path(), &file, &log, first), &log)
+        };
+        let stays = script.starts_with(STAYS);
+        if stays {
+            running.push(start());
+        }
+        let mut seen = String::new();
+        until(&format!("this succeeds:\n{script}{expected}"), || {
+            let has_succeeded = stays || start().wait() == 0;
+            let output = fs::read_to_string(&log).unwrap_or_default();
+            if output != seen {
+                println!("{script}{output}");
+                seen = output;
+            }
+            (has_succeeded && words(expected).is_subset(&words(&seen))).then_some(())
+        });
+    }
+}
+
+#[test]
+fn commands_and_flags_in_the_guides_exist() {
+    let mut checked = BTreeSet::new();
+    for line in GUIDES.into_iter().flat_map(commands) {
+        let words = line.split_whitespace().skip(1);
+        // What follows belongs to another program.
+        let words: Vec<&str> = words
+            .take_while(|w| !["--", "|", "||"].contains(w))
+            .collect();
+        let is_name = |word: &&&str| word.chars().all(|c| c.is_ascii_lowercase() || c == '-');
+        let is_flag = |word: &&&str| word.starts_with("--");
+        let names = words.iter().take_while(|w| is_name(w) && !is_flag(w));
+        let names: Vec<&str> = names.copied().collect();
+        let help = tepui().args(&names).arg("--help").output().unwrap();
+        assert!(help.status.success(), "{line}\n{help:?}");
+        let help = String::from_utf8(help.stdout).unwrap();
+        for flag in words.iter().filter(is_flag) {
+            let end = flag.find(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
+            let flag = &flag[..end.unwrap_or(flag.len())];
+            assert!(help.contains(flag), "{line}\nhas no {flag}:\n{help}");
+        }
+        checked.insert(names.join(" "));
+    }
+    assert!(checked.len() > 20, "{checked:?}");
+}
+
+/// Runs a script of a guide, with its output in `log`.
+fn shell(folder: &Path, file: &Path, log: &Path, first_port: u16) -> Command {
+    let binary = Path::new(env!("CARGO_BIN_EXE_tepui")).parent().unwrap();
+    let path = std::env::var("PATH").unwrap();
+    let output = OpenOptions::new().create(true).append(true).open(log);
+    let mut command = Command::new("sh");
+    command
+        .arg("-e")
+        .arg(file)
+        .current_dir(folder)
+        .env_clear()
+        .env("PATH", format!("{}:{path}", binary.display()))
+        .env("HOME", folder)
+        // The folder of `tepui local` is there too, so that all of its processes end with the test.
+        .env("TMPDIR", folder)
+        .env("TEPUI_STATE_DIR", folder.join("state"))
+        .env("TEPUI_GC_DISK_HEADROOM", "0")
+        .env("TEPUI_PORT", first_port.to_string())
+        .stdin(Stdio::null())
+        .stdout(output.unwrap());
+    command
+}
+
+/// The `sh` blocks of a guide, each with the output that is shown below it.
+fn scripts(guide: &str) -> Vec<(&str, &str)> {
+    // Prose and blocks in turn.
+    let parts: Vec<&str> = guide.split("```").collect();
+    let mut scripts = Vec::new();
+    for place in (1..parts.len()).step_by(2) {
+        let Some(script) = parts[place].strip_prefix("sh\n") else {
+            continue;
+        };
+        let output = match parts[place + 1..] {
+            [between, next, ..] if between.trim().is_empty() => next.strip_prefix("text\n"),
+            _ => None,
+        };
+        scripts.push((script, output.unwrap_or_default()));
+    }
+    scripts
+}
+
+/// The lines in `sh` and `console` blocks and the code in the text that begin with `tepui`.
+fn commands(guide: &str) -> Vec<String> {
+    let mut commands = Vec::new();
+    for (place, part) in guide.split("```").enumerate() {
+        let joined = part.replace("\\\n", " ");
+        let lines: Vec<String> = match place % 2 {
+            0 => part
+                .split('`')
+                .skip(1)
+                .step_by(2)
+                .map(|code| code.replace('\n', " "))
+                .collect(),
+            _ if part.starts_with("sh\n") => joined.lines().map(str::to_owned).collect(),
+            _ if part.starts_with("console\n") => {
+                let typed = joined.lines().filter_map(|line| line.strip_prefix("$ "));
+                typed.map(str::to_owned).collect()
+            }
+            _ => Vec::new(),
+        };
+        commands.extend(lines.into_iter().filter(|line| line.starts_with("tepui ")));
+    }
+    commands
+}
+
+/// The words without digits, in the singular: hosts differ in their number of CPUs.
+fn words(output: &str) -> BTreeSet<&str> {
+    output
+        .split(|c: char| !c.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty() && !word.contains(|c: char| c.is_ascii_digit()))
+        .map(|word| word.trim_end_matches('s'))
+        .collect()
+}
+
+/// The guide with other ports: those from `first` on, and another free one for the server.
+fn with_ports(guide: &str, first: u16) -> String {
+    let server = (SERVER_PORT..SERVER_PORT + SERVER_PORTS).find(is_free);
+    let mut changed = String::new();
+    for part in guide.split_inclusive(|c: char| !c.is_ascii_digit()) {
+        let number = part.trim_end_matches(|c: char| !c.is_ascii_digit());
+        match number.parse::<u16>() {
+            Ok(port) if (FIRST_PORT..FIRST_PORT + PORTS).contains(&port) => {
+                changed += &(first + port - FIRST_PORT).to_string();
+            }
+            Ok(SERVER_PORT) => changed += &server.unwrap().to_string(),
+            _ => changed += number,
+        }
+        changed += &part[number.len()..];
+    }
+    changed
+}
+
+/// The first of so many free ports as the tutorial needs. They are below those that the kernel
+/// gives to clients.
+fn free_ports_in_a_row() -> u16 {
+    let start = 10_000 + (std::process::id() % 250) as u16 * PORTS;
+    (start..20_000)
+        .step_by(PORTS.into())
+        .find(|first| (*first..*first + PORTS).all(|port| is_free(&port)))
+        .expect("free ports")
+}
+
+fn is_free(port: &u16) -> bool {
+    TcpListener::bind(("127.0.0.1", *port)).is_ok()
+}

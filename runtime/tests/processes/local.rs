@@ -1,0 +1,470 @@
+//! `tepui local` and `tepui execute`, as people use them.
+
+use crate::support::{Running, free_stretch, http_json, processes_with, tepui, until};
+use nix::sys::signal::Signal;
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+struct Local {
+    running: Running,
+    address: String,
+}
+
+impl Local {
+    /// The addresses of all three masters.
+    fn masters(&self) -> String {
+        let first: u16 = self.address.rsplit(':').next().unwrap().parse().unwrap();
+        let all: Vec<_> = (first..first + 3)
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
+        all.join(",")
+    }
+
+    /// The number of the master that reports itself as the leader.
+    fn leader(&self) -> usize {
+        until("a master leads", || {
+            let masters = self.masters();
+            let leads = |address: &str| {
+                let metrics = http_json(address, "/metrics/snapshot");
+                metrics.is_some_and(|metrics| metrics["master/elected"] == 1.0)
+            };
+            masters.split(',').position(leads).map(|place| place + 1)
+        })
+    }
+}
+
+fn start(folder: &Path) -> Local {
+    let mut command = tepui();
+    command
+        .arg("local")
+        .arg(format!("--port={}", free_stretch(5)))
+        .arg(format!("--work_dir={}", folder.join("work").display()))
+        .arg("--resources=cpus:2;mem:512;disk:512")
+        .stdout(Stdio::piped());
+    let mut running = Running::start(&mut command, &folder.join("local.log"));
+    let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
+    let first = lines.next().expect("it becomes ready").unwrap();
+    let address = first.strip_prefix("ready http://").unwrap().to_owned();
+    Local { running, address }
+}
+
+fn execute(local: &Local, arguments: &[&str]) -> Output {
+    let mut command = tepui();
+    command
+        .arg("execute")
+        .arg(format!("--master={}", local.address));
+    command.args(arguments).output().unwrap()
+}
+
+fn nothing_left(folder: &Path) {
+    let text = folder.to_str().unwrap();
+    until("all processes are gone", || {
+        processes_with(text).is_empty().then_some(())
+    });
+}
+
+#[test]
+fn commands_run_with_their_output_and_their_exit_status() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+
+    let output = execute(&local, &["--command=echo out; echo err >&2; exit 7"]);
+    assert_eq!(output.status.code(), Some(7), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "out\n");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("err\n"));
+
+    let output = execute(
+        &local,
+        &["--command=echo $A-$MESOS_TASK_ID", "--env=A=b", "--name=n"],
+    );
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "b-n.0.1\n");
+
+    let output = execute(&local, &["--command=kill -9 $$"]);
+    assert_eq!(output.status.code(), Some(137), "{output:?}");
+
+    let output = execute(&local, &["--command=seq 100000"]);
+    assert_eq!(output.status.code(), Some(0));
+    assert_eq!(
+        output.stdout.iter().filter(|byte| **byte == b'\n').count(),
+        100_000
+    );
+
+    let output = execute(
+        &local,
+        &[
+            "--command=echo one",
+            "--instances=3",
+            "--resources=cpus:0.1;mem:16",
+        ],
+    );
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut lines: Vec<&str> = text.lines().collect();
+    lines.sort_unstable();
+    for (number, line) in lines.iter().enumerate() {
+        let begin = format!("[execute.{number}.");
+        assert!(
+            line.starts_with(&begin) && line.ends_with("] one"),
+            "{text}"
+        );
+    }
+    assert_eq!(lines.len(), 3);
+
+    local.running.signal(Signal::SIGTERM);
+    assert_eq!(local.running.wait(), 0);
+    nothing_left(folder.path());
+}
+
+#[test]
+fn ctrl_c_ends_a_command_and_its_task() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+    let mut command = tepui();
+    command
+        .arg("execute")
+        .arg(format!("--master={}", local.address))
+        .arg(format!(
+            "--command=echo begun; exec sleep 1000.{}",
+            std::process::id()
+        ))
+        .stdout(Stdio::piped());
+    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "begun");
+    executing.signal(Signal::SIGINT);
+    assert_eq!(executing.wait(), 130);
+    let sleep = format!("1000.{}", std::process::id());
+    until("the task is gone", || {
+        processes_with(&sleep).is_empty().then_some(())
+    });
+
+    local.running.signal(Signal::SIGINT);
+    assert_eq!(local.running.wait(), 0);
+    nothing_left(folder.path());
+}
+
+/// Runs a command whose output goes to `stdout`, and returns its exit status and messages.
+fn execute_into(local: &Local, folder: &Path, stdout: Stdio, line: &str) -> (i32, String) {
+    let mut command = tepui();
+    command
+        .arg("execute")
+        .arg(format!("--master={}", local.address))
+        .arg(format!("--command={line}"))
+        .stdout(stdout);
+    let mut executing = Running::start(&mut command, &folder.join("lost.log"));
+    // The pipe's other end must be closed in this process too.
+    drop(command);
+    (executing.wait(), executing.log_text())
+}
+
+#[test]
+fn a_command_whose_output_is_lost_is_killed_and_does_not_succeed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mark = format!("mark-{}", std::process::id());
+    let line = format!("while :; do echo {mark}; sleep 0.05; done");
+    let (code, messages) = execute_into(&local, folder.path(), writer.into(), &line);
+    assert_eq!(code, 141, "{messages}");
+    until("the task is gone", || {
+        processes_with(&mark).is_empty().then_some(())
+    });
+
+    let full = fs::OpenOptions::new()
+        .write(true)
+        .open("/dev/full")
+        .unwrap();
+    let (code, messages) = execute_into(&local, folder.path(), full.into(), "seq 100000");
+    assert_eq!(code, 1, "{messages}");
+    assert!(messages.contains("No space left on device"), "{messages}");
+
+    local.running.signal(Signal::SIGTERM);
+    assert_eq!(local.running.wait(), 0);
+    nothing_left(folder.path());
+}
+
+#[test]
+fn a_command_outlives_the_leader() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+    let go = folder.path().join("go");
+    let line = format!(
+        "echo begun; while [ ! -e {} ]; do sleep 0.05; done; exit 5",
+        go.display()
+    );
+    let mut command = tepui();
+    command
+        .arg("execute")
+        .arg(format!("--master={}", local.masters()))
+        .arg(format!("--command={line}"))
+        .stdout(Stdio::piped());
+    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "begun");
+
+    let leader = local.leader();
+    let this = folder.path().to_str().unwrap();
+    let wanted = format!("tepui master --id={leader} ");
+    let kill = || {
+        let all = processes_with(this);
+        let (pid, _) = all
+            .iter()
+            .find(|(_, line)| line.starts_with(&wanted))
+            .unwrap();
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid as i32), Signal::SIGKILL).unwrap();
+    };
+    kill();
+    // `tepui local` starts the master again, and on a slow host it can win the election.
+    until("another master leads", || {
+        if local.leader() != leader {
+            return Some(());
+        }
+        kill();
+        None
+    });
+    until("the framework is back", || {
+        let log = fs::read_to_string(folder.path().join("execute.log")).ok()?;
+        (log.matches("subscribed as").count() >= 2).then_some(())
+    });
+    fs::write(&go, "").unwrap();
+    assert_eq!(executing.wait(), 5);
+    local.running.signal(Signal::SIGTERM);
+    assert_eq!(local.running.wait(), 0);
+    nothing_left(folder.path());
+}
+
+#[test]
+fn nothing_outlives_a_local_cluster_that_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+    let mut command = tepui();
+    command
+        .arg("execute")
+        .arg(format!("--master={}", local.address))
+        .arg("--command=echo begun; exec sleep 1000")
+        .stdout(Stdio::piped());
+    let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
+    let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "begun");
+    local.running.kill();
+    drop(executing);
+    nothing_left(folder.path());
+}
+
+#[test]
+fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut local = start(folder.path());
+    let agents = || {
+        let all = processes_with(folder.path().to_str().unwrap());
+        let agents = all
+            .into_iter()
+            .filter(|(_, line)| line.starts_with("tepui agent "));
+        let pids = agents.map(|(pid, _)| nix::unistd::Pid::from_raw(pid as i32));
+        pids.collect::<Vec<_>>()
+    };
+    let before = agents();
+    assert_eq!(before.len(), 2);
+    let name = fs::read_to_string(format!("/proc/{}/comm", before[0])).unwrap();
+    assert_eq!(name, "tepui\n");
+    nix::sys::signal::kill(before[0], Signal::SIGKILL).unwrap();
+    until("another takes its place", || {
+        let now = agents();
+        (now.len() == 2 && !now.contains(&before[0])).then_some(())
+    });
+    nix::sys::signal::kill(before[1], Signal::SIGSTOP).unwrap();
+    // After the second signal, `tepui local` does not wait for the paused agent any more.
+    local.running.signal(Signal::SIGTERM);
+    until("the other agent ended", || {
+        (agents().len() == 1).then_some(())
+    });
+    local.running.signal(Signal::SIGTERM);
+    local.running.wait();
+    nothing_left(folder.path());
+}
+
+#[test]
+fn a_taken_port_is_named_and_nothing_is_left() {
+    let folder = tempfile::tempdir().unwrap();
+    let port = free_stretch(5);
+    let _taken = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
+    let output = tepui()
+        .arg("local")
+        .arg(format!("--port={port}"))
+        .arg(format!(
+            "--work_dir={}",
+            folder.path().join("work").display()
+        ))
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let message = String::from_utf8_lossy(&output.stderr);
+    let named = message.contains(&format!("port {}", port + 1)) && message.contains("--port");
+    assert!(named, "{message}");
+    nothing_left(folder.path());
+}
+
+#[test]
+fn a_cluster_is_not_started_with_another_number_of_masters() {
+    let folder = tempfile::tempdir().unwrap();
+    for number in 1..=3 {
+        fs::create_dir(folder.path().join(format!("master-{number}"))).unwrap();
+    }
+    let output = tepui()
+        .arg("local")
+        .arg("--masters=1")
+        .arg(format!("--port={}", free_stretch(3)))
+        .arg(format!("--work_dir={}", folder.path().display()))
+        .output()
+        .unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{message}");
+    assert!(message.contains("use --masters=3"), "{message}");
+}
+
+#[test]
+fn a_full_disk_is_named() {
+    let (disk, state) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    // The disk is mounted for the started processes only, and is gone with them.
+    let mount = "mount -t tmpfs -o size=1m tmpfs \"$0\" && exec \"$@\"";
+    let on_small_disk = |program: &OsStr| {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", mount]);
+        command.arg(disk.path()).arg(program);
+        command
+    };
+    let mounted = on_small_disk("true".as_ref()).output();
+    if !mounted.is_ok_and(|output| output.status.success()) {
+        println!("skipped: this process may not mount a small disk");
+        return;
+    }
+    let output = on_small_disk(tepui().get_program())
+        .arg("local")
+        .arg(format!("--port={}", free_stretch(5)))
+        .arg(format!("--work_dir={}", disk.path().display()))
+        .env("TEPUI_STATE_DIR", state.path())
+        .output()
+        .unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    let folder = disk.path().to_str().unwrap();
+    let is_named = message.contains("No space left on device") && message.contains(folder);
+    assert!(is_named, "{message}");
+}
+
+#[test]
+fn the_temporary_folder_is_deleted_when_the_terminal_is_closed() {
+    for signal in [Signal::SIGHUP, Signal::SIGQUIT] {
+        let folder = tempfile::tempdir().unwrap();
+        let temporary = folder.path().join("tmp");
+        fs::create_dir(&temporary).unwrap();
+        let mut command = tepui();
+        command
+            .arg("local")
+            .arg(format!("--port={}", free_stretch(3)))
+            .args(["--masters=1", "--agents=1"])
+            .env("TMPDIR", &temporary)
+            .stdout(Stdio::piped());
+        let mut running = Running::start(&mut command, &folder.path().join("local.log"));
+        let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
+        lines.next().expect("it becomes ready").unwrap();
+        assert_eq!(fs::read_dir(&temporary).unwrap().count(), 1);
+        running.signal(signal);
+        assert_eq!(running.wait(), 0);
+        assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0, "{signal}");
+        nothing_left(folder.path());
+    }
+}
+
+#[test]
+fn bad_flags_say_which_and_what_to_do() {
+    let cases: [(&[&str], &str); 9] = [
+        (
+            &["agent", "--master=nowhere", "--work_dir=/tmp/x"],
+            "HOST:PORT",
+        ),
+        (
+            &[
+                "agent",
+                "--master=h:1",
+                "--work_dir=/tmp/x",
+                "--resources=cpus:x",
+            ],
+            "--resources",
+        ),
+        (
+            &[
+                "agent",
+                "--master=h:1",
+                "--work_dir=/tmp/x",
+                "--attributes=:",
+            ],
+            "--attributes",
+        ),
+        (
+            &[
+                "master",
+                "--work_dir=/tmp/x",
+                "--id=4",
+                "--masters=1=h:1,2=h:2,3=h:3",
+            ],
+            "--id=4",
+        ),
+        (
+            &["master", "--work_dir=/tmp/x", "--masters=1=h:1,1=h:2"],
+            "twice",
+        ),
+        (
+            &[
+                "master",
+                "--work_dir=/tmp/x",
+                "--masters=1=h:1,2=h:2",
+                "--quorum=1",
+            ],
+            "say 2",
+        ),
+        (
+            &["master", "--work_dir=/tmp/x", "--agent_ping_timeout=15"],
+            "15secs",
+        ),
+        (
+            &["execute", "--master=h:1", "--command=true", "--env=novalue"],
+            "NAME=VALUE",
+        ),
+        (
+            &["execute", "--master=h:1", "--command=true", "--resources="],
+            "--resources",
+        ),
+    ];
+    for (arguments, expected) in cases {
+        let output = tepui().args(arguments).output().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}: {message}");
+        assert!(message.contains(expected), "{arguments:?}: {message}");
+    }
+}
+
+#[test]
+fn flags_are_read_from_mesos_variables_where_ours_say_nothing() {
+    let said = |variables: &[(&str, &str)], more: &[&str]| {
+        let mut master = tepui();
+        master.args(["master", "--work_dir=/nowhere/at/all"]);
+        let output = master
+            .args(more)
+            .envs(variables.iter().copied())
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let theirs = ("MESOS_PORT", "theirs");
+    assert!(said(&[theirs], &[]).contains("'theirs'"));
+    assert!(said(&[theirs, ("TEPUI_PORT", "ours")], &[]).contains("'ours'"));
+    assert!(said(&[theirs], &["--port=given"]).contains("'given'"));
+}

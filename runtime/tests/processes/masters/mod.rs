@@ -1,0 +1,8 @@
+//! Masters of real clusters that move, join, leave, are replaced, upgraded, and lost.
+
+mod cluster;
+mod followers;
+mod moves;
+mod rescue;
+mod strangers;
+mod upgrade;

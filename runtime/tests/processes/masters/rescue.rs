@@ -1,0 +1,133 @@
+//! The drills of `docs/masters.md`, command by command.
+
+use crate::masters::cluster::{Masters, has_weight, text};
+use crate::support::{Running, tepui, until};
+
+#[test]
+fn one_of_three_disks_is_lost() {
+    let mut masters = Masters::new(3);
+    (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
+    masters.set_weight("before");
+    masters.kill(3);
+    std::fs::remove_dir_all(masters.work_dir(3)).unwrap();
+    masters.start(3, &[1, 2, 3]);
+    masters.set_weight("after");
+    until("the new disk has a vote", || {
+        let log = masters.running[2].as_ref().unwrap().log_text();
+        let (_, new_life) = log.split_once("joins as a new incarnation")?;
+        new_life.contains("log replica is voting").then_some(())
+    });
+    masters.kill(1);
+    masters.set_weight("later");
+    assert!(has_weight(&masters.weights(), "before"));
+}
+
+#[test]
+fn two_of_three_masters_are_lost() {
+    let mut masters = Masters::new(5);
+    (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
+    masters.set_weight_on_first("before");
+    (1..=2).for_each(|id| masters.kill(id));
+
+    let (old, new) = (masters.work_dir(1), masters.folder.path().join("new"));
+    let from = format!("--from={}", old.display());
+    let to = format!("--work_dir={}", new.display());
+    let master = format!("--master={}", masters.member(1));
+    masters.masters(&["rescue", &from, &to, &master]);
+    let again = masters.try_masters(&["rescue", &from, &to, &master]);
+    assert!(text(&again.stderr).contains("not empty"));
+    masters.start_in(1, &[1], &new);
+    assert!(has_weight(&masters.weights(), "before"));
+
+    // A master of the old cluster returns. It is rejected, and changes nothing.
+    masters.start(2, &[1, 2, 3]);
+    until("the old master is refused", || {
+        let log = masters.running[0].as_ref().unwrap().log_text();
+        log.contains("its log is of another cluster").then_some(())
+    });
+    masters.kill(2);
+    for id in [4, 5] {
+        masters.start(id, &[1, 4, 5]);
+    }
+    let (four, five) = (masters.member(4), masters.member(5));
+    masters.masters(&["add", &four, &five, &masters.asked()]);
+    masters.kill(1);
+    masters.set_weight("after");
+    assert!(has_weight(&masters.weights(), "before"));
+}
+
+#[test]
+fn all_masters_are_lost() {
+    let mut masters = Masters::new(3);
+    (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
+    masters.set_weight_on_first("before");
+    let backup = masters.folder.path().join("backup.tepui");
+    let backup = backup.display().to_string();
+    masters.masters(&["save", &backup, &masters.asked()]);
+    (1..=2).for_each(|id| masters.kill(id));
+    let offline = format!("{backup}.offline");
+    let stopped = format!("--work_dir={}", masters.work_dir(1).display());
+    masters.masters(&["save", &offline, &stopped]);
+    for (number, file) in [backup, offline].into_iter().enumerate() {
+        let new = masters.folder.path().join(format!("new-{number}"));
+        let from = format!("--from={file}");
+        let to = format!("--work_dir={}", new.display());
+        let master = format!("--master={}", masters.member(1));
+        masters.masters(&["rescue", &from, &to, &master]);
+        masters.start_in(1, &[1], &new);
+        assert!(has_weight(&masters.weights(), "before"));
+        masters.set_weight("after");
+        masters.kill(1);
+    }
+}
+
+/// After its registry was saved, the old cluster elected more leaders, whose ballots the agents
+/// have seen. The agents must accept the rescued cluster all the same.
+#[test]
+fn agents_follow_a_rescued_cluster() {
+    let mut masters = Masters::new(2);
+    masters.start(1, &[1]);
+    let mut agent = tepui();
+    agent
+        .arg("agent")
+        .arg(format!("--port={}", masters.ports[1]))
+        .arg(format!("--master={}", masters.address(1)))
+        .arg(format!("--work_dir={}", masters.work_dir(2).display()));
+    let log = masters.folder.path().join("agent.log");
+    let agent = Running::start(&mut agent, &log);
+    let registrations = |agent: &Running| agent.log_text().matches("registered ").count();
+    until("the agent is registered", || {
+        (registrations(&agent) == 1).then_some(())
+    });
+    // As in the guide: a file name without a folder.
+    let mut save = tepui();
+    save.args(["masters", "save", "backup.tepui", &masters.asked()]);
+    let saved = save.current_dir(masters.folder.path()).output().unwrap();
+    assert!(saved.status.success(), "{}", text(&saved.stderr));
+    for times in 2..4 {
+        masters.kill(1);
+        masters.start(1, &[1]);
+        until("the agent is back", || {
+            (registrations(&agent) == times).then_some(())
+        });
+    }
+    masters.kill(1);
+
+    let backup = masters.folder.path().join("backup.tepui");
+    // The second time, the first rescued cluster has elected leaders too. The third time the source
+    // is a master's own disk, which has no snapshot yet.
+    for (times, from) in [(4, &backup), (5, &backup), (6, &masters.work_dir(1))] {
+        let new = masters.folder.path().join(format!("new-{times}"));
+        masters.masters(&[
+            "rescue",
+            &format!("--from={}", from.display()),
+            &format!("--work_dir={}", new.display()),
+            &format!("--master={}", masters.member(1)),
+        ]);
+        masters.start_in(1, &[1], &new);
+        until("the agent follows", || {
+            (registrations(&agent) == times).then_some(())
+        });
+        masters.kill(1);
+    }
+}

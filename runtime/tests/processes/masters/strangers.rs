@@ -1,0 +1,147 @@
+//! Masters and agents with the flags, or the disks, of another cluster.
+
+use crate::masters::cluster::{Masters, has_weight};
+use crate::support::{Running, tepui, until};
+use std::path::Path;
+use std::process::Command;
+use tepui_base::disk::SavedMasters;
+
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-r").args([from, to]).status();
+    assert!(copied.unwrap().success());
+}
+
+/// The disk of the first master is replaced by an empty one, and the master is started with the
+/// flags of its first day, when it was the only one.
+#[test]
+fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
+    let mut masters = Masters::new(3);
+    masters.start(1, &[1]);
+    masters.set_weight("first");
+    [2, 3]
+        .into_iter()
+        .for_each(|id| masters.start(id, &[1, 2, 3]));
+    let (two, three) = (masters.member(2), masters.member(3));
+    masters.masters(&["add", &two, &three, &masters.asked()]);
+    masters.set_weight("kept");
+    // The master writes this file in the background.
+    let marks = Path::new(env!("CARGO_TARGET_TMPDIR")).join("state/marks");
+    let saved = SavedMasters::new(&marks, &masters.work_dir(1));
+    until("the list of masters is saved on the host", || {
+        (saved.read()? == masters.members(&[1, 2, 3])).then_some(())
+    });
+    masters.kill(1);
+    std::fs::remove_dir_all(masters.work_dir(1)).unwrap();
+
+    // A file on the master's host shows that it was one of several masters.
+    masters.start(1, &[1]);
+    let (status, log) = masters.ended(1);
+    assert_eq!(status, 2, "{log}");
+    let right = format!("--masters={}", masters.members(&[1, 2, 3]));
+    assert!(log.contains(&right), "{log}");
+
+    // Start the master as on another host, which does not have that file.
+    let elsewhere = masters.folder.path().join("elsewhere");
+    masters.start_in(1, &[1], &elsewhere);
+    // Masters that connect before it has a cluster of its own are not refused. After a restart,
+    // they connect again.
+    until("it has begun", || {
+        let whole = masters.running[0].as_ref().unwrap().log_text();
+        let marks = ["leads under ballot", "joins as a new incarnation"];
+        let life = whole.get(log.len()..)?;
+        marks.iter().any(|mark| life.contains(mark)).then_some(())
+    });
+    masters.kill(1);
+    masters.start_in(1, &[1], &elsewhere);
+    until("it has met the others", || {
+        let log = masters.running[0].as_ref().unwrap().log_text();
+        let met = log.contains("refused master") || log.contains("joins as a new incarnation");
+        met.then_some(())
+    });
+    masters.kill(1);
+    masters.set_weight("after");
+    let weights = masters.weights();
+    for role in ["first", "kept", "after"] {
+        assert!(has_weight(&weights, role), "{role}: {weights}");
+    }
+    for master in masters.running.iter().flatten() {
+        let log = master.log_text();
+        assert!(!log.contains("has learned another value"), "{log}");
+    }
+}
+
+#[test]
+fn a_work_directory_is_one_master_s() {
+    let mut masters = Masters::new(3);
+    (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
+    masters.set_weight("before");
+    masters.kill(1);
+    masters.kill(2);
+    let first = masters.work_dir(1);
+    masters.start_in(2, &[1, 2, 3], &first);
+    let (status, log) = masters.ended(2);
+    assert_eq!(status, 2, "{log}");
+    assert!(
+        log.contains("is that of master 1, not of master 2"),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_copy_that_was_tried_out_leaves_the_original_as_it_is() {
+    let mut masters = Masters::new(2);
+    masters.start(1, &[1]);
+    masters.set_weight("before");
+    masters.kill(1);
+    let tried = masters.folder.path().join("tried");
+    copy(&masters.work_dir(1), &tried);
+    masters.start_in(1, &[1], &tried);
+    for role in ["a", "b", "c"] {
+        masters.set_weight(role);
+    }
+    masters.kill(1);
+    masters.start(1, &[1]);
+    let weights = masters.weights();
+    assert!(
+        has_weight(&weights, "before") && !has_weight(&weights, "a"),
+        "{weights}"
+    );
+}
+
+/// An agent with a wrong `--master` is rejected, and returns to its cluster once that is corrected.
+#[test]
+fn an_agent_stays_with_its_cluster() {
+    let mut masters = Masters::new(3);
+    masters.start(1, &[1]);
+    masters.start(2, &[2]);
+    // Hold more elections here than in the first cluster. An agent that is rejected here must still
+    // accept the lower ballots of the first cluster.
+    for _ in 0..2 {
+        masters.set_weight("x");
+        masters.kill(2);
+        masters.start(2, &[2]);
+    }
+    let log = masters.folder.path().join("agent.log");
+    let start = |master: usize| {
+        let mut agent = tepui();
+        agent
+            .arg("agent")
+            .arg(format!("--port={}", masters.ports[2]))
+            .arg(format!("--master={}", masters.address(master)))
+            .arg(format!("--work_dir={}", masters.work_dir(3).display()));
+        Running::start(&mut agent, &log)
+    };
+    let logged = |agent: &Running, text: &str, times: usize| {
+        until(text, || {
+            (agent.log_text().matches(text).count() >= times).then_some(())
+        });
+    };
+    let mut agent = start(1);
+    logged(&agent, "registered ", 1);
+    agent.kill();
+    let mut agent = start(2);
+    logged(&agent, "this agent is of another cluster", 1);
+    agent.kill();
+    let agent = start(1);
+    logged(&agent, "registered ", 2);
+}

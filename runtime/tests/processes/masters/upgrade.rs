@@ -1,0 +1,164 @@
+//! A cluster that is upgraded from the former release, process by process, while tasks run.
+
+use crate::masters::cluster::{Masters, get, has_weight};
+use crate::support::{Running, free_ports, journal_of, tepui, until};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use tepui_core::journal;
+use tepui_core::wire::{Format, VERSION};
+
+const ALL: [usize; 3] = [1, 2, 3];
+
+struct Cluster {
+    masters: Masters,
+    agents: Vec<(u16, Option<Running>)>,
+}
+
+impl Cluster {
+    /// Starts a master in this release or, with `former`, in the one before. Waits until it votes.
+    fn start_master(&mut self, id: usize, former: bool) {
+        self.masters.flags = flags(former);
+        self.masters.start(id, &ALL);
+    }
+
+    fn wait_for_masters(&self) {
+        until("all masters answer", || {
+            let list = self.masters.try_masters(&["list", &self.masters.asked()]);
+            let list = String::from_utf8_lossy(&list.stdout).into_owned();
+            let is_whole = list.contains("leads") && !list.contains("does not answer");
+            is_whole.then_some(())
+        });
+    }
+
+    fn replace_master(&mut self, id: usize, former: bool) {
+        self.masters.kill(id);
+        self.start_master(id, former);
+        self.wait_for_masters();
+    }
+
+    fn start_agent(&mut self, place: usize, former: bool) {
+        let folder = self.masters.folder.path();
+        let addresses = ALL.map(|id| self.masters.address(id)).join(",");
+        let (port, running) = &mut self.agents[place];
+        let mut command = tepui();
+        command
+            .arg("agent")
+            .arg(format!("--master={addresses}"))
+            .arg(format!("--port={port}"))
+            .arg(format!(
+                "--work_dir={}",
+                folder.join(format!("agent-{place}")).display()
+            ))
+            .arg("--resources=cpus:1;mem:64;disk:64")
+            .args(flags(former));
+        let log = folder.join(format!("agent-{place}.log"));
+        *running = Some(Running::start(&mut command, &log));
+    }
+
+    fn replace_agent(&mut self, place: usize, former: bool) {
+        let port = self.agents[place].0;
+        self.agents[place].1.take().unwrap().kill();
+        until("the leader misses the agent", || {
+            (self.active_agents()? == 1).then_some(())
+        });
+        self.start_agent(place, former);
+        until(&format!("the agent at {port} is back"), || {
+            (self.active_agents()? == 2).then_some(())
+        });
+    }
+
+    /// How many agents are active, according to the leader.
+    fn active_agents(&self) -> Option<usize> {
+        let mut pages = ALL.iter().map(|id| self.masters.address(*id));
+        let page = pages.find_map(|address| get(&address, "/slaves"))?;
+        let agents = page["slaves"].as_array()?;
+        Some(
+            agents
+                .iter()
+                .filter(|agent| agent["active"] == true)
+                .count(),
+        )
+    }
+}
+
+fn flags(former: bool) -> Vec<String> {
+    let version = Format::former().version();
+    let flag = former.then(|| format!("--wire_version={version}"));
+    flag.into_iter().collect()
+}
+
+/// The versions of all records in a master's journal.
+fn versions(work_dir: &Path) -> BTreeSet<u16> {
+    let (path, file) = journal_of(work_dir);
+    let records = journal::scan(&fs::read(path).unwrap(), file).records;
+    let payloads = records.iter().map(|record| &record.payload);
+    payloads
+        .map(|payload| u16::from_le_bytes([payload[0], payload[1]]))
+        .collect()
+}
+
+#[test]
+fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
+    let mut cluster = Cluster {
+        masters: Masters::new(3),
+        agents: free_ports(2).into_iter().map(|port| (port, None)).collect(),
+    };
+    ALL.iter().for_each(|id| cluster.start_master(*id, true));
+    (0..2).for_each(|place| cluster.start_agent(place, true));
+    cluster.masters.set_weight("before");
+    until("both agents are active", || {
+        (cluster.active_agents()? == 2).then_some(())
+    });
+
+    let folder = cluster.masters.folder.path().to_owned();
+    let (runs, go) = (folder.join("runs"), folder.join("go"));
+    let line = format!(
+        "echo run >> {}; while [ ! -e {} ]; do sleep 0.05; done",
+        runs.display(),
+        go.display()
+    );
+    let mut command = tepui();
+    command
+        .args(["execute", "--instances=2", "--resources=cpus:1;mem:32"])
+        .arg(cluster.masters.asked())
+        .arg(format!("--command={line}"))
+        .args(flags(true));
+    let mut scheduler = Running::start(&mut command, &folder.join("execute.log"));
+    let begun = || {
+        fs::read_to_string(&runs)
+            .unwrap_or_default()
+            .lines()
+            .count()
+    };
+    until("both tasks run", || (begun() == 2).then_some(()));
+    let former = Format::former().version();
+    assert_eq!(versions(&cluster.masters.work_dir(1)), [former].into());
+
+    ALL.iter().for_each(|id| cluster.replace_master(*id, false));
+    cluster.masters.set_weight("upgraded");
+    (0..2).for_each(|place| cluster.replace_agent(place, false));
+    assert!(versions(&cluster.masters.work_dir(1)).contains(&VERSION));
+    cluster.replace_master(1, true);
+    cluster.replace_agent(0, true);
+    cluster.masters.set_weight("back");
+
+    let weights = cluster.masters.weights();
+    for role in ["before", "upgraded", "back"] {
+        assert!(has_weight(&weights, role), "{role}: {weights}");
+    }
+    assert_eq!(begun(), 2, "no task was started again");
+    fs::write(&go, "").unwrap();
+    assert_eq!(scheduler.wait(), 0, "{}", scheduler.log_text());
+    for entry in fs::read_dir(&folder).unwrap() {
+        let path = entry.unwrap().path();
+        let log = match path.extension() {
+            Some(extension) if extension == "log" => fs::read_to_string(&path).unwrap(),
+            _ => continue,
+        };
+        for rejected in ["ignored a message", "wire format", "this build lacks"] {
+            let line = log.lines().find(|line| line.contains(rejected));
+            assert_eq!(line, None, "{}", path.display());
+        }
+    }
+}

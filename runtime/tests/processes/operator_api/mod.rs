@@ -1,0 +1,60 @@
+//! Tests every call of a master's v1 operator API, in both codecs, with each of its outcomes. The
+//! outcomes must be those in `runtime/docs/operator-api.md`; `TEPUI_REWRITE=1` rewrites that file.
+
+mod script;
+
+use crate::support::client::Exchange;
+use crate::support::outcomes::{CODECS, Table};
+use crate::support::pair::Pair;
+use crate::support::until;
+use script::steps;
+use tepui_master::http::operator::events::LISTENERS_MAX;
+use tepui_mesos::v1::master::{Call, Response};
+
+/// Replaces ids and addresses, which differ in each run.
+fn general(text: &str, agent: &str) -> String {
+    let text = text.replace(agent, "AGENT");
+    match text.find(" at slave(1)@") {
+        Some(at) => {
+            let end = text[at..].find(')').map_or(text.len(), |_| text.len());
+            let after = text[at..end].split_once("): ").map_or("", |(_, rest)| rest);
+            format!("{} ..: {after}", &text[..at])
+        }
+        None => text,
+    }
+}
+
+#[test]
+fn every_call_has_its_outcomes_in_both_codecs() {
+    let folder = tempfile::tempdir().unwrap();
+    let agent = ["--resources=cpus:2;mem:512;disk:512"];
+    let pair = Pair::start(folder.path(), &[], &agent);
+    let (master, agent) = (&pair.master, &pair.agent_id);
+    let mut table = Table::new(script::HEAD);
+    for codec in CODECS {
+        let at = (master.as_str(), "/api/v1");
+        let general = |text: &str| general(text, agent);
+        table.steps::<Call, Response>(at, codec, &steps(agent), &general);
+    }
+    table.finish("operator-api.md");
+}
+
+#[test]
+fn listeners_that_have_left_take_no_places() {
+    let folder = tempfile::tempdir().unwrap();
+    let pair = Pair::start(folder.path(), &[], &["--resources=cpus:2;mem:512"]);
+    let subscribe = || {
+        let kind = "application/json";
+        let headers = [("Content-Type", kind), ("Accept", kind)];
+        let call = br#"{"type":"SUBSCRIBE"}"#;
+        Exchange::begin(&pair.master, "POST", "/api/v1", &headers, call).status
+    };
+    // No event is sent meanwhile. The master must notice by itself that the clients have
+    // disconnected.
+    for _ in 0..LISTENERS_MAX {
+        subscribe();
+    }
+    until("another one may listen", || {
+        (subscribe() == 200).then_some(())
+    });
+}

@@ -1,0 +1,89 @@
+//! What the cluster tells about tasks that wait and run is true, and its advice helps.
+
+use super::subscribe;
+use crate::support::cluster::Cluster;
+use crate::support::framework::task;
+use crate::support::{Running, tepui, until};
+use std::fs;
+
+/// Runs the first command that `tepui why NAME` advises, once its first line contains `cause`.
+fn follow_advice(cluster: &Cluster, name: &str, cause: &str) {
+    let advice = until(&format!("the cause is {cause}"), || {
+        let why = String::from_utf8(cluster.run(0, &["why", name]).stdout).unwrap();
+        let (_, after) = why.split_once(cause)?;
+        let mut lines = after.lines();
+        let advice = lines.find_map(|line| line.trim().strip_prefix("tepui "));
+        advice.map(str::to_owned)
+    });
+    let words = advice.split(' ').chain(["--yes"]);
+    cluster.says(0, &words.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_waiting_command_starts_when_the_advice_is_followed() {
+    let cluster = Cluster::start();
+    let limit = ["quota", "set", "batch", "--limit", "cpus=0.5", "--yes"];
+    cluster.says(0, &limit);
+    let log = cluster.folder.path().join("execute.log");
+    let mut execute = tepui();
+    execute.args(["execute", "--name=q", "--role=batch", "--command=true"]);
+    execute.args([
+        "--resources=cpus:0.8;mem:64",
+        "--master",
+        &cluster.masters[0],
+    ]);
+    let mut execute = Running::start(&mut execute, &log);
+    until("the command says by itself what would help", || {
+        let said = fs::read_to_string(&log).ok()?;
+        said.contains("tepui quota set batch").then_some(())
+    });
+    follow_advice(&cluster, "q", "(C1)");
+    assert_eq!(execute.wait(), 0);
+}
+
+#[test]
+fn offers_that_are_held_can_be_taken_back_as_advised() {
+    let cluster = Cluster::start();
+    let mut shop = subscribe(&cluster);
+    let offer = shop.offer();
+    follow_advice(&cluster, &shop.id, "(B5)");
+    assert_eq!(shop.next("RESCIND")["rescind"]["offer_id"], offer["id"]);
+}
+
+#[test]
+fn real_use_and_output_are_shown_as_they_are() {
+    let cluster = Cluster::start();
+    let mut shop = subscribe(&cluster);
+    let line = "yes € | head -n 100000 | tr -d '\\n'; echo; echo end; sleep 1000";
+    shop.launch(&[task("-euro", line, &super::little())]);
+    shop.until("-euro", "TASK_RUNNING");
+    let path = format!("/tepui/v1/tasks/{}/-euro", shop.id);
+    until("the task's memory is measured", || {
+        let used = cluster.get(0, &path)?["used"]["mem"].as_f64()?;
+        (used > 0.0).then_some(())
+    });
+    let mut text = String::new();
+    let mut offset = 0;
+    until("all output is read", || {
+        let part = cluster.get(0, &format!("{path}/log?path=stdout&offset={offset}"))?;
+        text.push_str(part["text"].as_str()?);
+        offset += part["length"].as_u64()?;
+        text.ends_with("end\n").then_some(())
+    });
+    assert_eq!(text.matches('€').count(), 100_000);
+    let shown = cluster.says(0, &["tasks", "--", "-euro"]);
+    assert!(shown.contains("tepui logs -- -euro"), "{shown}");
+}
+
+#[test]
+fn missing_ports_are_not_answered_with_more_agents() {
+    let cluster = Cluster::start();
+    let why = until("the cause is the port", || {
+        let why = cluster.says(0, &["why", "--shape", "cpus=0.1,mem=32,ports=80"]);
+        why.contains("(E4)").then_some(why)
+    });
+    assert!(
+        why.contains("add the ports") && !why.contains("Start agents"),
+        "{why}"
+    );
+}

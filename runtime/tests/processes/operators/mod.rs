@@ -1,0 +1,165 @@
+//! The web interface, its JSON API and the daily commands, on real masters and agents.
+
+mod advice;
+mod watching;
+
+use crate::support::client::Exchange;
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, task};
+use crate::support::until;
+use serde_json::{Value, json};
+
+fn subscribe(cluster: &Cluster) -> Framework {
+    let info = json!({
+        "user": "root",
+        "name": "shop",
+        "failover_timeout": 600.0,
+        "capabilities": [{ "type": "PARTITION_AWARE" }],
+    });
+    Framework::subscribe(&cluster.masters[cluster.leader()], &info)
+}
+
+fn little() -> Vec<Value> {
+    vec![amount("cpus", 0.1), amount("mem", 32.0)]
+}
+
+#[test]
+fn any_master_shows_the_cluster_and_steers_it() {
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader();
+    let other = (leader + 1) % 3;
+    let mut shop = subscribe(&cluster);
+    let line = "echo first; echo second >&2; sleep 1000";
+    shop.launch(&[
+        task("cart.1", line, &little()),
+        task("bad.1", "exit 3", &little()),
+    ]);
+    shop.until("cart.1", "TASK_RUNNING");
+    shop.until("bad.1", "TASK_FAILED");
+
+    // A command right after a change shows it, also through a master that does not lead.
+    let tasks = cluster.says(other, &["tasks"]);
+    assert!(tasks.contains("running  cart.1"), "{tasks}");
+    assert!(tasks.contains("Command exited with status 3"), "{tasks}");
+    let logs = until("the task has written", || {
+        let logs = cluster.says(other, &["logs", "cart.1"]);
+        logs.contains("first").then_some(logs)
+    });
+    assert!(!logs.contains("second"), "{logs}");
+    until("the task has written to standard error", || {
+        let errors = cluster.says(other, &["logs", "cart.1", "--stderr"]);
+        errors.contains("second").then_some(())
+    });
+    let why = cluster.says(other, &["why", "bad"]);
+    assert!(
+        why.contains("Task bad.1 failed") && why.contains("tepui logs bad.1 --stderr"),
+        "{why}"
+    );
+    let why = cluster.says(other, &["why", "--shape", "cpus=64"]);
+    assert!(why.contains("larger than"), "{why}");
+    // The only agent's free resources are offered to the framework all the time.
+    let why = cluster.says(other, &["why", "--shape", "cpus=1"]);
+    let starts = why.contains("It would start now");
+    assert!(
+        starts || why.contains("have not answered their offers"),
+        "{why}"
+    );
+    // On a loaded host, a master can miss a heartbeat.
+    until("the check passes", || {
+        let check = cluster.run(other, &["check"]);
+        (check.status.success() && check.stdout.starts_with(b"TEPUI OK")).then_some(())
+    });
+
+    // Without a terminal, nothing is changed unless `--yes` is given.
+    assert_eq!(
+        cluster.run(other, &["kill", "cart.1"]).status.code(),
+        Some(5)
+    );
+    cluster.says(other, &["kill", "cart.1", "--yes"]);
+    shop.until("cart.1", "TASK_KILLED");
+    cluster.says(
+        other,
+        &["quota", "set", "web", "--limit", "cpus=2", "--yes"],
+    );
+    assert!(cluster.says(other, &["roles"]).contains("web"));
+    history_survives(&mut cluster);
+}
+
+/// The page survives its leader, and so does what happened: all masters copy it.
+fn history_survives(cluster: &mut Cluster) {
+    let leader = cluster.leader();
+    let other = (leader + 1) % 3;
+    // Either of the others may lead next.
+    for master in 0..3 {
+        until("the master has copied it", || {
+            let history = cluster.get(master, "/tepui/v1/history")?.to_string();
+            history.contains("quota of role web").then_some(())
+        });
+    }
+    cluster.running[leader].take().unwrap().kill();
+    let events = until("the next leader shows what happened", || {
+        let events = cluster.get(other, "/tepui/v1/timeline")?;
+        let text = events["items"].to_string();
+        (text.contains("quota of role web") && text.contains("leads")).then_some(text)
+    });
+    assert!(events.contains("bad.1"), "{events}");
+    let masters = cluster.says(other, &["masters"]);
+    assert_eq!(masters.lines().count(), 5, "{masters}");
+    assert!(masters.ends_with("0 of 3 may fail\n"), "{masters}");
+}
+
+#[test]
+fn the_timeline_names_who_changed_what() {
+    let cluster = Cluster::start();
+    let leader = cluster.leader();
+    cluster.says((leader + 1) % 3, &["weights", "set", "web", "2", "--yes"]);
+    let weights = br#"[{"role":"db","weight":3}]"#;
+    let sent = Exchange::begin(&cluster.masters[leader], "PUT", "/weights", &[], weights);
+    assert_eq!(sent.status, 200);
+    until("both changes are shown", || {
+        let events = cluster.says(leader, &["events", "--kind", "operator"]);
+        let by_command = events.contains("role web to 2. (by ana@127.0.0.1)");
+        (by_command && events.contains("role db to 3. (by 127.0.0.1)")).then_some(())
+    });
+}
+
+#[test]
+fn other_sites_can_neither_read_nor_act() {
+    let cluster = Cluster::start();
+    let master = &cluster.masters[cluster.leader()];
+    let act = br#"{"do":"weight","role":"web","weight":3}"#;
+    let json = ("Content-Type", "application/json");
+    let ask = |headers: &[(&str, &str)]| {
+        Exchange::begin(master, "POST", "/tepui/v1/act", headers, act).status
+    };
+    assert_eq!(ask(&[json, ("Origin", "http://evil.example")]), 403);
+    assert_eq!(ask(&[json, ("Sec-Fetch-Site", "cross-site")]), 403);
+    let form = ("Content-Type", "application/x-www-form-urlencoded");
+    let origin = ("Origin", "http://evil.example");
+    let body = b"do=weight&role=web&weight=3";
+    let sent = Exchange::begin(master, "POST", "/ui/act", &[form, origin], body);
+    assert_eq!(sent.status, 403);
+    assert!(!cluster.says(0, &["roles"]).contains("web"));
+    let page = Exchange::begin(master, "GET", "/ui/", &[], b"");
+    let policy = page.header("content-security-policy").unwrap();
+    assert!(policy.contains("default-src 'none'") && policy.contains("frame-ancestors 'none'"));
+    assert_eq!(page.header("access-control-allow-origin"), None);
+}
+
+#[test]
+fn pages_hear_of_changes() {
+    let cluster = Cluster::start();
+    let follower = (cluster.leader() + 1) % 3;
+    let master = &cluster.masters[follower];
+    let mut stream = Exchange::begin(master, "GET", "/tepui/v1/events", &[], b"");
+    assert_eq!(stream.header("content-type"), Some("text/event-stream"));
+    let first = stream.chunk().unwrap();
+    assert!(String::from_utf8_lossy(&first).contains("id: "));
+    let mut shop = subscribe(&cluster);
+    shop.launch(&[task("t", "sleep 1000", &little())]);
+    shop.until("t", "TASK_RUNNING");
+    until("a change of tasks is told", || {
+        let chunk = String::from_utf8(stream.chunk().unwrap()).unwrap();
+        (chunk.contains("\"tasks\":") && !chunk.contains("\"tasks\":0")).then_some(())
+    });
+}

@@ -1,0 +1,184 @@
+//! The programs that people watch clusters with: Prometheus, Grafana and Nagios.
+
+use super::{Cluster, little, subscribe};
+use crate::support::framework::task;
+use crate::support::{self, Running, until};
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+#[test]
+fn prometheus_accepts_the_metrics() {
+    let cluster = Cluster::start();
+    let mut launches = 0;
+    // On a loaded host the leader can change, and the next one has not seen the launch.
+    let text = until("the leader has timed a launch", || {
+        launches += 1;
+        let name = format!("--name=t{launches}");
+        cluster.run(
+            0,
+            &[
+                "execute",
+                "--master",
+                &cluster.masters[0],
+                &name,
+                "--command=true",
+            ],
+        );
+        let text = support::http_get(&cluster.masters[cluster.leader()], "/metrics")?;
+        let is_zero = String::from_utf8_lossy(&text).contains("task_launch_seconds_count 0");
+        (!is_zero).then_some(text)
+    });
+    let shown = String::from_utf8(text.clone()).unwrap();
+    assert!(
+        shown.contains("tepui_task_launch_seconds_count "),
+        "{shown}"
+    );
+    assert!(shown.contains("tepui_master_elected 1"), "{shown}");
+    let mut check = Command::new("promtool");
+    let started = check
+        .args(["check", "metrics"])
+        .stdin(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn();
+    let Ok(mut child) = started else {
+        println!("skipped: promtool is not installed");
+        return;
+    };
+    std::io::Write::write_all(&mut child.stdin.take().unwrap(), &text).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+/// The files for Prometheus and Grafana that the guide offers.
+const WATCHING: [&str; 2] = [
+    include_str!("../../../docs/alerts/tepui.rules.yml"),
+    include_str!("../../../docs/alerts/dashboard.json"),
+];
+
+#[test]
+fn rules_and_dashboard_name_existing_metrics() {
+    let cluster = Cluster::start();
+    let mut shop = subscribe(&cluster);
+    shop.launch(&[task("t", "sleep 1000", &little())]);
+    shop.until("t", "TASK_RUNNING");
+    let leader = &cluster.masters[cluster.leader()];
+    let text = String::from_utf8(support::http_get(leader, "/metrics").unwrap()).unwrap();
+    let known: BTreeSet<&str> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
+        .collect();
+    let mut named = BTreeSet::new();
+    for file in WATCHING {
+        let words = file.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        let names = words.filter(|word| word.starts_with("tepui_"));
+        named.extend(names.map(|name| name.trim_end_matches("_bucket")));
+    }
+    assert!(named.len() > 20, "{named:?}");
+    let unknown: Vec<&&str> = named.difference(&known).collect();
+    assert!(unknown.is_empty(), "{unknown:?} are not in {known:?}");
+    assert!(text.contains("tepui_faults{condition=\"agents_away\",severity=\"critical\"} 0"));
+}
+
+#[test]
+fn alerts_come_when_they_should() {
+    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/alerts/tepui.test.yml");
+    let mut promtool = Command::new("promtool");
+    let Ok(output) = promtool.args(["test", "rules"]).arg(rules).output() else {
+        println!("skipped: promtool is not installed");
+        return;
+    };
+    let said = String::from_utf8_lossy(&output.stderr);
+    let shown = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{said}{shown}");
+}
+
+/// What Nagios shall check. `PLUGIN` and `PORT` are replaced.
+const CHECKS: &str = "
+define timeperiod {
+  timeperiod_name always
+  alias always
+}
+define command {
+  command_name tepui
+  command_line PLUGIN check --master $HOSTADDRESS$:PORT
+}
+define contact {
+  contact_name operator
+  host_notifications_enabled 0
+  service_notifications_enabled 0
+  host_notification_period always
+  service_notification_period always
+  host_notification_commands tepui
+  service_notification_commands tepui
+}
+define host {
+  host_name cluster
+  address 127.0.0.1
+  max_check_attempts 1
+  contacts operator
+}
+define service {
+  host_name cluster
+  service_description Tepui
+  check_command tepui
+  check_interval 1
+  max_check_attempts 1
+  contacts operator
+}";
+
+/// Nagios' settings. `DIR` is replaced.
+const SETTINGS: &str = "
+cfg_file=DIR/objects.cfg
+check_result_path=DIR
+lock_file=DIR/lock
+log_file=DIR/log
+object_cache_file=DIR/cache
+query_socket=DIR/socket
+state_retention_file=DIR/retention
+status_file=DIR/status
+status_update_interval=1
+temp_file=DIR/temporary
+temp_path=DIR
+check_external_commands=0
+check_for_updates=0
+interval_length=1
+service_inter_check_delay_method=n
+";
+
+#[test]
+fn nagios_runs_the_check() {
+    if Command::new("nagios4").arg("--version").output().is_err() {
+        println!("skipped: nagios4 is not installed");
+        return;
+    }
+    let cluster = Cluster::start();
+    let (_, port) = cluster.masters[cluster.leader()].rsplit_once(':').unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let place = folder.path().to_str().unwrap();
+    let owner = fs::metadata(folder.path()).unwrap();
+    let owner = format!(
+        "nagios_user={}\nnagios_group={}\n",
+        owner.uid(),
+        owner.gid()
+    );
+    let settings = folder.path().join("nagios.cfg");
+    fs::write(&settings, SETTINGS.replace("DIR", place) + &owner).unwrap();
+    let checks = CHECKS.replace("PLUGIN", env!("CARGO_BIN_EXE_tepui"));
+    let checks = checks.replace("PORT", port);
+    fs::write(folder.path().join("objects.cfg"), checks).unwrap();
+    let mut nagios = Command::new("nagios4");
+    nagios.arg(&settings).stdout(std::process::Stdio::null());
+    let _running = Running::start(&mut nagios, &folder.path().join("errors"));
+    until("Nagios shows that all is well", || {
+        let status = fs::read_to_string(folder.path().join("status")).ok()?;
+        let is_shown = status.contains("plugin_output=TEPUI OK");
+        (is_shown && status.contains("performance_data=no_leader=0")).then_some(())
+    });
+}

@@ -1,0 +1,169 @@
+//! A scheduler that uses either codec, and stores the events that it receives.
+
+use crate::support::PATIENCE;
+use crate::support::client::Exchange;
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+use tepui_mesos::v1::scheduler::{Call, Event};
+use tepui_mesos::{json as codec_json, protobuf, recordio};
+
+pub const JSON: &str = "application/json";
+pub const PROTOBUF: &str = "application/x-protobuf";
+
+/// How long to wait if no event is expected.
+const SILENCE: Duration = Duration::from_millis(100);
+
+/// Stands for the end of a stream among its events.
+pub const END: &str = "end of stream";
+
+impl Exchange {
+    /// Makes a call.
+    pub fn call(address: &str, codec: &str, stream: Option<&str>, call: &Value) -> Exchange {
+        let body = match codec {
+            JSON => call.to_string().into_bytes(),
+            _ => {
+                let call: Call = codec_json::decode(call.to_string().as_bytes()).unwrap();
+                protobuf::encode(&call)
+            }
+        };
+        let mut headers = vec![("Content-Type", codec), ("Accept", codec)];
+        headers.extend(stream.map(|id| ("Mesos-Stream-Id", id)));
+        Exchange::begin(address, "POST", "/api/v1/scheduler", &headers, &body)
+    }
+
+    /// The text of a response that is not a stream.
+    pub fn text(mut self) -> String {
+        String::from_utf8(self.rest()).unwrap()
+    }
+
+    fn events(mut self, codec: &'static str, tell: &Sender<Value>) {
+        let mut decoder = recordio::Decoder::new(1 << 24);
+        while let Some(bytes) = self.chunk() {
+            let records = decoder.decode(&bytes).unwrap();
+            for record in records {
+                let event: Value = match codec {
+                    JSON => serde_json::from_slice(&record).unwrap(),
+                    _ => {
+                        let event: Event = protobuf::decode(&record).unwrap();
+                        serde_json::from_slice(&codec_json::encode(&event)).unwrap()
+                    }
+                };
+                if tell.send(event).is_err() {
+                    return;
+                }
+            }
+        }
+        let _ = tell.send(json!({ "type": END }));
+    }
+}
+
+/// A stream of events.
+pub struct Stream {
+    pub id: String,
+    events: Receiver<Value>,
+    offers: Vec<Value>,
+    /// Events that arrived while another one was awaited, in order.
+    kept: VecDeque<Value>,
+}
+
+impl Stream {
+    pub fn open(exchange: Exchange, codec: &'static str) -> Stream {
+        assert_eq!(exchange.status, 200);
+        assert_eq!(exchange.headers["content-type"], codec);
+        let id = exchange.headers["mesos-stream-id"].clone();
+        let (tell, events) = channel();
+        std::thread::spawn(move || exchange.events(codec, &tell));
+        Stream {
+            id,
+            events,
+            offers: Vec::new(),
+            kept: VecDeque::new(),
+        }
+    }
+
+    /// Makes these events the next ones again. The end of an executor may arrive while the end of
+    /// its task is awaited.
+    pub fn put_back(&mut self, events: Vec<Value>) {
+        for event in events.into_iter().rev() {
+            self.kept.push_front(event);
+        }
+    }
+
+    fn take(&mut self, patience: Duration) -> Option<Value> {
+        let event = self.events.recv_timeout(patience).ok()?;
+        match event["type"].as_str().unwrap() {
+            "OFFERS" => {
+                let offers = event["offers"]["offers"].as_array().unwrap();
+                self.offers.extend(offers.iter().cloned());
+            }
+            "RESCIND" => {
+                let gone = &event["rescind"]["offer_id"];
+                self.offers.retain(|offer| offer["id"] != *gone);
+            }
+            _ => {}
+        }
+        Some(event)
+    }
+
+    /// The next event, without offers and heartbeats.
+    pub fn next(&mut self) -> Value {
+        if let Some(event) = self.kept.pop_front() {
+            return event;
+        }
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            match self.take(Duration::from_secs(1)) {
+                Some(event) if event["type"] == "OFFERS" || event["type"] == "HEARTBEAT" => {}
+                Some(event) => return event,
+                None => {}
+            }
+        }
+        panic!("no event comes");
+    }
+
+    /// The next event of any type.
+    pub fn first(&mut self) -> Value {
+        self.take(PATIENCE).expect("an event comes")
+    }
+
+    /// Checks that nothing but offers and heartbeats arrives.
+    pub fn is_silent(&mut self) {
+        while let Some(event) = self.take(SILENCE) {
+            let usual = event["type"] == "OFFERS" || event["type"] == "HEARTBEAT";
+            assert!(usual, "{event} comes unexpected");
+        }
+    }
+
+    /// An offer for which `good` holds. Others are passed to `decline`.
+    pub fn offer(&mut self, good: impl Fn(&Value) -> bool, decline: impl Fn(&Value)) -> Value {
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            while let Some(offer) = self.offers.pop() {
+                if good(&offer) {
+                    return offer;
+                }
+                decline(&offer);
+            }
+            if let Some(event) = self.take(Duration::from_secs(1)) {
+                let usual = ["OFFERS", "HEARTBEAT", "RESCIND"].contains(&kind(&event));
+                assert!(usual, "{event} comes before an offer");
+            }
+        }
+        panic!("no such offer comes");
+    }
+
+    /// Any offer, if one arrives in time.
+    pub fn offer_within(&mut self, patience: Duration) -> Option<Value> {
+        let began = Instant::now();
+        while self.offers.is_empty() && began.elapsed() < patience {
+            self.take(patience);
+        }
+        self.offers.pop()
+    }
+}
+
+pub fn kind(event: &Value) -> &str {
+    event["type"].as_str().unwrap()
+}

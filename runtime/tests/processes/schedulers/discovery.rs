@@ -1,0 +1,265 @@
+//! `tepui haproxy` and `tepui dns` in front of a service, while it is upgraded and processes die.
+
+use crate::schedulers::api::{Api, Reply};
+use crate::schedulers::site::{Site, leader_of};
+use crate::support::{Running, free_ports, processes_with, tepui, until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::net::TcpStream;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+const INSTANCES: usize = 20;
+const CLIENTS: usize = 4;
+/// Twice the default of `--task_drain_time`.
+const DELAY: Duration = Duration::from_secs(2);
+
+/// Answers with its version and its port after 30 ms. SIGTERM ends it at once, so a request fails
+/// if the instance is killed before it was removed from HAProxy.
+const SERVER: &str = r#"
+import _socket, _thread, os, sys, time
+def serve(client):
+    try:
+        if client.recv(4096):
+            time.sleep(0.03)
+            client.sendall(f"HTTP/1.0 200 OK\r\n\r\n{sys.argv[1]} {port}".encode())
+    except OSError:
+        pass
+    client.close()
+port = int(os.environ["PORT"])
+listener = _socket.socket()
+listener.setsockopt(_socket.SOL_SOCKET, _socket.SO_REUSEADDR, 1)
+listener.bind(("", port))
+listener.listen(64)
+while True:
+    _thread.start_new_thread(serve, (_socket.socket(fileno=listener._accept()[0]),))
+"#;
+
+fn is_installed(programs: &[&str], flag: &str) -> bool {
+    let runs = |program: &&str| Command::new(program).arg(flag).output().is_ok();
+    let found = programs.iter().any(runs);
+    if !found {
+        println!("skipped: {} is not installed", programs[0]);
+    }
+    found
+}
+
+fn app(version: &str, service_port: u16) -> Value {
+    json!({
+        "id": "/shop/web", "instances": INSTANCES, "cpus": 0.1, "mem": 64,
+        "args": ["/usr/bin/python3", "-IS", "-c", SERVER, version],
+        "portDefinitions": [{ "port": service_port, "name": "http" }],
+        "healthChecks": [{ "protocol": "HTTP", "intervalSeconds": 1, "timeoutSeconds": 20 }],
+        "upgradeStrategy": { "minimumHealthCapacity": 1, "maximumOverCapacity": 0.35 },
+    })
+}
+
+/// One request: when it began and ended, and its answer.
+type Exchange = (Instant, Instant, Reply);
+
+/// Clients that send one request after the other. They use POST, which HAProxy does not send again
+/// once an instance has received it.
+struct Load {
+    exchanges: Arc<Mutex<Vec<Exchange>>>,
+    is_over: Arc<AtomicBool>,
+    clients: Vec<JoinHandle<()>>,
+}
+
+impl Load {
+    fn start(proxy: &Api) -> Load {
+        let (exchanges, is_over) = (
+            Arc::new(Mutex::new(vec![])),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let client = |_| {
+            let (proxy, exchanges, is_over) = (proxy.clone(), exchanges.clone(), is_over.clone());
+            std::thread::spawn(move || {
+                while !is_over.load(Ordering::Relaxed) {
+                    let (start, reply) = (Instant::now(), proxy.send("POST", "/", &[], ""));
+                    exchanges
+                        .lock()
+                        .unwrap()
+                        .push((start, Instant::now(), reply));
+                }
+            })
+        };
+        Load {
+            clients: (0..CLIENTS).map(client).collect(),
+            exchanges,
+            is_over,
+        }
+    }
+
+    /// Waits until `count` different instances of this version have answered from now on.
+    fn until_served_by(&self, version: &str, count: usize) {
+        let before = self.exchanges.lock().unwrap().len();
+        until(&format!("{count} instances of {version} answer"), || {
+            let exchanges = self.exchanges.lock().unwrap();
+            let bodies = exchanges[before..].iter().map(|(_, _, reply)| &reply.body);
+            let found: BTreeSet<_> = bodies.filter(|body| body.starts_with(version)).collect();
+            (found.len() >= count).then_some(())
+        });
+    }
+
+    fn finish(mut self) -> Vec<Exchange> {
+        self.is_over.store(true, Ordering::Relaxed);
+        for client in self.clients.drain(..) {
+            client.join().unwrap();
+        }
+        std::mem::take(&mut self.exchanges.lock().unwrap())
+    }
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+fn start_dns(site: &Site, source: &str, port: u16) -> Running {
+    let mut command = tepui();
+    command.args(["dns", "--ip=127.0.0.1", source, &format!("--port={port}")]);
+    Running::start(&mut command, &site.path().join(format!("dns-{port}.log")))
+}
+
+fn start_haproxy(site: &Site, source: &str, health_port: u16) -> Running {
+    let mut command = tepui();
+    command.args(["haproxy", "--ip=127.0.0.1", source]);
+    command.arg(format!("--health_port={health_port}"));
+    command.arg("--output").arg(site.path().join("haproxy.cfg"));
+    Running::start(&mut command, &site.path().join("haproxy.log"))
+}
+
+/// Kills the first agent with all its tasks, as the failure of its host would. Returns its id.
+fn kill_agent(site: &mut Site, tasks: &Value) -> Value {
+    let mut agent = site.agents.remove(0);
+    let state = agent.api.get("/state").json();
+    let work_dir = format!("{}/", state["flags"]["work_dir"].as_str().unwrap());
+    let tasks = tasks["tasks"].as_array().unwrap().iter();
+    let ports: Vec<u16> = tasks
+        .filter(|task| task["slaveId"] == state["id"])
+        .map(|task| task["ports"][0].as_u64().unwrap() as u16)
+        .collect();
+    assert!(!ports.is_empty());
+    agent.kill();
+    // On a busy machine, a killed process accepts connections until it is scheduled again.
+    until("the agent's instances have ended", || {
+        let processes = processes_with(&work_dir);
+        for (pid, _) in &processes {
+            let _ = kill(Pid::from_raw(*pid as i32), Signal::SIGKILL);
+        }
+        let is_closed = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
+        (processes.is_empty() && ports.iter().all(is_closed)).then_some(())
+    });
+    state["id"].clone()
+}
+
+/// Without this, the masters would wait for the agent for minutes.
+fn mark_gone(site: &Site, agent_id: &Value) {
+    let gone = json!({ "type": "MARK_AGENT_GONE",
+                       "mark_agent_gone": { "agent_id": { "value": agent_id } } });
+    until("the agent is marked as gone", || {
+        let reply = site.masters[site.leading_master()]
+            .api
+            .post("/api/v1", &gone);
+        (reply.status == 200).then_some(())
+    });
+}
+
+/// Waits until the name server lists exactly the ports of these tasks.
+fn until_named(dns_port: u16, tasks: &[Value]) {
+    let expected: BTreeSet<String> = tasks
+        .iter()
+        .map(|one| one["ports"][0].to_string())
+        .collect();
+    until("DNS lists the instances", || {
+        let mut dig = Command::new("dig");
+        dig.args(["@127.0.0.1", "+short", "-p", &dns_port.to_string()]);
+        let output = dig.args(["_web-shop._tcp.marathon.mesos", "SRV"]).output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        let ports = text.lines().filter_map(|line| line.split(' ').nth(2));
+        (ports.map(str::to_owned).collect::<BTreeSet<_>>() == expected).then_some(())
+    });
+}
+
+/// Begins the upgrade, and holds the reload of HAProxy back for longer than the first tasks drain.
+fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
+    api.until("/v2/balancers", "HAProxy is registered", |all| {
+        all["balancers"][0].is_object()
+    });
+    haproxy.signal(Signal::SIGSTOP);
+    api.put("/v2/apps/shop/web", app).expect(200);
+    api.until("/v2/balancers", "a kill waits for HAProxy", |all| {
+        all["balancers"][0]["unconfirmedTasks"].as_u64() > Some(0)
+    });
+    std::thread::sleep(DELAY);
+    haproxy.signal(Signal::SIGCONT);
+}
+
+#[test]
+fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
+    let has_haproxy = is_installed(&["haproxy", "/usr/sbin/haproxy"], "-v");
+    if !has_haproxy || !is_installed(&["/usr/bin/python3"], "-V") {
+        return;
+    }
+    let mut site = Site::start(3, 3);
+    let mut instances = vec![site.service(&[]), site.service(&[])];
+    let [service_port, health_port, dns_port, masters_dns_port] = free_ports(4)[..] else {
+        unreachable!("four ports were requested");
+    };
+    let events = format!("--marathon={},{}", instances[0].api.0, instances[1].api.0);
+    let haproxy = start_haproxy(&site, &events, health_port);
+    let _dns = start_dns(&site, &events, dns_port);
+    let _masters_dns = start_dns(&site, &site.master_flag(), masters_dns_port);
+    let leader = leader_of(&instances);
+    let api = instances[1 - leader].api.clone();
+    let is_done = |deployments: &Value| *deployments == json!([]);
+    api.post("/v2/apps", &app("v1", service_port)).expect(201);
+    api.until("/v2/deployments", "the service is deployed", is_done);
+    let proxy = Api(format!("127.0.0.1:{service_port}"));
+    until("HAProxy serves", || {
+        (proxy.get("/").status == 200).then_some(())
+    });
+    let load = Load::start(&proxy);
+    load.until_served_by("v1", INSTANCES);
+
+    upgrade_with_late_reload(&api, &haproxy, &app("v2", service_port));
+    load.until_served_by("v2", 1);
+    assert!(!is_done(&api.get("/v2/deployments").json()));
+    let tasks = api.get("/v2/tasks").json();
+    instances[leader].kill();
+    let dying_from = Instant::now();
+    let agent_id = kill_agent(&mut site, &tasks);
+    let dying_until = Instant::now();
+    let leading_master = site.leading_master();
+    site.masters[leading_master].kill();
+    mark_gone(&site, &agent_id);
+    api.until("/v2/deployments", "the upgrade is complete", is_done);
+    load.until_served_by("v2", INSTANCES);
+
+    let exchanges = load.finish();
+    let failed: Vec<_> = exchanges
+        .iter()
+        .filter(|(_, _, reply)| reply.status != 200)
+        .collect();
+    println!("{} requests, {} failed", exchanges.len(), failed.len());
+    for (start, end, reply) in failed {
+        let was_in_flight = *start <= dying_until && dying_from <= *end;
+        assert!(
+            was_in_flight,
+            "{start:?} is not in {dying_from:?}..{dying_until:?}: {reply:?}"
+        );
+    }
+    if is_installed(&["dig"], "-v") {
+        let is_whole = |all: &Value| all["tasks"].as_array().unwrap().len() == INSTANCES;
+        let all = api.until("/v2/tasks", "only the new tasks are left", is_whole);
+        for port in [dns_port, masters_dns_port] {
+            until_named(port, all["tasks"].as_array().unwrap());
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Small programs that answer as those of the seed definitions do, and a network of its own for
+//! them.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+use tepui_testkit::registry::{Builder, Registry, run};
+
+/// Set within the namespaces.
+const WITHIN: &str = "TEPUI_TEST_NETWORK";
+
+/// The addresses of the documents' agents.
+pub const HOSTS: [&str; 2] = ["10.23.85.233", "10.23.85.234"];
+
+/// Serves the page until `/cgi-bin/break` is requested.
+const BREAKABLE: &str = r"
+    echo 2048 > /index.html
+    busybox mkdir /cgi-bin
+    printf '#!/bin/sh\nbusybox rm /index.html; echo; echo' > /cgi-bin/break
+    busybox chmod +x /cgi-bin/break
+    exec httpd -f -p 80 -h /";
+
+/// Images by their names, with what their entry point runs in a shell.
+const IMAGES: [(&str, &str); 3] = [
+    ("alexwhen/docker-2048", BREAKABLE),
+    (
+        "tutum/hello-world",
+        "echo My hostname is $(hostname) > /index.html; exec httpd -f -p 80 -h /",
+    ),
+    (
+        "docker-registry.qiyi.virtual/yangchengwei/chronos:0.24.0_mesos-0.25",
+        "echo \"$@\" > /index.html; exec httpd -f -p 8080 -h /",
+    ),
+];
+
+/// A server with one page, started as Jenkins is.
+const JAVA: &str = r#"#!/bin/sh
+test "$1 $2 $3" = "-Xmx300m -jar jenkins.war" && test -e jenkins.war || exit 9
+echo "Jenkins at $JENKINS_URL" > index.html
+exec busybox httpd -f -p "${4#--httpPort=}" -h .
+"#;
+
+/// Runs an ignored test of this program in network and mount namespaces of its own, in which the
+/// addresses [`HOSTS`] exist.
+pub fn run_apart(test: &str) {
+    let addresses = HOSTS
+        .map(|host| format!("ip address add {host}/32 dev lo"))
+        .join("; ");
+    let script =
+        format!("mount -t tmpfs tmpfs /run; ip link set lo up; {addresses}; exec \"$0\" \"$@\"");
+    let output = Command::new("unshare")
+        .args(["--net", "--mount", "sh", "-ec", &script])
+        .arg(std::env::current_exe().unwrap())
+        .args(["--ignored", "--exact", test, "--nocapture"])
+        .env(WITHIN, "1")
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && stdout.contains("1 passed"));
+}
+
+pub fn is_apart() -> bool {
+    std::env::var_os(WITHIN).is_some()
+}
+
+/// Uploads the images. Returns each name of the documents with the name in the registry.
+pub fn images(registry: &Registry, folder: &Path) -> Vec<(&'static str, String)> {
+    let programs = folder.join("bin");
+    fs::create_dir(&programs).unwrap();
+    fs::copy("/usr/bin/busybox", programs.join("busybox")).unwrap();
+    for name in ["sh", "hostname", "httpd"] {
+        symlink("busybox", programs.join(name)).unwrap();
+    }
+    let builder = Builder::new();
+    builder.insert(&programs, "/bin");
+    let push = |(index, (name, script)): (usize, (&'static str, &str))| {
+        let entrypoint = ["/bin/sh", "-c", script, "sh"];
+        builder.configure(
+            &entrypoint
+                .map(|part| ["--config.entrypoint", part])
+                .concat(),
+        );
+        let own = format!("stand-in:{index}");
+        registry.push(&builder, &own, &[]);
+        (name, format!("{}/{own}", registry.address))
+    };
+    IMAGES.into_iter().enumerate().map(push).collect()
+}
+
+/// Puts `java` and the archive of Jenkins into `folder`. Returns the archive's path.
+pub fn jenkins(folder: &Path) -> String {
+    fs::write(folder.join("java"), JAVA).unwrap();
+    fs::set_permissions(folder.join("java"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::create_dir(folder.join("jenkins-on-mesos")).unwrap();
+    fs::write(folder.join("jenkins-on-mesos/jenkins.war"), "").unwrap();
+    let folder = folder.to_str().unwrap();
+    let archive = format!("{folder}/jenkins-on-mesos.tgz");
+    run("tar", &["-czf", &archive, "-C", folder, "jenkins-on-mesos"]);
+    archive
+}

@@ -1,0 +1,142 @@
+//! The commands and pages of apps and jobs, through a master.
+
+use crate::schedulers::site::Site;
+use crate::support::tepui;
+use serde_json::{Value, json};
+
+/// The exit code, standard output, and standard error.
+fn run(site: &Site, words: &[&str]) -> (i32, String, String) {
+    let mut command = tepui();
+    command.arg(words[0]).arg(site.master_flag());
+    let ran = command.args(&words[1..]).output().unwrap();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    (
+        ran.status.code().unwrap(),
+        text(&ran.stdout),
+        text(&ran.stderr),
+    )
+}
+
+#[track_caller]
+fn says(site: &Site, words: &[&str]) -> String {
+    let (code, out, errors) = run(site, words);
+    assert_eq!(code, 0, "{words:?}: {out}{errors}");
+    out
+}
+
+fn file(site: &Site, definition: &Value) -> String {
+    let path = site.path().join("definition.json");
+    std::fs::write(&path, definition.to_string()).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn an_app_is_created_changed_rolled_back_and_destroyed() {
+    let site = Site::start(1, 1);
+    let master = &site.masters[0].api;
+    assert!(run(&site, &["apps"]).2.contains("tepui service --master="));
+    let service = site.service(&[]);
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let app = json!({ "id": "shop/web", "cmd": "sleep 600", "cpus": 0.1, "mem": 32 });
+    says(&site, &["run", &file(&site, &app)]);
+    says(&site, &["scale", "shop/web", "2", "--yes"]);
+    let shown = || master.get("/tepui/v1/apps/shop%2Fweb").expect(200).json();
+    assert_eq!(shown()["app"]["progress"]["serving"], 2);
+    assert!(
+        master
+            .get("/ui/apps/shop%2Fweb")
+            .body
+            .contains("path=stdout")
+    );
+
+    // What the editor shows can be sent back, and then replaces no task.
+    let mut app = shown()["definition"].take();
+    let (_, same, warnings) = run(&site, &["run", &file(&site, &app), "--dry-run"]);
+    assert!(same.contains("No instance starts or ends"), "{same}");
+    assert_eq!(warnings, "");
+    says(&site, &["logs", "/shop/web"]);
+    assert!(says(&site, &["apps", "/shop/web"]).contains("instances from 1 to 2"));
+
+    app["cpus"] = json!(64);
+    says(&site, &["run", &file(&site, &app), "--yes", "--no-wait"]);
+    master.until("/tepui/v1/apps?status=waiting", "the app waits", |list| {
+        list["total"] == 1
+    });
+    let running = master.get("/tepui/v1/apps?status=running,suspended").json();
+    assert_eq!(running["total"], 0);
+    assert_eq!(running["counts"], json!({ "waiting": 1 }));
+    crate::support::until("the status names the app", || {
+        let status = says(&site, &["status"]);
+        status.contains("App /shop/web is waiting").then_some(())
+    });
+    let why = shown()["app"]["progress"]["why"].take();
+    assert!(why.is_string());
+    assert!(says(&site, &["why", "shop/web"]).contains("is waiting"));
+    assert!(
+        run(&site, &["restart", "shop/web", "--yes"])
+            .2
+            .contains("--force")
+    );
+    says(&site, &["rollback", "shop/web", "--yes"]);
+    assert_eq!(shown()["app"]["cpus"], 0.1);
+    says(&site, &["rollback", "shop/web", "--dry-run"]);
+
+    says(&site, &["destroy", "shop/web", "--yes"]);
+    service.api.get("/v2/apps/shop/web").expect(404);
+    let events = says(&site, &["events", "--kind", "operator"]);
+    assert!(
+        events.contains("Scaled app /shop/web from 1 to 2 instances."),
+        "{events}"
+    );
+    assert_eq!(events.matches("Changed app").count(), 1, "{events}");
+}
+
+#[test]
+fn jobs_are_created_run_and_shown() {
+    let site = Site::start(1, 1);
+    let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));
+    master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
+    let (code, out, errors) = run(&site, &["run", "--", "sh", "-c", "echo 'a b'; exit 3"]);
+    assert!(code == 3 && out.contains("a b\n"), "{code}: {out}{errors}");
+    assert_eq!(cron.api.get("/scheduler/jobs").json(), json!([]));
+
+    for job in [
+        json!({ "name": "export", "command": "echo done", "schedule": "R/2100-01-01T02:30:00/P1D",
+                "scheduleTimeZone": "Europe/Berlin" }),
+        json!({ "name": "report", "command": "false", "parents": ["export"], "retries": 0 }),
+        json!({ "name": "alarm", "command": "true", "parents": ["export"], "on": "failure" }),
+        json!({ "name": "big", "command": "true", "cpus": 64, "epsilon": "PT8S" }),
+    ] {
+        says(&site, &["run", &file(&site, &job)]);
+    }
+    assert!(says(&site, &["run", "--job", "export"]).contains("done\n"));
+    let failed = "/tepui/v1/jobs?status=failure";
+    let failed = master.until(failed, "the child fails", |list| list["total"] == 1);
+    assert_eq!(failed["items"][0]["name"], "report");
+    assert!(says(&site, &["logs", "export"]).contains("done\n"));
+    let troubled = "/tepui/v1/jobs?status=failure,missed";
+    let troubled = master.until(troubled, "a run is missed", |list| list["total"] == 2);
+    let counts = json!({ "failure": 1, "fresh": 1, "missed": 1, "success": 1 });
+    assert_eq!(troubled["counts"], counts);
+    let graph = master.get("/ui/graph").body;
+    assert!(graph.contains("report Failed, after export"));
+    assert!(graph.contains("alarm Not run yet, after a failure of export"));
+    let calendar = master
+        .get("/tepui/v1/calendar?from=2100-01-01")
+        .expect(200)
+        .json();
+    assert_eq!(calendar["jobs"][0]["due"], json!(["2100-01-01T01:30:00Z"]));
+
+    let definition = || master.get("/tepui/v1/jobs/export").json()["definition"].take();
+    let mut before = definition();
+    says(&site, &["disable", "export", "--yes"]);
+    before["disabled"] = json!(true);
+    assert_eq!(definition(), before);
+    let (_, _, warnings) = run(&site, &["run", &file(&site, &before), "--dry-run"]);
+    assert_eq!(warnings, "");
+
+    cron.kill();
+    master.get("/ui/").expect(200);
+    let page = master.get("/ui/jobs").expect(502);
+    assert!(page.body.contains("chronos does not answer"));
+}

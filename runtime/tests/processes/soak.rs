@@ -1,0 +1,34 @@
+//! A few rounds of random faults on real processes, from a fixed seed: what `tepui-reports soak`
+//! does for hours.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tepui_testkit::soak::{self, Options};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_few_rounds_of_faults_break_no_promise() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        binary: env!("CARGO_BIN_EXE_tepui").into(),
+        folder: folder.path().to_owned(),
+        seed: 1,
+        first_round: 0,
+        only: Vec::new(),
+        time: Duration::from_secs(15),
+        masters: 3,
+        agents: 2,
+        services: 5,
+        writers: 2,
+        stop: Arc::new(AtomicBool::new(false)),
+    };
+    let outcome = soak::run(&options, &mut |seen| println!("{seen:?}")).await;
+    let outcome = outcome.unwrap();
+    for why in &outcome.left_out {
+        println!("left out: {why}");
+    }
+    if let Some(failure) = &outcome.failure {
+        panic!("{failure:?}; the logs are in {}", folder.keep().display());
+    }
+    assert!(outcome.writes.acknowledged > 0, "{outcome:?}");
+}
