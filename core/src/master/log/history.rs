@@ -13,12 +13,19 @@ const KEPT_MAX: usize = 1 << 13;
 /// How many of the kept digests are sent to a peer that compares them.
 const SHOWN_MAX: usize = 1 << 12;
 
+/// The digest at all positions that were taken over from wire version 1, which had no digests. Its
+/// masters took their snapshots at different positions, so they could not compute equal ones. These
+/// positions begin with a membership of epoch zero, and end when a leader founds the cluster.
+pub const DIGEST_OF_VERSION_1: u64 = 1;
+
 /// The digests at the last learned positions.
 #[derive(Clone, Debug)]
 pub(super) struct History {
     /// The last digest is the one at `through`.
     digests: VecDeque<u64>,
     through: Position,
+    /// Set when the positions of wire version 1 have ended, so that a snapshot is taken.
+    pub has_left_version_1: bool,
 }
 
 impl History {
@@ -28,6 +35,7 @@ impl History {
         History {
             digests: VecDeque::from([digest]),
             through,
+            has_left_version_1: false,
         }
     }
 
@@ -39,6 +47,7 @@ impl History {
     /// Adds the next learned value.
     pub fn push(&mut self, action: &Action) {
         let digest = extend(self.last(), action);
+        self.has_left_version_1 |= self.last() == DIGEST_OF_VERSION_1 && digest != self.last();
         if self.digests.len() == KEPT_MAX {
             self.digests.pop_front();
         }
@@ -74,6 +83,8 @@ impl History {
 /// The digest of a history after `action`, given the `digest` before it.
 pub(super) fn extend(digest: u64, action: &Action) -> u64 {
     let (kind, sum) = match action {
+        Action::Membership(membership) if membership.epoch() == 0 => return DIGEST_OF_VERSION_1,
+        Action::Nop | Action::Append(_) if digest == DIGEST_OF_VERSION_1 => return digest,
         Action::Nop => (1, 0),
         Action::Append(value) => {
             let length = value.len() as u64;
@@ -162,5 +173,33 @@ mod tests {
         // differ from those of the new release. Leave new fields out of the digest while they have
         // their defaults.
         assert_eq!(history.last(), 205_706_352_835_236_222);
+    }
+
+    #[test]
+    fn histories_from_version_1_agree_wherever_their_snapshots_are() {
+        let master = MasterInfo {
+            id: MasterId(1),
+            address: "a:1".into(),
+        };
+        let old = Membership::new(0, alloc::vec![master]).unwrap();
+        let log = [
+            Action::Nop,
+            Action::Membership(Arc::new(old.clone())),
+            value("a"),
+            Action::Nop,
+            value("b"),
+            Action::Membership(Arc::new(old.founded(7))),
+            value("c"),
+        ];
+        let mut whole = History::begin(Position::ZERO, 0);
+        log.iter().for_each(|action| whole.push(action));
+        assert!(whole.has_left_version_1);
+        for through in 2..=5 {
+            let mut rest = History::begin(Position(through as u64), DIGEST_OF_VERSION_1);
+            log[through..].iter().for_each(|action| rest.push(action));
+            assert_eq!(rest.last(), whole.last(), "snapshot at {through}");
+        }
+        let founded = whole.at(Position(6)).unwrap();
+        assert_ne!(extend(founded, &value("d")), whole.last());
     }
 }

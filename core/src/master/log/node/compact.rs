@@ -62,6 +62,10 @@ impl Compaction {
 impl Node {
     /// Requests a snapshot from the owner once enough entries were applied since the last one.
     pub(super) fn consider_snapshot(&mut self, out: &mut Out<'_>) {
+        if core::mem::take(&mut self.replica.history.has_left_version_1) {
+            // Replace the files of wire version 1 at once: the former release cannot read them.
+            self.replica.applied_bytes = SNAPSHOT_AFTER_BYTES;
+        }
         let compaction = &mut self.compaction;
         let through = self.replica.learned_through;
         let many = through.beyond(compaction.through()) >= self.config.snapshot_every;

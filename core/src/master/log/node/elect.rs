@@ -99,7 +99,8 @@ impl Node {
                 Some(Action::Membership(membership)) => Some(membership),
                 _ => None,
             };
-            founded |= adopted.is_some();
+            // A membership of epoch zero is from wire version 1. Its masters are founded below.
+            founded |= adopted.is_some_and(|next| next.epoch() > 0);
             let changed = adopted.is_some_and(|next| !coordinator.under.same_voters(next));
             let action = planned.unwrap_or(Action::Nop);
             pipeline.push(Proposal {
@@ -116,7 +117,7 @@ impl Node {
         if !founded {
             // The first leader of a new cluster writes the configured masters to the log.
             let history = self.rng.fork("history").next_u64().max(1);
-            let membership = Arc::new(self.config.bootstrap.founded(history));
+            let membership = Arc::new(self.replica.membership.founded(history));
             let action = Action::Membership(membership);
             pipeline.push(Proposal {
                 token: None,
