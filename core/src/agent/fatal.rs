@@ -14,8 +14,9 @@ pub enum Fatal {
     #[error(
         "the agent's resources no longer contain what is reserved of them, or their volumes: \
          {why}. Start it with at least the former --resources. To give the rest up, unreserve the \
-         resources and destroy the volumes first, or remove the agent's work directory with all \
-         data"
+         resources and destroy the volumes first, which deletes the files in them. Or start a \
+         new agent with another --work_dir, and keep this one: it contains the persistent volumes \
+         and the sandboxes"
     )]
     Reserved {
         /// What is missing.

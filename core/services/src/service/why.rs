@@ -48,7 +48,7 @@ impl Service {
                 true => format!("It waits for {host}, which has its persistent volume."),
                 false => format!(
                     "Its persistent volume is on {host}, which its constraints rule out: change \
-                     them, or wipe the volume."
+                     them, or wipe the volume, which deletes its files."
                 ),
             };
         }

@@ -13,8 +13,9 @@ pub enum DecodeError {
     Short(usize),
     /// Written by a build that is too old for this one.
     #[error(
-        "version {found} of the wire format is too old (this build reads {OLDEST} and later): \
-         upgrade one release at a time"
+        "version {found} of the wire format is too old for messages (this build reads {OLDEST} and \
+         later): stop all nodes of the release 1cf39c78, and start this build on their work \
+         directories"
     )]
     Version {
         /// The version in the envelope.

@@ -4,6 +4,10 @@ use super::effect::{Demotion, Fatal, Notice};
 use super::status::Status;
 use core::fmt;
 
+/// What it costs to discard one of two histories.
+const DISCARDED: &str = "Agents, quotas, apps and jobs that only the discarded history has are \
+                         lost: first save it with 'tepui masters save --work_dir'";
+
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -51,7 +55,8 @@ impl fmt::Display for Fatal {
                 f,
                 "{from} has learned another value at position {position}: disks lost acknowledged \
                  writes, and two histories of the registry exist. Stop all masters, choose the one \
-                 to keep, and start each master that has the other one with an empty --work_dir"
+                 to keep, and start each master that has the other one with an empty --work_dir. \
+                 {DISCARDED}"
             ),
         }
     }
@@ -114,7 +119,7 @@ impl fmt::Display for Notice {
             Notice::Diverged { position, from } => write!(
                 f,
                 "does not vote any more: {from} has learned another value at position {position}. \
-                 Start the one of the two whose history is to be discarded with an empty --work_dir"
+                 Keep one history; start the other master with an empty --work_dir. {DISCARDED}"
             ),
             Notice::BallotRefused { from, met } => write!(
                 f,

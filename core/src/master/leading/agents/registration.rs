@@ -90,7 +90,8 @@ impl Leading {
         }
         if report.cluster != 0 && self.cluster != 0 && report.cluster != self.cluster {
             let why = "this agent is of another cluster: correct its --master, or start it with an \
-                       empty --work_dir to move it here";
+                       empty --work_dir to move it here. Keep the former one: it contains the \
+                       persistent volumes and the sandboxes";
             let message = ToAgent::Refused { why: why.into() };
             out.send_to_agent(peer, message);
             return self.refuse_agent(peer, Some(id), why, out);
