@@ -10,5 +10,6 @@ pub mod cli;
 pub mod counters;
 pub mod http;
 pub mod node;
+pub mod version_1;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;

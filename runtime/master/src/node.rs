@@ -6,6 +6,7 @@ use crate::http::masters::Masters;
 use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
 use crate::http::ui::Mirror;
+use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -254,6 +255,8 @@ pub struct MasterPeers {
     pub newest: NewestLinks,
     /// The node's own runtime, on which links from other masters are read.
     pub own: Runtime,
+    /// The nodes of the release 1cf39c78 that have connected.
+    pub old_callers: Arc<OldCallers>,
 }
 
 /// The newest link from each master. When a network works again the older links are dead, but the
@@ -335,7 +338,8 @@ impl MasterPeers {
             tracing::warn!(
                 "refused master {} at {}: its log is of another cluster. Before you change \
                  anything, ask each with 'tepui masters list --master' whose masters it knows; the \
-                 one that is in the wrong cluster joins this one with an empty --work_dir",
+                 one that is in the wrong cluster joins this one with an empty --work_dir. Keep \
+                 its former one: it contains the agents, quotas, apps and jobs of that cluster",
                 from.0,
                 hello.address
             );
@@ -375,6 +379,8 @@ impl MasterPeers {
             match read {
                 // This master's log may have become part of another cluster since the link began.
                 Ok(Some(_)) if !self.admits(from, hello) => break None,
+                Ok(Some(message))
+                    if self.cluster.get() == 0 && self.old_callers.blocks(&message) => {}
                 Ok(Some(message)) => {
                     if !self.node.input(Input::FromMaster { from, message }).await {
                         return;

@@ -1,35 +1,70 @@
 //! Reads the agent's checkpoints.
 
 use crate::container::sandbox::WorkDir;
+use crate::container::version_1::{checkpoint, end_tasks};
 use std::sync::Arc;
 use tepui_base::cli::Failure;
-use tepui_base::disk::Wal;
-use tepui_base::format;
+use tepui_base::disk::{DiskError, Found, Wal, version_1};
 use tepui_core::agent::Write;
+use tepui_core::durable::WriteSequence;
+use tepui_core::resources::Resources;
 use tepui_core::wire::DecodeError;
 use tokio::sync::Notify;
 
 /// The size in bytes of an agent's new journal file. The file grows when it is full.
 const JOURNAL_BYTES: u64 = 1 << 20;
 
-/// Opens the journal, and reads all its records.
+/// Opens the journal, and reads all its records. A journal of the release 1cf39c78 is replaced by a
+/// snapshot, in which the agent has these `resources`.
 pub(super) fn open_journal(
     work_dir: &WorkDir,
+    resources: Option<&Resources>,
     progress: &Arc<Notify>,
 ) -> Result<(Wal, Vec<Write>), Failure> {
     let folder = work_dir.checkpoints();
-    let (journal, found) = Wal::open(&folder, JOURNAL_BYTES, Arc::clone(progress))
-        .map_err(|error| Failure::run(error.to_string()))?;
-    let remedy = "end its tasks and remove --work_dir to start as a new agent";
-    let cut = found.cut.map(|why| (0, why));
-    if let Some((at_bytes, why)) = found.damage.or(cut) {
+    let failed = |error: DiskError| Failure::run(error.to_string());
+    let open = || Wal::open(&folder, JOURNAL_BYTES, Arc::clone(progress)).map_err(failed);
+    let (mut journal, found) = open()?;
+    let mut writes = records(work_dir, &found)?;
+    if !found.payloads.iter().any(|record| version_1::wrote(record)) {
+        return Ok((journal, writes));
+    }
+    let checkpoint = checkpoint(&writes, resources).map_err(Failure::run)?;
+    version_1::keep_copy(&folder, &found).map_err(failed)?;
+    // The snapshot comes last: until it is durable, the next start repeats these steps.
+    end_tasks(work_dir, &checkpoint).map_err(|error| {
+        Failure::run(format!(
+            "cannot end the tasks of the release 1cf39c78: {error}; start the agent as the user \
+             that it had then"
+        ))
+    })?;
+    let snapshot = Write::Snapshot(Arc::new(checkpoint));
+    journal.append(WriteSequence(1), &snapshot, true);
+    journal.flush();
+    journal.close().map_err(failed)?;
+    writes.push(snapshot);
+    // The state machine numbers its writes from 1 too, so it needs a journal that was just opened.
+    Ok((open()?.0, writes))
+}
+
+fn records(work_dir: &WorkDir, found: &Found) -> Result<Vec<Write>, Failure> {
+    let folder = work_dir.checkpoints();
+    let remedy = format!(
+        "to start as a new agent, end its tasks and move {} elsewhere. The new agent has no \
+         reservations and no persistent volumes. Their files stay in {}: copy them, because \
+         creating a volume of the same name deletes them",
+        folder.display(),
+        work_dir.root().join("volumes").display()
+    );
+    let cut = found.cut.clone().map(|why| (0, why));
+    if let Some((at_bytes, why)) = found.damage.clone().or(cut) {
         return Err(Failure::run(format!(
             "the agent's checkpoints are damaged at byte {at_bytes}: {why}; {remedy}"
         )));
     }
     let mut writes = Vec::with_capacity(found.payloads.len());
     for (index, payload) in found.payloads.iter().enumerate() {
-        let write = format::get().decode(payload).map_err(|error| {
+        let write = version_1::agent_write(payload).map_err(|error| {
             let record = format!("record {index} in {}", folder.display());
             Failure::run(match error {
                 // A newer build can still read the records and continue the tasks, so do not
@@ -40,5 +75,5 @@ pub(super) fn open_journal(
         })?;
         writes.push(write);
     }
-    Ok((journal, writes))
+    Ok(writes)
 }

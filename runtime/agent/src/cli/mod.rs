@@ -425,7 +425,7 @@ async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
     let settings = flags.settings(&work_dir, (run_dir, reaper.clone()), &history, released)?;
     let (containers, reports) = Containers::new(settings, reaper);
     let progress = Arc::new(Notify::new());
-    let (journal, writes) = open_journal(&work_dir, &progress)?;
+    let (journal, writes) = open_journal(&work_dir, flags.recovery.resources(&info), &progress)?;
     *history.lock() = AgentHistory::replay(&writes);
     let Some(info) = flags.recovery.describe(info, &writes) else {
         return Ok(ExitCode::SUCCESS);

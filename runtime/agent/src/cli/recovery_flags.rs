@@ -5,6 +5,7 @@ use std::time::Duration;
 use tepui_base::driver::Handle;
 use tepui_core::agent::{AgentNode, Checkpoint, Input, ReconfigurationPolicy, Write};
 use tepui_core::model::AgentInfo;
+use tepui_core::resources::Resources;
 
 /// How often, and with which pauses, to check whether the agent has registered. Without a leader,
 /// its tasks are ended after half a minute.
@@ -75,6 +76,11 @@ impl RecoveryFlags {
             port: info.port,
             ..AgentInfo::clone(&before)
         })
+    }
+
+    /// The resources with which the agent starts; `None` if they are the former ones.
+    pub(super) fn resources<'a>(&self, info: &'a AgentInfo) -> Option<&'a Resources> {
+        (self.recover == Recover::Reconnect).then_some(&info.resources)
     }
 
     /// Shuts the agent down for good, if that is its only purpose. First gives it time to register,

@@ -3,8 +3,8 @@
 use tepui_base::cli::process::{Ending, Signals};
 use tepui_base::driver::{Ended, Handle};
 use tepui_base::http;
-use tepui_base::net::FrameRoom;
 use tepui_base::net::listener::{Incoming, accept};
+use tepui_base::net::{FrameRoom, Hello};
 use tepui_core::agent::{AgentNode, Input};
 use tokio::net::TcpListener;
 
@@ -37,8 +37,8 @@ pub(super) async fn accept_all(listener: TcpListener, frames: FrameRoom, served:
         let served = served.clone();
         async move {
             match incoming {
-                Incoming::Native(hello, _) => {
-                    tracing::warn!(kind = ?hello.kind, "refused a connection: this is an agent");
+                Incoming::Native(Hello { kind, .. }, _) | Incoming::Version1(kind, _) => {
+                    tracing::warn!(?kind, "refused a connection: this is an agent");
                 }
                 Incoming::Http(stream) => http::serve(stream, served).await,
             }

@@ -60,6 +60,7 @@ pub mod tree;
 pub mod update;
 pub mod usage;
 pub mod user;
+pub mod version_1;
 pub mod volumes;
 pub mod within;
 

@@ -22,6 +22,7 @@ pub mod mark;
 pub mod peek;
 pub mod replaced;
 mod saved_masters;
+pub mod version_1;
 pub mod wal;
 
 use std::fs::File;

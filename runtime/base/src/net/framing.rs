@@ -5,12 +5,14 @@
 //! some ten million (Stone and Partridge, SIGCOMM 2000); a wrong bit in a ballot is not worth
 //! the four bytes saved.
 
+use crate::disk::version_1;
 use crate::format;
 use serde::Serialize;
 use std::io;
 use std::time::Duration;
-use tepui_core::message::hello::Hello;
-use tepui_core::wire::DecodeError;
+use tepui_core::ids::MasterId;
+use tepui_core::message::hello::{Hello, Kind};
+use tepui_core::wire::{self, DecodeError};
 use thiserror::Error;
 
 /// The first bytes of a native connection: a name that is no HTTP method, and the protocol's
@@ -52,6 +54,9 @@ pub enum FrameError {
     /// The preface is of another protocol or version.
     #[error("the preface is not that of this version: upgrade the older side first")]
     Preface,
+    /// The hello is that of a node of the release 1cf39c78.
+    #[error("the peer uses version 1 of the wire format")]
+    Version1(Kind),
     /// No hello arrived in time.
     #[error("no greeting arrived within {} s", HELLO_TIMEOUT.as_secs())]
     Silent,
@@ -91,11 +96,32 @@ pub fn opening(hello: impl Into<Hello>) -> Vec<u8> {
     bytes
 }
 
+/// The first bytes of a connection on which a master of the release 1cf39c78 logs that the master
+/// `me` has another version: a hello of version 1, and a frame of the present version.
+#[must_use]
+pub fn opening_of_version_1(me: MasterId) -> Vec<u8> {
+    // That hello was only the kind, whose encoding has not changed.
+    let mut hello = wire::encode(&Kind::Master(me));
+    hello[..2].copy_from_slice(&version_1::VERSION);
+    let header = [hello.len() as u32, crc32fast::hash(&hello)].map(u32::to_le_bytes);
+    let mut bytes = [&PREFACE, header.as_flattened(), &hello].concat();
+    encode_frame(&(), &mut bytes).expect("nothing is short");
+    bytes
+}
+
+/// Decodes the first envelope of a connection.
+pub(super) fn decode_hello(envelope: &[u8]) -> Result<Hello, FrameError> {
+    let Some(kind) = envelope.strip_prefix(&version_1::VERSION) else {
+        return Ok(format::get().decode(envelope)?);
+    };
+    let kind = wire::decode(&[&wire::OLDEST.to_le_bytes(), kind].concat())?;
+    Err(FrameError::Version1(kind))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::{FrameReader, FrameRoom, Kind};
-    use tepui_core::ids::MasterId;
+    use crate::net::{FrameReader, FrameRoom};
 
     fn frames() -> Vec<u8> {
         let mut bytes = opening(Kind::Master(MasterId(7)));

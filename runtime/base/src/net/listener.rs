@@ -2,7 +2,7 @@
 
 use super::framing::{FrameError, HELLO_TIMEOUT, PREFACE, PREFACE_NAME_BYTES};
 use super::socket::Patience;
-use super::{FrameReader, FrameRoom, Hello};
+use super::{FrameReader, FrameRoom, Hello, Kind};
 use socket2::{Domain, Socket, Type};
 use std::future::Future;
 use std::io;
@@ -21,6 +21,8 @@ pub const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 pub enum Incoming {
     /// A native connection, whose hello has arrived.
     Native(Hello, FrameReader<TcpStream>),
+    /// A node of the release 1cf39c78, and its address. The connection is closed already.
+    Version1(Kind, SocketAddr),
     /// Anything else.
     Http(TcpStream),
 }
@@ -92,6 +94,9 @@ where
                 tokio::spawn(async move {
                     match introduce(stream, room).await {
                         Ok(incoming) => serve(incoming).await,
+                        Err(FrameError::Version1(kind)) => {
+                            serve(Incoming::Version1(kind, from)).await;
+                        }
                         Err(error) => tracing::debug!(%from, %error, "refused a connection"),
                     }
                 });

@@ -4,7 +4,9 @@
 //! are arriving share one budget. Before its hello, a peer may only send a few bytes.
 
 use super::Hello;
-use super::framing::{FRAME_BYTES_MAX, FrameError, HEADER_BYTES, HELLO_TIMEOUT, PREFACE};
+use super::framing::{
+    FRAME_BYTES_MAX, FrameError, HEADER_BYTES, HELLO_TIMEOUT, PREFACE, decode_hello,
+};
 use crate::format;
 use serde::de::DeserializeOwned;
 use std::io;
@@ -114,8 +116,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Err(FrameError::Preface);
             }
             self.start += PREFACE.len();
-            let hello = self.next_within(HELLO_BYTES_MAX).await?;
-            hello.ok_or(FrameError::Cut)
+            let hello = self.envelope(HELLO_BYTES_MAX).await?;
+            decode_hello(hello.ok_or(FrameError::Cut)?)
         };
         tokio::time::timeout(HELLO_TIMEOUT, opening)
             .await
@@ -129,29 +131,28 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// When the connection breaks, the data is invalid, or a frame does not arrive in time.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
         loop {
-            match self.next_within(FRAME_BYTES_MAX).await {
-                Err(FrameError::Decode(error @ DecodeError::Newer { .. })) => {
+            let Some(envelope) = self.envelope(FRAME_BYTES_MAX).await? else {
+                return Ok(None);
+            };
+            match format::get().decode(envelope) {
+                Err(error @ DecodeError::Newer { .. }) => {
                     if !std::mem::replace(&mut self.ignored, true) {
                         tracing::warn!(%error, "ignored a message");
                     }
                 }
-                result => return result,
+                result => return Ok(Some(result?)),
             }
         }
     }
 
-    async fn next_within<T>(&mut self, bytes_max: usize) -> Result<Option<T>, FrameError>
-    where
-        T: DeserializeOwned,
-    {
+    async fn envelope(&mut self, bytes_max: usize) -> Result<Option<&[u8]>, FrameError> {
         loop {
             let missing = match self.frame(bytes_max)? {
                 Ok(body) => {
-                    let value = format::get().decode(&self.buffer[body.clone()]);
                     self.start = body.end;
                     self.since = None;
                     self.held = None;
-                    return Ok(Some(value?));
+                    return Ok(Some(&self.buffer[body]));
                 }
                 Err(missing) => missing,
             };

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tepui_base::cli::Failure;
 use tepui_base::disk::replaced::Content;
-use tepui_base::disk::{DiskError, Found, Marks, ReplacedFile, Wal};
-use tepui_base::format;
+use tepui_base::disk::{DiskError, Found, Marks, ReplacedFile, Wal, version_1};
 use tepui_core::log::{Damage, Recovered, Write};
 use tokio::sync::Notify;
 
@@ -34,6 +33,7 @@ pub(super) fn open(
     let path = folder.join("snapshot");
     let (snapshot, content) = ReplacedFile::open(&path, Arc::clone(progress)).map_err(failed)?;
     let mut recovered = records(&found)?;
+    version_1::keep_copy(&folder, &found).map_err(failed)?;
     if let Some((at_bytes, why)) = &found.damage {
         tracing::error!(at_bytes, %why, "the disk is damaged");
     }
@@ -44,7 +44,7 @@ pub(super) fn open(
     });
     recovered.snapshot = match content {
         Content::Missing => None,
-        Content::Whole(payload) => match format::get().decode(&payload) {
+        Content::Whole(payload) => match version_1::master_write(&payload) {
             Ok(Write::Snapshot(snapshot)) => Some(*snapshot),
             Ok(_) => {
                 let path = path.display();
@@ -85,7 +85,7 @@ pub fn records(found: &Found) -> Result<Recovered, Failure> {
 }
 
 fn decode(payload: &[u8], index: usize) -> Result<Write, Failure> {
-    format::get().decode(payload).map_err(|error| {
+    version_1::master_write(payload).map_err(|error| {
         // The record is not damaged, because its checksum is right. Another build wrote it, so a
         // copy from another master would not help.
         let why = format!("record {index} of the journal cannot be read: {error}");

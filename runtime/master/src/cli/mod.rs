@@ -16,6 +16,7 @@ use crate::http::registry_size::RegistrySize;
 use crate::http::scheduler::{SchedulerHttp, Streams};
 use crate::http::ui::Mirror;
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
+use crate::version_1::OldCallers;
 use clap::Args;
 use disk::Disk;
 pub use disk::records;
@@ -240,6 +241,12 @@ impl Flags {
         })
     }
 
+    fn old_callers(&self) -> Result<Arc<OldCallers>, Failure> {
+        let members = self.members()?.into_iter();
+        let masters = members.map(|member| (MasterId(member.id), member.address));
+        Ok(OldCallers::new(MasterId(self.id), masters.collect()))
+    }
+
     fn marks(&self, rng: &Rng) -> Marks {
         let state_dir = self.state_dir.clone();
         let state_dir = state_dir.unwrap_or_else(process::default_state_dir);
@@ -332,6 +339,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
         cluster: cluster.clone(),
         newest: NewestLinks::default(),
         own: Runtime::current(),
+        old_callers: flags.old_callers()?,
     };
     let names = InboundNames::default();
     #[cfg(feature = "zookeeper")]
@@ -426,6 +434,7 @@ async fn accept_all(
         async move {
             match incoming {
                 Incoming::Native(hello, stream) => peers.serve(hello, peer, stream).await,
+                Incoming::Version1(kind, from) => peers.old_callers.refuse(kind, from).await,
                 Incoming::Http(stream) => serve_http(stream, served).await,
             }
         }

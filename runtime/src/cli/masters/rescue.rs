@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tepui_base::cli::Failure;
 use tepui_base::cli::process::WorkDirLock;
 use tepui_base::disk::replaced::{self, Content};
-use tepui_base::disk::{DiskError, Wal, peek};
+use tepui_base::disk::{DiskError, Wal, peek, version_1};
 use tepui_base::driver::Clock;
 use tepui_base::node::fresh_rng;
 use tepui_core::durable::WriteSequence;
@@ -18,7 +18,6 @@ use tepui_core::ids::MasterId;
 use tepui_core::log::{Damage, Incarnation, Recovered, Snapshot, Write, rescue};
 use tepui_core::master::rescue::{Rescued, registry};
 use tepui_core::model::MasterInfo;
-use tepui_core::wire;
 use tepui_master::cli::owner;
 use tepui_master::cli::{JOURNAL_BYTES, Member, records};
 use tepui_show::say;
@@ -173,7 +172,7 @@ fn read_saved(content: Content, path: &Path) -> Result<Snapshot, Failure> {
         Content::Damaged(why) => Err(Failure::run(format!(
             "{why}: it was not saved by 'tepui masters save', or is damaged"
         ))),
-        Content::Whole(payload) => match wire::decode(&payload) {
+        Content::Whole(payload) => match version_1::master_write(&payload) {
             Ok(Write::Snapshot(snapshot)) => Ok(*snapshot),
             Ok(_) => Err(Failure::run(format!("{shown} holds no registry"))),
             Err(error) => Err(Failure::run(format!("{shown}: {error}"))),

@@ -1,0 +1,175 @@
+//! Reads the files of the release 1cf39c78, which wrote version 1 of the wire format.
+//!
+//! No file is converted in place. Its records are converted while they are read, and the node
+//! appends present ones to them. Soon the node writes a snapshot, which replaces the old files in
+//! the same way as every snapshot does. So each state in between can be read after a crash. Before
+//! the first write, [`keep_copy`] copies the old files.
+//!
+//! Masters convert their logs independently, each as far as it has got. Positions, ballots and
+//! votes stay as they are, so the log's own protocol settles what was not learned yet.
+
+mod copy;
+mod transcode;
+
+pub use copy::keep_copy;
+
+use crate::format;
+use std::sync::Arc;
+use tepui_core::agent;
+use tepui_core::log::{self, Action, Before, DIGEST_OF_VERSION_1, Membership};
+use tepui_core::registry::{Batch, Operation};
+use tepui_core::time::Wall;
+use tepui_core::wire::{self, DecodeError};
+
+/// How an envelope of version 1 begins.
+pub const VERSION: [u8; 2] = 1_u16.to_le_bytes();
+
+/// Whether the release 1cf39c78 wrote this envelope.
+#[must_use]
+pub fn wrote(envelope: &[u8]) -> bool {
+    envelope.starts_with(&VERSION)
+}
+
+/// Decodes a record of an agent's journal, of any version.
+///
+/// # Errors
+/// When it is invalid, or from a later build.
+pub fn agent_write(envelope: &[u8]) -> Result<agent::Write, DecodeError> {
+    match wrote(envelope) {
+        true => wire::decode(&convert("agent::write::Write", envelope)?),
+        false => format::get().decode(envelope),
+    }
+}
+
+/// Decodes a record of a master's journal or its snapshot, of any version.
+///
+/// # Errors
+/// When it is invalid, or from a later build.
+pub fn master_write(envelope: &[u8]) -> Result<log::Write, DecodeError> {
+    if !wrote(envelope) {
+        return format::get().decode(envelope);
+    }
+    let mut write = wire::decode(&convert("log::write::Write", envelope)?)?;
+    match &mut write {
+        log::Write::Accept {
+            before, actions, ..
+        } => {
+            void(before);
+            Arc::make_mut(actions).iter_mut().try_for_each(action)?;
+        }
+        log::Write::Learn { actions, .. } => {
+            Arc::make_mut(actions).iter_mut().try_for_each(action)?;
+        }
+        log::Write::Learned { before, .. } => void(before),
+        log::Write::Checkpoint(checkpoint) => {
+            let mut entries = checkpoint.entries.iter_mut().flatten();
+            entries.try_for_each(|(_, value)| action(value))?;
+        }
+        log::Write::Snapshot(snapshot) => {
+            snapshot.membership = unfounded(&snapshot.membership)?;
+            snapshot.digest = DIGEST_OF_VERSION_1;
+            snapshot.state = convert("snapshot::Record", &snapshot.state)?.into();
+        }
+        _ => {}
+    }
+    Ok(write)
+}
+
+fn convert(root: &'static str, envelope: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let body = envelope.strip_prefix(&VERSION);
+    let body = body.ok_or_else(|| String::from("it is not of version 1"));
+    let converted = body.and_then(|body| transcode::envelope(root, body));
+    converted.map_err(|why| DecodeError::Malformed {
+        expected: root,
+        why,
+    })
+}
+
+/// Version 1 had no summaries, so nothing shows what a damaged record before this one contained.
+/// With a summary that fits no state, such a replica gives up its votes, as it did in version 1.
+fn void(before: &mut Before) {
+    before.lives = u64::MAX;
+}
+
+/// Version 1 had no cluster id. At epoch zero, the next leader draws one.
+fn unfounded(membership: &Membership) -> Result<Membership, DecodeError> {
+    Membership::new(0, membership.masters().to_vec()).map_err(|error| DecodeError::Malformed {
+        expected: "Membership",
+        why: error.to_string(),
+    })
+}
+
+fn action(action: &mut Action) -> Result<(), DecodeError> {
+    match action {
+        Action::Nop => {}
+        Action::Membership(membership) => *membership = Arc::new(unfounded(membership)?),
+        Action::Append(record) => {
+            let mut batch: Batch = wire::decode(&convert("Batch", record)?)?;
+            batch.operations = batch.operations.into_iter().flat_map(operations).collect();
+            *record = batch.encode(format::get());
+        }
+    }
+    Ok(())
+}
+
+/// The operations that now have the effect that `old` had in version 1.
+fn operations(old: Operation) -> Vec<Operation> {
+    let Operation::RemoveAgent { agent_id } = old else {
+        return vec![old];
+    };
+    // A removed agent could return then, and a later record may admit it again. Now only an agent
+    // that was pruned can.
+    let prune = Operation::Prune {
+        unreachable: vec![agent_id.clone()],
+        gone: Vec::new(),
+    };
+    let at = Wall(0);
+    vec![Operation::MarkUnreachable { agent_id, at }, prune]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::ids::MasterId;
+    use tepui_core::log::{Ballot, Position};
+
+    /// Accepts at ballot 3.1 and position 300 a batch that removes the agent `a`.
+    const ACCEPT: [u8; 20] = [
+        1, 0, 2, 3, 1, 0xac, 2, 9, 1, 1, 9, 1, 0, 5, 3, 1, 1, 5, 1, b'a',
+    ];
+
+    #[test]
+    fn a_record_is_converted_with_the_batch_in_it() {
+        let Ok(log::Write::Accept {
+            ballot,
+            first,
+            actions,
+            ..
+        }) = master_write(&ACCEPT)
+        else {
+            panic!("{:?}", master_write(&ACCEPT));
+        };
+        let (round, proposer) = (3, MasterId(1));
+        assert_eq!((ballot, first), (Ballot { round, proposer }, Position(300)));
+        let [Action::Append(record)] = &actions[..] else {
+            panic!("{actions:?}");
+        };
+        let batch: Batch = wire::decode(record).unwrap();
+        assert_eq!((batch.expected_version, batch.operations.len()), (5, 2));
+    }
+
+    #[test]
+    fn cut_and_changed_records_cause_errors_and_no_panics() {
+        for end in 0..ACCEPT.len() {
+            assert!(master_write(&ACCEPT[..end]).is_err(), "cut at {end}");
+        }
+        assert!(master_write(&[&ACCEPT[..], &[0]].concat()).is_err());
+        let valid = master_write(&ACCEPT);
+        for bit in 16..ACCEPT.len() * 8 {
+            let mut changed = ACCEPT;
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert_ne!(master_write(&changed), valid, "bit {bit}");
+            assert!(agent_write(&changed).is_err(), "bit {bit}");
+        }
+    }
+}

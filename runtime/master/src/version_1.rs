@@ -1,0 +1,102 @@
+//! Nodes of the release 1cf39c78 that connect to this master. They use wire version 1, so no
+//! message can be exchanged with them. But they show that a cluster exists already.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tepui_base::net::Kind;
+use tepui_base::net::dial::CONNECT_TIMEOUT;
+use tepui_base::net::framing::opening_of_version_1;
+use tepui_core::ids::MasterId;
+use tepui_core::log::{Message, Status};
+use tepui_core::wire::VERSION;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+/// How often the same warning is repeated. Old nodes connect many times a second.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+/// The old nodes that have connected since this master started.
+#[derive(Debug)]
+pub struct OldCallers {
+    me: MasterId,
+    /// The addresses in `--masters`.
+    masters: BTreeMap<MasterId, String>,
+    /// The last warning about each of `masters`, and under `None` about any other node.
+    warned: Mutex<BTreeMap<Option<MasterId>, Instant>>,
+    has_blocked: AtomicBool,
+}
+
+impl OldCallers {
+    /// For the master `me`, which was started with these `masters`.
+    #[must_use]
+    pub fn new(me: MasterId, masters: BTreeMap<MasterId, String>) -> Arc<OldCallers> {
+        Arc::new(OldCallers {
+            me,
+            masters,
+            warned: Mutex::default(),
+            has_blocked: AtomicBool::new(false),
+        })
+    }
+
+    /// Logs that an old node has connected, and makes an old master log it too.
+    pub async fn refuse(&self, kind: Kind, from: SocketAddr) {
+        let (who, listed) = match kind {
+            Kind::Master(id) => (format!("master {}", id.0), self.masters.get_key_value(&id)),
+            Kind::Agent => (String::from("an agent"), None),
+            Kind::Scheduler => (String::from("a scheduler"), None),
+            Kind::Executor => (String::from("an executor"), None),
+        };
+        if !self.is_due(listed.map(|(id, _)| *id)) {
+            return;
+        }
+        tracing::warn!(
+            "refused {who} at {}: it runs the release 1cf39c78 with wire version 1, and this \
+             master has version {VERSION}. Stop all nodes of that release, and start this one on \
+             their own --work_dir, which it converts. An empty --work_dir has none of their data",
+            from.ip()
+        );
+        let Some((_, address)) = listed else {
+            return;
+        };
+        // An old master logs another version only after a hello that it can read.
+        let greet = async {
+            let mut stream = TcpStream::connect(address).await?;
+            stream.write_all(&opening_of_version_1(self.me)).await
+        };
+        // If this fails, the next warning tries again.
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, greet).await;
+    }
+
+    fn is_due(&self, about: Option<MasterId>) -> bool {
+        let mut warned = self.warned.lock();
+        let last = warned.get(&about);
+        let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_PAUSE);
+        if is_due {
+            warned.insert(about, Instant::now());
+        }
+        is_due
+    }
+
+    /// Whether to drop `message`, so that this master does not help to begin an empty cluster in
+    /// place of the old one. A new cluster begins only when each master has found that all others
+    /// are empty too. The master still joins masters that have a log.
+    pub fn blocks(&self, message: &Message) -> bool {
+        let Message::StatusReply { status, .. } = message else {
+            return false;
+        };
+        let is_blank = matches!(status, Status::Empty | Status::Starting);
+        let blocks = is_blank && !self.warned.lock().is_empty();
+        if blocks && !self.has_blocked.swap(true, Ordering::Relaxed) {
+            tracing::error!(
+                "no new cluster is begun with empty masters, because nodes of the release 1cf39c78 \
+                 have connected: start the masters on their former --work_dir. To begin an empty \
+                 cluster all the same, stop the old nodes and start this master again"
+            );
+        }
+        blocks
+    }
+}
