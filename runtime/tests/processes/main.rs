@@ -27,5 +27,6 @@ mod schedulers;
 mod soak;
 #[path = "../support/mod.rs"]
 mod support;
+mod version_1;
 mod wal;
 mod zookeeper;

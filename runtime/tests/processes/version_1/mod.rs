@@ -1,0 +1,385 @@
+//! The upgrade from the release 1cf39c78. `releases/1cf39c78/README.md` describes its data.
+
+mod crashes;
+mod mixed;
+
+use crate::support::framework::Framework;
+use crate::support::{Folder, Running, free_ports, free_stretch, http_json, journal_of};
+use crate::support::{processes_with, tepui, until};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tepui_core::journal;
+
+/// The master of `busy` that led, and the one that followed it to the end. Master 3 lags.
+const LEADER: usize = 1;
+const FOLLOWER: usize = 2;
+
+/// Stored work directories, and the addresses for three masters and an agent.
+struct Old {
+    addresses: Vec<String>,
+    folder: Folder,
+}
+
+impl Old {
+    fn empty() -> Old {
+        let ports = free_ports(4).into_iter();
+        Old {
+            addresses: ports.map(|port| format!("127.0.0.1:{port}")).collect(),
+            folder: Folder::new(),
+        }
+    }
+
+    fn unpack(name: &str) -> Old {
+        let old = Old::empty();
+        old.unpack_into(name, "");
+        old
+    }
+
+    fn unpack_into(&self, name: &str, folder: &str) {
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf");
+        tar.arg(releases.join(format!("1cf39c78/{name}.tar.gz")));
+        tar.args(["--no-same-owner", "-C"]).arg(self.path(folder));
+        assert!(tar.status().unwrap().success());
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// The id of the `agent` or the `framework` in `busy`.
+    fn id(&self, of: &str) -> String {
+        fs::read_to_string(self.path(&format!("{of}-id"))).unwrap()
+    }
+
+    /// Starts a node on the work directory `name`, at the address with this `number`, from 1.
+    fn start(&self, name: &str, number: usize, arguments: &[&str]) -> Running {
+        let (_, port) = self.addresses[number - 1].rsplit_once(':').unwrap();
+        let mut command = tepui();
+        command.args(arguments);
+        command.args(["--ip=127.0.0.1", "--port", port, "--work_dir"]);
+        let log = self.path(&format!("{}.log", name.replace('/', "-")));
+        Running::start(command.arg(self.path(name)), &log)
+    }
+
+    fn master(&self, id: usize) -> Running {
+        let list = (1..=3).map(|id| format!("{id}={}", self.addresses[id - 1]));
+        let list = list.collect::<Vec<_>>().join(",");
+        let number = id.to_string();
+        let arguments = ["master", "--id", &number, "--masters", &list];
+        // A busy host must not cause an election.
+        let patient = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
+        let arguments = [&arguments[..], &patient].concat();
+        self.start(&format!("master-{id}"), id, &arguments)
+    }
+
+    /// Starts `agent-1` of `busy`, or a copy of it.
+    fn agent(&self, name: &str, more: &[&str]) -> Running {
+        let masters = format!("--master={}", self.addresses[..3].join(","));
+        let attributes = "--attributes=rack:a;bays:[1-2];level:3";
+        let arguments = ["agent", &masters, "--hostname=host1", attributes];
+        self.start(name, 4, &[&arguments, more].concat())
+    }
+
+    fn leader(&self) -> &str {
+        until("a master leads", || {
+            self.addresses[..3].iter().find(|address| {
+                let metrics = http_json(address, "/metrics/snapshot");
+                metrics.is_some_and(|metrics| metrics["master/elected"] == 1.0)
+            })
+        })
+    }
+
+    fn get(&self, path: &str) -> Value {
+        until(path, || http_json(self.leader(), path))
+    }
+
+    fn weights(&self) -> BTreeMap<String, f64> {
+        weights(&self.get("/weights"))
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    fn run(&self, arguments: &[&str]) -> String {
+        let mut command = tepui();
+        let output = command.args(arguments).current_dir(self.path("")).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+}
+
+fn weights(list: &Value) -> BTreeMap<String, f64> {
+    let one = |one: &Value| {
+        let role = one["role"].as_str().unwrap().to_owned();
+        (role, one["weight"].as_f64().unwrap())
+    };
+    list.as_array().unwrap().iter().map(one).collect()
+}
+
+/// The files in `folder`, by their names.
+fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
+    let read = |entry: fs::DirEntry| {
+        let name = entry.file_name().into_string().unwrap();
+        (name, fs::read(entry.path()).unwrap())
+    };
+    fs::read_dir(folder).unwrap().flatten().map(read).collect()
+}
+
+/// Waits until the journal of a master has replaced the one with the number `old`.
+fn until_converted(work_dir: &Path, old: u64) {
+    let old = work_dir.join(format!("log/journal-{old:010}"));
+    until("the old journal is gone", || (!old.exists()).then_some(()));
+    let (path, file) = journal_of(work_dir);
+    let records = journal::scan(&fs::read(path).unwrap(), file).records;
+    assert!(!records.is_empty() && records.iter().all(|record| record.payload[0] > 1));
+}
+
+/// The ids of the volumes of each active agent.
+fn volumes(slaves: &Value) -> Value {
+    let agents = slaves["slaves"].as_array().unwrap().iter();
+    let of_agent = |agent: &Value| {
+        let roles = agent["reserved_resources_full"].as_object().unwrap();
+        let reserved = roles.values().flat_map(|list| list.as_array().unwrap());
+        let ids = reserved.filter_map(|item| item.pointer("/disk/persistence/id").cloned());
+        let id = agent["id"].as_str().unwrap().to_owned();
+        (id, ids.collect::<Value>())
+    };
+    let active = agents.filter(|agent| agent["active"] == true);
+    Value::Object(active.map(of_agent).collect())
+}
+
+#[test]
+fn a_local_cluster_opens_whole_and_again() {
+    let old = Old::unpack("store");
+    let expected: Value =
+        serde_json::from_slice(&fs::read(old.path("expected.json")).unwrap()).unwrap();
+    for _ in 0..2 {
+        let port = free_stretch(5);
+        let mut local = tepui();
+        local.args([
+            "local",
+            "--no_schedulers",
+            "--resources=cpus:2;mem:1024;disk:1024",
+        ]);
+        local.arg(format!("--port={port}")).stdout(Stdio::null());
+        local.arg("--work_dir").arg(old.path("store"));
+        let mut local = Running::start(&mut local, &old.path("local.log"));
+        let get = |path| until(path, || http_json(&format!("127.0.0.1:{port}"), path));
+        until("both agents are back with their ids and volumes", || {
+            (volumes(&get("/slaves")) == expected["agents"]).then_some(())
+        });
+        assert_eq!(json!(weights(&get("/weights"))), expected["weights"]);
+        let quota = &get("/quota")["infos"][0];
+        let cpus = &quota["guarantee"][0]["scalar"]["value"];
+        assert_eq!(
+            json!({ quota["role"].as_str().unwrap(): cpus }),
+            expected["quota"]
+        );
+        let machine = &get("/maintenance/schedule")["windows"][0]["machine_ids"][0];
+        assert_eq!(json!([machine["hostname"]]), expected["maintenance"]);
+        let kept = fs::read_to_string(old.path("store/agent-1/volumes/roles/db/v1/keep.txt"));
+        assert_eq!(json!([kept.unwrap()]), expected["files"]);
+        local.signal(nix::sys::signal::Signal::SIGTERM);
+        assert_eq!(local.wait(), 0);
+    }
+}
+
+#[test]
+fn masters_that_stopped_at_different_positions_agree() {
+    for (first, late) in [([FOLLOWER, 3], LEADER), ([LEADER, 3], FOLLOWER)] {
+        let old = Old::unpack("busy");
+        let work_dir = |id: usize| old.path(&format!("master-{id}"));
+        let before = [1, 2, 3].map(|id| {
+            (
+                files(&work_dir(id).join("log")),
+                journal_of(&work_dir(id)).1,
+            )
+        });
+        let mut running = Vec::from(first.map(|id| old.master(id)));
+        let weights = old.weights();
+        assert_eq!(
+            (weights["kept"], weights["a"], weights["last"]),
+            (2.5, 3.0, 7.0)
+        );
+        // Only the old leader has accepted this one, and it was never acknowledged.
+        assert_eq!(weights.contains_key("open"), late != LEADER);
+        running.push(old.master(late));
+        for (id, (stored, journal)) in (1..).zip(before) {
+            until_converted(&work_dir(id), journal);
+            assert!(files(&work_dir(id).join("log.1cf39c78")) == stored);
+        }
+        // Without the first, both others must vote.
+        running.remove(0).kill();
+        assert_eq!(old.weights(), weights);
+        assert_eq!(old.get("/quota")["infos"][0]["role"], "team0");
+        let recovered = &old.get("/slaves")["recovered_slaves"];
+        assert_eq!(recovered.as_array().unwrap().len(), 2, "{recovered}");
+        for master in &running {
+            assert!(!master.log_text().contains("another value"));
+        }
+    }
+}
+
+#[test]
+fn a_damaged_old_journal_is_repaired_by_the_other_masters() {
+    let old = Old::unpack("busy");
+    let (path, file) = journal_of(&old.path("master-3"));
+    let mut bytes = fs::read(&path).unwrap();
+    let at = journal::scan(&bytes, file).records[8].at;
+    bytes[at + journal::HEADER_BYTES] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    let [mut first, _second, third] = [1, 2, 3].map(|id| old.master(id));
+    until("it is repaired", || {
+        third.log_text().contains("is repaired").then_some(())
+    });
+    assert!(third.log_text().contains("joins as a new incarnation"));
+    first.kill();
+    assert_eq!(old.weights()["last"], 7.0);
+}
+
+/// Starts a process for each old container, and writes its number into the container's file.
+fn revive_containers(old: &Old) -> Vec<Running> {
+    let folder = old.path("agent-1/meta/containers");
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+    let revive = |(id, bytes): (String, Vec<u8>)| {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", "sleep 600 & wait"])
+            .env("OLD_TASK", old.path("task"));
+        let running = Running::start(&mut shell, &old.path("task.log"));
+        let stat = fs::read_to_string(format!("/proc/{}/stat", running.child.id())).unwrap();
+        let mut file: Value = serde_json::from_slice(&bytes).unwrap();
+        file["pid"] = running.child.id().into();
+        file["start_ticks"] = stat
+            .split(' ')
+            .nth(21)
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+            .into();
+        file["boot_id"] = boot_id.trim().into();
+        fs::write(folder.join(id), file.to_string()).unwrap();
+        running
+    };
+    let running: Vec<Running> = files(&folder).into_iter().map(revive).collect();
+    until("each has its child", || {
+        (old_tasks(old) == 2 * running.len()).then_some(())
+    });
+    running
+}
+
+fn old_tasks(old: &Old) -> usize {
+    processes_with(old.path("task").to_str().unwrap()).len()
+}
+
+fn framework(old: &Old) -> Framework {
+    let info = json!({
+        "id": { "value": old.id("framework") }, "user": "root", "name": "db", "roles": ["db"],
+        "principal": "ana", "checkpoint": true, "failover_timeout": 1e6,
+        "capabilities": [{ "type": "MULTI_ROLE" }, { "type": "RESERVATION_REFINEMENT" }],
+    });
+    Framework::subscribe(old.leader(), &info)
+}
+
+#[test]
+fn an_agent_keeps_its_id_volume_and_updates_and_reports_the_end_of_its_tasks() {
+    let old = Old::unpack("busy");
+    let containers = revive_containers(&old);
+    let stored = files(&old.path("agent-1/meta/journal"));
+    let _masters = [1, 2, 3].map(|id| old.master(id));
+    let mut framework = framework(&old);
+
+    let mut small = old.agent("agent-1", &["--resources=cpus:4;mem:1024;disk:10"]);
+    assert_eq!(small.wait(), 1);
+    assert!(
+        small.log_text().contains("disk:1024"),
+        "the former flag is named"
+    );
+    assert_eq!(old_tasks(&old), 2 * containers.len());
+
+    let agent = old.agent("agent-1", &["--resources=cpus:3;mem:1024;disk:1024"]);
+    framework.until("done", "TASK_FINISHED");
+    for task in ["store", "late"] {
+        let status = framework.until(task, "TASK_FAILED");
+        assert_eq!(status["agent_id"]["value"], old.id("agent"));
+        let log = agent.log_text();
+        assert!(
+            log.lines()
+                .any(|line| line.contains("1cf39c78 started") && line.contains(task))
+        );
+    }
+    assert_eq!(old_tasks(&old), 0);
+    let created = framework.next("UPDATE_OPERATION_STATUS");
+    assert_eq!(
+        created["update_operation_status"]["status"]["operation_id"]["value"],
+        "create"
+    );
+    assert_eq!(
+        volumes(&old.get("/slaves")),
+        json!({ old.id("agent"): ["v1"] })
+    );
+    let kept = fs::read_to_string(old.path("agent-1/volumes/roles/db/v1/keep.txt"));
+    assert_eq!(kept.unwrap(), "contents\n");
+    assert!(files(&old.path("agent-1/meta/journal.1cf39c78")) == stored);
+}
+
+#[test]
+fn cleanup_ends_the_tasks_and_keeps_the_volume() {
+    let old = Old::unpack("busy");
+    let _containers = revive_containers(&old);
+    let _masters = [1, 2, 3].map(|id| old.master(id));
+    let mut framework = framework(&old);
+    let mut agent = old.agent("agent-1", &["--recover=cleanup", "--resources=disk:1"]);
+    assert_eq!(agent.wait(), 0);
+    let ended = framework.until_any("store");
+    assert_ne!(ended["state"], "TASK_RUNNING");
+    assert_eq!(old_tasks(&old), 0);
+    assert!(old.path("agent-1/volumes/roles/db/v1/keep.txt").exists());
+}
+
+#[test]
+fn old_work_directories_are_saved_and_rescued_without_a_change() {
+    let old = Old::unpack("busy");
+    for id in 1..=3 {
+        let name = format!("master-{id}");
+        let stored = files(&old.path(&name).join("log"));
+        let file = format!("saved-{id}");
+        let said = old.run(&["masters", "save", &file, "--work_dir", &name]);
+        // One of them was removed, and returned with its id.
+        assert!(said.contains(" 2 agents"), "{said}");
+        assert!(files(&old.path(&name).join("log")) == stored);
+    }
+    let master = format!("1={}", old.addresses[0]);
+    for from in [format!("master-{FOLLOWER}"), format!("saved-{FOLLOWER}")] {
+        let to = format!("from-{from}");
+        old.run(&[
+            "masters",
+            "rescue",
+            "--from",
+            &from,
+            "--work_dir",
+            &to,
+            "--master",
+            &master,
+        ]);
+        let _master = old.start(&to, 1, &["master"]);
+        assert_eq!(old.weights()["last"], 7.0);
+    }
+}
+
+#[test]
+fn a_damaged_agent_names_the_volumes_and_advises_no_removal() {
+    let old = Old::unpack("busy");
+    let path = old.path("agent-1/meta/journal/journal-0000000002");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[journal::HEADER_BYTES] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    let mut agent = old.agent("agent-1", &[]);
+    assert_eq!(agent.wait(), 1);
+    let log = agent.log_text();
+    assert!(log.contains("agent-1/volumes") && !log.contains("remove"));
+}
