@@ -37,7 +37,7 @@ fn an_acceptance_leaves_only_once_it_is_durable_and_is_a_promise() {
     };
     assert_eq!(around.sent(), [(PEER, accepted)]);
     // A lower ballot must be rejected, although no prepare was ever sent at ballot 7: see
-    // `core/tests/dialogue/log/stale_ballot_overwrite.txt`.
+    // `core/tests/machines/dialogue/log/stale_ballot_overwrite.txt`.
     let six = ballot(6, OTHER);
     let low = replica.on_accept(
         OTHER,

@@ -1,0 +1,82 @@
+//! Runs every scenario of the repository twice, with its own seed and a few more. Each run must
+//! pass, and the same seed must give the same trace.
+
+use std::path::{Path, PathBuf};
+use tepui_sim::run::{Options, Outcome, Plan, Run, Verdict};
+
+/// The number of additional seeds for each scenario.
+const SEEDS: u64 = 3;
+
+fn scenarios(under: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let entries = std::fs::read_dir(under).expect("the folder of scenarios is there");
+    for entry in entries {
+        let path = entry.expect("a folder can be read").path();
+        if path.is_dir() {
+            found.extend(scenarios(&path));
+        } else if path
+            .extension()
+            .is_some_and(|extension| extension == "yaml")
+        {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+fn run(plan: &Plan, seed: u64) -> Outcome {
+    Run::new(plan, seed, Options::default()).finish().0
+}
+
+/// The examples in the guide must work when users copy them.
+#[test]
+fn the_scenario_of_the_guide_passes() {
+    let guide = include_str!("../../README.md");
+    let (_, example) = guide
+        .split_once("```yaml\n")
+        .expect("the guide has an example");
+    let (example, _) = example.split_once("```").expect("it ends");
+    let file = std::env::temp_dir().join(format!("tepui-guide-{}.yaml", std::process::id()));
+    std::fs::write(&file, example).unwrap();
+    let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
+    std::fs::remove_file(&file).unwrap();
+    let own = plan.scenario.seed.expect("the example names a seed");
+    for seed in [own, 1, 2, 3] {
+        let outcome = run(&plan, seed);
+        assert_eq!(
+            outcome.verdict,
+            Verdict::Passed,
+            "seed {seed}: {:?}",
+            outcome.violations
+        );
+    }
+}
+
+#[test]
+fn every_scenario_passes_and_repeats_itself() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
+    let files = scenarios(&root);
+    assert!(files.len() >= 14, "only {} scenarios", files.len());
+    let mut failed = Vec::new();
+    for file in files {
+        let plan = Plan::load(&file).unwrap_or_else(|bad| panic!("{bad}"));
+        let own = plan.scenario.seed.unwrap_or(1);
+        for seed in std::iter::once(own).chain(100..100 + SEEDS) {
+            let (first, again) = (run(&plan, seed), run(&plan, seed));
+            assert_eq!(
+                first.trace_hash, again.trace_hash,
+                "{} seed {seed} is not deterministic",
+                plan.file
+            );
+            if first.verdict != Verdict::Passed {
+                failed.push(format!(
+                    "{} seed {seed}: {:?}",
+                    plan.file,
+                    first.violations.first()
+                ));
+            }
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
