@@ -10,7 +10,7 @@ use tepui_plan::fit::Occupied;
 use tepui_plan::input::{Given, Mapping, Pages, Wanted, parse_cluster, read_lists, read_release};
 
 /// Writes a file with this text to a folder of this test process.
-fn file(name: &str, text: &str) -> PathBuf {
+pub fn file(name: &str, text: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
     std::fs::create_dir_all(&folder).unwrap();
     let path = folder.join(name);
@@ -19,7 +19,7 @@ fn file(name: &str, text: &str) -> PathBuf {
     path
 }
 
-fn fit_more(given: &Given, role: &str, shape: &str) -> i64 {
+pub fn fit_more(given: &Given, role: &str, shape: &str) -> i64 {
     let wanted: Wanted = shape.parse().unwrap();
     let occupied = Occupied::of(&given.snapshot);
     let demand = Demand {
@@ -298,7 +298,7 @@ fn a_release_is_read() {
     );
 }
 
-fn pages(bodies: &[&str]) -> Given {
+pub fn pages(bodies: &[&str]) -> Given {
     let mut pages = Pages::default();
     for body in bodies {
         pages.add("page", body.as_bytes()).unwrap();
@@ -452,13 +452,9 @@ fn other_pages_are_refused() {
 
 #[test]
 fn pages_of_a_real_master_are_read() {
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
-    let shared = std::env::var_os("TEPUI_SHARED").map_or(beside, PathBuf::from);
-    let golden = shared.join("golden");
-    if !golden.exists() {
-        println!("skipped: there is no {}", golden.display());
+    let Some(golden) = tepui_check::shared("golden") else {
         return;
-    }
+    };
     let read = |names: &[&str]| {
         let read = |name: &&str| std::fs::read_to_string(golden.join(name)).unwrap();
         let bodies: Vec<String> = names.iter().map(read).collect();

@@ -9,6 +9,7 @@ mod constraints;
 mod daemons;
 mod grow;
 mod input;
+mod known;
 mod lists;
 mod occupied;
 mod openb;

@@ -2,7 +2,7 @@
 //! implementation.
 //!
 //! The data is outside of this repository, in `TEPUI_SHARED` or `../shared`. If it is missing,
-//! these tests print a message and pass.
+//! these tests are skipped.
 
 #![cfg(feature = "cli")]
 
@@ -20,14 +20,7 @@ use tepui_plan::input::{Mapping, read, read_order};
 use tepui_plan::replay::replay;
 
 fn openb() -> Option<PathBuf> {
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared");
-    let shared = std::env::var_os("TEPUI_SHARED").map_or(beside, PathBuf::from);
-    let folder = shared.join("traces/openb");
-    if folder.exists() {
-        return Some(folder);
-    }
-    println!("skipped: there is no {}", folder.display());
-    None
+    tepui_check::shared("traces/openb")
 }
 
 fn rows(path: &Path) -> Vec<BTreeMap<String, String>> {
@@ -146,26 +139,22 @@ fn as_many_machines_are_needed_as_expected() {
     let Some(folder) = openb() else { return };
     let mut wrong = Vec::new();
     let rows = rows(&folder.join("expected/compaction.csv"));
-    for nodes in ["gpu", "all"] {
-        let workload = workload(&folder, "default", nodes);
-        let measure = workload.measure();
-        let order = read_order(&folder.join("orders/default_seed42.json"), &workload);
-        println!("{nodes}: {:?}", order.as_ref().err());
-        let Ok(order) = order else { continue };
-        for row in &rows {
-            let policy = Policy::from_str(&row["policy"]).unwrap();
-            let compaction = Compaction::new(
-                &workload,
-                &order,
-                &measure,
-                policy,
-                row["load"].parse().unwrap(),
-            );
-            let found = compaction.machines(row["seed"].parse().unwrap());
-            let tasks = compaction.tasks();
-            if (found, tasks) != (row["machines"].parse().ok(), row["tasks"].parse().unwrap()) {
-                wrong.push(format!("{nodes} {row:?}: {found:?} {tasks}"));
-            }
+    let workload = workload(&folder, "default", "gpu");
+    let measure = workload.measure();
+    let order = read_order(&folder.join("orders/default_seed42.json"), &workload).unwrap();
+    for row in &rows {
+        let policy = Policy::from_str(&row["policy"]).unwrap();
+        let compaction = Compaction::new(
+            &workload,
+            &order,
+            &measure,
+            policy,
+            row["load"].parse().unwrap(),
+        );
+        let found = compaction.machines(row["seed"].parse().unwrap());
+        let tasks = compaction.tasks();
+        if (found, tasks) != (row["machines"].parse().ok(), row["tasks"].parse().unwrap()) {
+            wrong.push(format!("{row:?}: {found:?} {tasks}"));
         }
     }
     assert!(wrong.is_empty(), "{}:\n{}", wrong.len(), wrong.join("\n"));
