@@ -135,6 +135,17 @@ fn nothing_unfinished_or_local_is_left_behind() {
 }
 
 #[test]
+fn no_test_prints_that_it_was_skipped() {
+    let mut problems = Vec::new();
+    for source in Source::all() {
+        for (line, problem) in words::printed_skips(&source.text) {
+            problems.push(format!("{}:{line}: {problem}", source.path));
+        }
+    }
+    none("skips that count as passed", &problems);
+}
+
+#[test]
 fn comments_and_guides_have_no_riddles() {
     let mut problems = Vec::new();
     for source in Source::all() {

@@ -93,6 +93,21 @@ pub fn unfinished(text: &str) -> Vec<(usize, String)> {
     found
 }
 
+/// Finds tests that print that they were skipped. They would count as passed.
+pub fn printed_skips(text: &str) -> Vec<(usize, String)> {
+    let calls = text.match_indices(concat!("print", "ln!("));
+    let skips = calls.filter(|(at, _)| {
+        let format = text[*at..].split(';').next().unwrap_or_default();
+        let format = format.split('"').nth(1).unwrap_or_default().to_lowercase();
+        let format = format.trim_start_matches(|c| c != ' ' && format.starts_with('{'));
+        format.trim_start().starts_with("skip")
+    });
+    let instead = "call tepui_check::skip, so that the skip is counted";
+    skips
+        .map(|(at, _)| (text[..at].matches('\n').count() + 1, instead.to_owned()))
+        .collect()
+}
+
 /// Finds paths that exist only on the author's machine.
 pub fn local(text: &str) -> Vec<(usize, String)> {
     let paths = [
@@ -214,4 +229,16 @@ fn marks_and_paths_are_found() {
     let found = unfinished(&text);
     let found: Vec<usize> = found.into_iter().map(|(line, _)| line).collect();
     assert_eq!(found, [2, 1]);
+}
+
+#[test]
+fn printed_skips_are_found() {
+    let text = r#"PRINT("skipped: no root");
+        ePRINT(
+            "{case} skipped: {reason}");
+        PRINT("{count} runs were skipped");
+        PRINT(); skip("skipped");"#;
+    let found = printed_skips(&text.replace("PRINT", "println!"));
+    let found: Vec<usize> = found.into_iter().map(|(line, _)| line).collect();
+    assert_eq!(found, [1, 2]);
 }
