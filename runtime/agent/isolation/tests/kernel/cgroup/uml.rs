@@ -19,7 +19,7 @@ export OWN_KERNEL=1
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-\"$TEST_BINARY\" cases:: --test-threads=1 --nocapture 2>&1
+\"$TEST_BINARY\" cgroup::cases:: --test-threads=1 --nocapture 2>&1
 echo \"all cases ended with status $?\"
 echo o > /proc/sysrq-trigger
 sleep 10

@@ -22,7 +22,7 @@ fn without(hierarchy: &str) {
 fn run(command: &mut Command) -> String {
     let output = command
         .arg(std::env::current_exe().unwrap())
-        .args(["cases::", "--test-threads=1", "--nocapture"])
+        .args(["cgroup::cases::", "--test-threads=1", "--nocapture"])
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);

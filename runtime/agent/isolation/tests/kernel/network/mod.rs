@@ -36,7 +36,7 @@ fn all_cases_hold_in_namespaces_of_their_own() {
     let output = Command::new("unshare")
         .args(["--net", "--mount", "sh", "-ec", SCRIPT])
         .arg(std::env::current_exe().unwrap())
-        .args(["--ignored", "--test-threads=1", "--nocapture"])
+        .args(["network::", "--ignored", "--test-threads=1", "--nocapture"])
         .env(BED, "1")
         .output()
         .unwrap();
