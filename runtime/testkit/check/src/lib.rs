@@ -1,8 +1,62 @@
-//! Tests that cannot run on a host.
+//! Reports tests that cannot run on this host. The program of this package, `cargo tests`, runs the
+//! tests of the workspace and lists these reports at its end.
 
 use std::fmt::Display;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io, thread};
 
-/// Records that the calling test cannot run here, and why. The test then returns.
+/// Begins the line that [`skip`] prints. The test's name, `: ` and the reason follow.
+pub const SKIPPED: &str = "SKIPPED ";
+
+/// The reasons that are accepted even with `TEPUI_REQUIRE_ALL`, relative to the workspace.
+const ALLOWED: &str = ".ci/allowed-skips";
+
+/// Reports that the calling test, or a part of it, cannot run. The reason names what is missing.
+///
+/// # Panics
+/// If `TEPUI_REQUIRE_ALL` is set, unless `.ci/allowed-skips` has a part of the reason as a line.
+#[track_caller]
 pub fn skip(reason: impl Display) {
-    println!("skipped: {reason}");
+    let reason = reason.to_string().replace('\n', " ");
+    if env::var_os("TEPUI_REQUIRE_ALL").is_some_and(|value| !value.is_empty()) {
+        // Without a readable list, nothing is allowed.
+        let allowed = fs::read_to_string(workspace().join(ALLOWED)).unwrap_or_default();
+        assert!(
+            entries(&allowed).any(|entry| reason.contains(entry)),
+            "this test cannot run, and TEPUI_REQUIRE_ALL is set: {reason}. Install what is missing \
+             in .ci/tools, or add the reason to {ALLOWED}"
+        );
+    }
+    let thread = thread::current();
+    let line = format!("{SKIPPED}{}: {reason}\n", thread.name().unwrap_or("a test"));
+    // `cargo test` hides what a passing test prints with `eprintln!`, but not this.
+    let written = io::stderr().write_all(line.as_bytes());
+    written.expect("a skip that is not reported would count as a pass");
+}
+
+/// A folder of test data that is not part of the repository: `name` in `TEPUI_SHARED`, or in
+/// `../shared`. Calls [`skip`] and returns `None` if the folder is missing.
+#[must_use]
+#[track_caller]
+pub fn shared(name: &str) -> Option<PathBuf> {
+    let beside = || workspace().with_file_name("shared");
+    let root = env::var_os("TEPUI_SHARED").map_or_else(beside, PathBuf::from);
+    let folder = root.join(name);
+    if !folder.is_dir() {
+        skip(format!("there is no {name} in ../shared or TEPUI_SHARED"));
+        return None;
+    }
+    Some(folder)
+}
+
+/// The lines of a list in `.ci`, without comments and empty lines.
+pub fn entries(list: &str) -> impl Iterator<Item = &str> {
+    let lines = list.lines().map(str::trim);
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+fn workspace() -> &'static Path {
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    folders.nth(3).expect("this package is three levels deep")
 }

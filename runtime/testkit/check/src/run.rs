@@ -1,0 +1,263 @@
+//! Runs each test in a process of its own.
+//!
+//! Tests that start processes mostly wait, and fail if a master misses its lease. So they have the
+//! normal priority, and pure tests run beside them at the lowest, in the time that is left.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File};
+use std::io::{self, IsTerminal};
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+/// Beside these, only pure tests run. The first needs the cores for a busy leader's heartbeats, and
+/// the second takes them from all others.
+const ALONE: [&str; 2] = ["no_client_can_depose_the_leader", "a_fork_bomb_is_ended"];
+
+/// A test that runs for longer is killed. The slowest needs a few minutes on a busy host.
+const TIME_MAX: Duration = Duration::from_secs(20 * 60);
+
+/// The default limit for tests that are not pure. Each can be a cluster of ten processes.
+const JOBS_MAX: usize = 8;
+
+pub struct Test {
+    /// The package, and the name in its program.
+    pub name: String,
+    pub command: Command,
+    pub is_pure: bool,
+    /// Must be in the output, because a test could end its process early with the status 0.
+    pub success: &'static str,
+}
+
+impl Test {
+    pub const PURE_NICENESS: u8 = 19;
+}
+
+pub struct Outcome {
+    pub name: String,
+    pub time: Duration,
+    pub failure: Option<Failure>,
+    /// The reasons that the test gave to `skip`.
+    pub skips: Vec<String>,
+}
+
+pub struct Failure {
+    pub cause: String,
+    pub output: String,
+    /// The file with the output.
+    pub log: PathBuf,
+}
+
+/// A command with a lower priority, if `niceness` is not zero and the host has `nice`.
+pub fn command(niceness: u8, program: &Path) -> Command {
+    static HAS_NICE: LazyLock<bool> = LazyLock::new(|| {
+        let status = Command::new("nice").arg("true").status();
+        status.is_ok_and(|status| status.success())
+    });
+    let mut command = Command::new(program);
+    if niceness > 0 && *HAS_NICE {
+        command = Command::new("nice");
+        command.args(["-n", &niceness.to_string()]).arg(program);
+    }
+    // `cargo run` has set these for this package. Build scripts such as ring's run again whenever
+    // they change, so `cargo tests` and `cargo test` would undo each other's builds.
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(name);
+        }
+    }
+    command.stdin(Stdio::null());
+    command
+}
+
+struct Started {
+    test: Test,
+    child: Child,
+    began: Instant,
+    log: PathBuf,
+}
+
+impl Started {
+    fn new(mut test: Test, log: PathBuf) -> io::Result<Started> {
+        // A pipe would stay open for as long as any process that the test has left behind.
+        let file = File::create(&log)?;
+        let child = test
+            .command
+            .stdout(file.try_clone()?)
+            .stderr(file)
+            .spawn()?;
+        Ok(Started {
+            test,
+            child,
+            began: Instant::now(),
+            log,
+        })
+    }
+
+    fn status(&mut self) -> io::Result<Option<ExitStatus>> {
+        if self.began.elapsed() > TIME_MAX {
+            self.child.kill()?;
+        }
+        self.child.try_wait()
+    }
+
+    fn outcome(self, status: ExitStatus) -> io::Result<Outcome> {
+        let time = self.began.elapsed();
+        let output = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
+        let skips = output.lines().filter_map(|line| {
+            let (_, reason) = line.split_once(tepui_check::SKIPPED)?.1.split_once(": ")?;
+            Some(reason.to_owned())
+        });
+        let skips = skips.collect();
+        let cause = match status.success() {
+            true if output.contains(self.test.success) => None,
+            true => Some(String::from("it ended without a result")),
+            false if time > TIME_MAX => Some(format!("killed after {} s", time.as_secs())),
+            false => Some(status.to_string()),
+        };
+        if cause.is_none() {
+            fs::remove_file(&self.log)?;
+        }
+        let log = self.log;
+        Ok(Outcome {
+            name: self.test.name,
+            time,
+            failure: cause.map(|cause| Failure { cause, output, log }),
+            skips,
+        })
+    }
+}
+
+/// Tests that share a limit for how many run at the same time.
+struct Lane {
+    waiting: VecDeque<Test>,
+    /// The oldest is first.
+    started: Vec<Started>,
+    limit: usize,
+}
+
+fn is_alone(name: &str) -> bool {
+    ALONE.iter().any(|part| name.contains(part))
+}
+
+fn may_start(next: &str, started: &[&str], limit: usize) -> bool {
+    let is_shared = !is_alone(next) && !started.iter().any(|name| is_alone(name));
+    started.is_empty() || is_shared && started.len() < limit
+}
+
+impl Lane {
+    fn next(&mut self) -> Option<Test> {
+        let started: Vec<&str> = self.started.iter().map(|one| &*one.test.name).collect();
+        let may = may_start(&self.waiting.front()?.name, &started, self.limit);
+        may.then(|| self.waiting.pop_front())?
+    }
+
+    fn collect(&mut self, outcomes: &mut Vec<Outcome>) -> io::Result<()> {
+        for index in (0..self.started.len()).rev() {
+            if let Some(status) = self.started[index].status()? {
+                outcomes.push(self.started.remove(index).outcome(status)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs all tests. `folder` keeps the output of those that fail, and the times for the next run.
+pub fn all(
+    mut tests: Vec<Test>,
+    jobs: Option<NonZero<usize>>,
+    folder: &Path,
+) -> Result<Vec<Outcome>, String> {
+    let kept = fs::read_to_string(folder.join("times")).unwrap_or_default();
+    let kept = kept.lines().filter_map(|line| line.split_once(' '));
+    let mut times: BTreeMap<&str, u64> = kept
+        .filter_map(|(seconds, name)| Some((name, seconds.parse().ok()?)))
+        .collect();
+    // A slow test that starts last would run alone while the other cores are idle.
+    tests.sort_by_key(|test| Reverse((is_alone(&test.name), times.get(&*test.name).copied())));
+
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let jobs = jobs.map_or(JOBS_MAX.min(2 * cores), usize::from);
+    let (pure, others) = tests.into_iter().partition(|test| test.is_pure);
+    let lanes = [(others, jobs), (pure, cores)].map(|(waiting, limit)| Lane {
+        waiting,
+        started: Vec::new(),
+        limit,
+    });
+    let failed = |error| {
+        format!(
+            "cannot run tests with output in {}: {error}",
+            folder.display()
+        )
+    };
+    let outcomes = drive(lanes, folder).map_err(failed)?;
+
+    times.extend(outcomes.iter().map(|one| (&*one.name, one.time.as_secs())));
+    let slow = times.iter().filter(|(_, seconds)| **seconds > 0);
+    let lines = slow.map(|(name, seconds)| format!("{seconds} {name}\n"));
+    fs::write(folder.join("times"), lines.collect::<String>()).map_err(failed)?;
+    Ok(outcomes)
+}
+
+fn drive(mut lanes: [Lane; 2], folder: &Path) -> io::Result<Vec<Outcome>> {
+    fs::create_dir_all(folder)?;
+    let total = lanes.iter().map(|lane| lane.waiting.len()).sum();
+    println!("Running {total} tests");
+    let is_terminal = io::stderr().is_terminal();
+    let (every, erase, end) = match is_terminal {
+        true => (Duration::from_millis(200), "\r\x1b[K", ""),
+        false => (Duration::from_secs(20), "", "\n"),
+    };
+    let (began, mut shown) = (Instant::now(), Instant::now());
+    let (mut outcomes, mut number) = (Vec::new(), 0);
+    while outcomes.len() < total {
+        let known = outcomes.len();
+        for lane in &mut lanes {
+            lane.collect(&mut outcomes)?;
+            while let Some(test) = lane.next() {
+                // The process id keeps two runs in one checkout apart.
+                number += 1;
+                let log = folder.join(format!("{}-{number}.log", std::process::id()));
+                lane.started.push(Started::new(test, log)?);
+            }
+        }
+        for outcome in outcomes[known..].iter().filter(|one| one.failure.is_some()) {
+            eprintln!("{erase}FAILED {}", outcome.name);
+        }
+        if shown.elapsed() >= every {
+            shown = Instant::now();
+            let oldest = lanes.iter().find_map(|lane| lane.started.first());
+            let line = format!(
+                "{:>4} s  {} of {total} done  {}",
+                began.elapsed().as_secs(),
+                outcomes.len(),
+                oldest.map_or("", |oldest| &oldest.test.name)
+            );
+            // A line that wraps in the terminal could not be erased.
+            let width = if is_terminal { 79 } else { 200 };
+            eprint!("{erase}{line:.width$}{end}");
+        }
+        thread::sleep(Duration::from_millis(4));
+    }
+    eprint!("{erase}");
+    Ok(outcomes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_holds_and_some_tests_run_alone() {
+        assert!(may_start("c", &["a", "b"], 3));
+        assert!(!may_start("c", &["a", "b"], 2));
+        assert!(may_start(ALONE[0], &[], 3));
+        assert!(!may_start(ALONE[0], &["a"], 3));
+        assert!(!may_start("a", &[ALONE[1]], 3));
+    }
+}

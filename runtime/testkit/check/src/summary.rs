@@ -1,0 +1,107 @@
+//! The end of a run's output.
+
+use crate::run::{Failure, Outcome};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+const SLOWEST: usize = 10;
+
+/// How much of a failed test's output is shown, and of how many tests. The rest is in files.
+const OUTPUT_LINES_MAX: usize = 30;
+const LINE_CHARS_MAX: usize = 400;
+const OUTPUTS_MAX: usize = 20;
+
+/// The slowest tests, the failures and the skips. `debian` is the text of `.ci/packages`.
+pub fn details(outcomes: &[Outcome], debian: &str) -> String {
+    let mut text = String::new();
+    let mut section = |title: &str, lines: Vec<String>| {
+        if !lines.is_empty() {
+            text += &format!("\n{title}\n  {}\n", lines.join("\n  "));
+        }
+    };
+    section("The slowest tests:", slowest(outcomes));
+    let failed = outcomes.iter();
+    let failed = failed.filter_map(|outcome| Some((&outcome.name, outcome.failure.as_ref()?)));
+    for (name, failure) in failed.clone().take(OUTPUTS_MAX) {
+        section(&format!("{name}: {}", failure.cause), excerpt(failure));
+    }
+    let reasons = reasons(outcomes);
+    let skips = reasons.iter().map(|(reason, tests)| match tests.first() {
+        Some(test) if tests.len() == 1 => format!("   1  {reason} ({test})"),
+        _ => format!("{:>4}  {reason}", tests.len()),
+    });
+    section("Skipped, in whole or in part:", skips.collect());
+    let reasons: Vec<&str> = reasons.into_keys().collect();
+    section("To run more tests:", advice(&reasons, debian));
+    let again = failed.map(|(name, _)| {
+        let selection = name.trim_end_matches(" (documentation)");
+        format!("cargo tests -p {selection}")
+    });
+    section("These failed. To run one again:", again.collect());
+    text
+}
+
+pub fn counts(outcomes: &[Outcome]) -> String {
+    let passed = outcomes.iter().filter(|outcome| outcome.failure.is_none());
+    let skipped = passed.clone().filter(|one| !one.skips.is_empty()).count();
+    let passed = passed.count();
+    format!(
+        "{} passed, {} failed, {skipped} skipped",
+        passed - skipped,
+        outcomes.len() - passed
+    )
+}
+
+fn slowest(outcomes: &[Outcome]) -> Vec<String> {
+    let mut slow: Vec<&Outcome> = outcomes.iter().collect();
+    slow.retain(|outcome| outcome.time.as_secs() > 0);
+    slow.sort_by_key(|outcome| Reverse(outcome.time));
+    let line = |outcome: &&Outcome| format!("{:>4} s  {}", outcome.time.as_secs(), outcome.name);
+    slow.iter().take(SLOWEST).map(line).collect()
+}
+
+/// The output from the first panic on, or its end if there was no panic.
+fn excerpt(failure: &Failure) -> Vec<String> {
+    let lines = failure.output.lines().filter(|line| !line.is_empty());
+    let lines: Vec<&str> = lines.collect();
+    let end = lines.len().saturating_sub(OUTPUT_LINES_MAX);
+    let panic = lines.iter().position(|line| line.contains(" panicked at "));
+    let shown = lines[panic.unwrap_or(end)..].iter().take(OUTPUT_LINES_MAX);
+    let shown = shown.map(|line| format!("{line:.LINE_CHARS_MAX$}"));
+    let whole = format!("The whole output is in {}", failure.log.display());
+    shown.chain([whole]).collect()
+}
+
+/// The tests by the reasons of their skips.
+fn reasons(outcomes: &[Outcome]) -> BTreeMap<&str, BTreeSet<&str>> {
+    let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for outcome in outcomes.iter().filter(|outcome| outcome.failure.is_none()) {
+        for reason in &outcome.skips {
+            reasons.entry(reason).or_default().insert(&outcome.name);
+        }
+    }
+    reasons
+}
+
+fn advice(reasons: &[&str], debian: &str) -> Vec<String> {
+    let is_part = |c: char| c.is_alphanumeric() || "-.".contains(c);
+    let words = reasons.iter().flat_map(|text| text.split(|c| !is_part(c)));
+    let words: BTreeSet<&str> = words.collect();
+    let missing: Vec<&str> = tepui_check::entries(debian)
+        .filter(|line| line.split_whitespace().any(|word| words.contains(word)))
+        .filter_map(|line| line.split_whitespace().next())
+        .collect();
+    let mut advice = Vec::new();
+    if !missing.is_empty() {
+        advice.push(format!("sudo apt-get install {}", missing.join(" ")));
+    }
+    if words.contains("root") || reasons.iter().any(|text| text.contains("may not")) {
+        advice.push(String::from("Run them as root, in a virtual machine."));
+    }
+    if !reasons.is_empty() {
+        advice.push(String::from(
+            ".ci/tools installs all programs and clients that tests use, on Debian.",
+        ));
+    }
+    advice
+}
