@@ -2,6 +2,7 @@
 
 mod captures;
 mod damage;
+mod known;
 mod random;
 mod round_trips;
 
