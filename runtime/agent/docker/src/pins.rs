@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_pin_keeps_its_folder_until_the_next_agent_removes_it() {
         if !geteuid().is_root() {
-            return println!("skipped: only root can mount");
+            return tepui_check::skip("only root can mount");
         }
         let around = tempfile::tempdir().unwrap();
         let at = |name: &str| around.path().join(name);
@@ -215,7 +215,7 @@ mod tests {
         });
         let paths = match Pins::beside(&at("c.1")).make([&source].into_iter(), None) {
             Err(error) if error.to_string().contains("may mount") => {
-                return println!("skipped: this process may not mount");
+                return tepui_check::skip("this process may not mount");
             }
             paths => paths.unwrap(),
         };

@@ -419,7 +419,7 @@ mod tests {
             output.unwrap().status.success()
         };
         if !mounted("mount", &[Path::new("--bind"), folder.path(), &inside]) {
-            println!("skipped: this process may not mount");
+            tepui_check::skip("this process may not mount");
             return;
         }
         let entered = dir.enter(&inside);

@@ -213,7 +213,7 @@ fn a_real_fish_completes_words() {
         .env("HOME", folder.path())
         .output();
     let Ok(ran) = ran else {
-        return println!("skipped: fish is not installed");
+        return tepui_check::skip("fish is not installed");
     };
     assert_eq!(
         String::from_utf8_lossy(&ran.stdout),

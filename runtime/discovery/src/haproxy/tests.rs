@@ -200,7 +200,7 @@ async fn get_on(mut stream: TcpStream) -> String {
 async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let haproxy = find(PathBuf::from("haproxy"));
     if !haproxy.is_absolute() {
-        return println!("skipped: haproxy is not installed");
+        return tepui_check::skip("haproxy is not installed");
     }
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("new/haproxy.cfg");

@@ -35,18 +35,18 @@ pub struct Host {
 
 /// The engine. `None`, with a printed reason, where there can be none.
 pub fn host() -> Option<&'static Host> {
-    static HOST: OnceLock<Option<Host>> = OnceLock::new();
-    HOST.get_or_init(start).as_ref()
-}
-
-fn start() -> Option<Host> {
+    static HOST: OnceLock<Host> = OnceLock::new();
     if !geteuid().is_root() {
-        println!("skipped: Docker Engine needs root");
+        tepui_check::skip("Docker Engine needs root");
         return None;
     }
     if !available(&["dockerd", "busybox", "unshare", "ip"]) {
         return None;
     }
+    Some(HOST.get_or_init(start))
+}
+
+fn start() -> Host {
     let folder = tempfile::tempdir().unwrap().keep();
     let group = format!("tepui-docker-test-{}", std::process::id());
     let line = format!("{PREPARE}\n{HOLD}\n{SCRIPT}");
@@ -80,7 +80,7 @@ fn start() -> Option<Host> {
         runtime.unwrap().block_on(import(&client, "test", &[]));
     });
     importing.join().unwrap();
-    Some(host)
+    host
 }
 
 impl Host {

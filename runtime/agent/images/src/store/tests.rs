@@ -20,7 +20,7 @@ fn digest(name: &str) -> Digest {
 /// A store in `folder`, unless the test does not run as root.
 fn open(folder: &Path) -> Option<Arc<Store>> {
     if !rustix::process::geteuid().is_root() {
-        println!("skipped: the store needs root");
+        tepui_check::skip("the store needs root");
         return None;
     }
     Some(Store::open(folder, None, 0).unwrap())

@@ -29,7 +29,7 @@ fn options(folder: &Path) -> Options {
 /// A store in `folder`, unless the tests do not run as root.
 fn open(options: Options) -> Option<Images> {
     if !rustix::process::geteuid().is_root() {
-        println!("skipped: images need root");
+        tepui_check::skip("images need root");
         return None;
     }
     // A process that another test is starting has a copy of a former store's lock for a moment.

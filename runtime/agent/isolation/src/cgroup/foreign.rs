@@ -70,7 +70,7 @@ mod tests {
         let me = std::process::id();
         assert_eq!(found.group_of(me, "no such group"), None);
         let Some(group) = found.group_of(me, "") else {
-            println!("skipped: this host has no control groups");
+            tepui_check::skip("this host has no control groups");
             return;
         };
         let statistics = group.statistics(&Limits::new(1.0, 1 << 20));

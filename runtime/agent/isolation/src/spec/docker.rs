@@ -297,7 +297,7 @@ mod tests {
     fn all_names_of_the_default_exist() {
         // Other architectures never had the old calls.
         if ARCH != "x86_64" {
-            return;
+            return tepui_check::skip("needs the architecture x86_64");
         }
         let names = BY_CAPABILITY.iter().map(|(_, calls)| *calls).chain([NEVER]);
         let names = names.flat_map(str::split_ascii_whitespace);

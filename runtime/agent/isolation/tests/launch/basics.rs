@@ -218,8 +218,14 @@ fn the_file_of_the_helper_processes_cannot_be_changed() {
 fn control_groups_are_entered_first() {
     let parent = std::path::Path::new("/sys/fs/cgroup/unified");
     let group = parent.join(format!("tepui-test-{}", std::process::id()));
-    if !is_root() || fs::create_dir(&group).is_err() {
-        println!("skipped: cannot make control groups");
+    if !is_root() {
+        return;
+    }
+    if fs::create_dir(&group).is_err() {
+        tepui_check::skip(format!(
+            "cannot create a control group in {}",
+            parent.display()
+        ));
         return;
     }
     let spec = ContainerSpec {

@@ -315,7 +315,7 @@ mod tests {
             changed.is_ok_and(|output| output.status.success())
         };
         if !change("+i", &bench.sandbox().join("7")) {
-            println!("skipped: this process may not make a file immutable");
+            tepui_check::skip("this process may not make a file immutable");
             return;
         }
         let failed = bench.delete();
@@ -345,7 +345,7 @@ mod tests {
             let mut mount = Command::new("mount");
             mount.arg("--bind").arg(from).arg(to);
             if !mount.output().unwrap().status.success() {
-                println!("skipped: this process may not mount");
+                tepui_check::skip("this process may not mount");
                 return;
             }
         }
@@ -377,7 +377,7 @@ mod tests {
             output.status.success()
         };
         if !run(&["mount", "--bind", &shared, &shared]) {
-            println!("skipped: this process may not mount");
+            tepui_check::skip("this process may not mount");
             return;
         }
         assert!(run(&["mount", "--make-shared", &shared]));

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 fn is_root() -> bool {
     let root = rustix::process::geteuid().is_root();
     if !root {
-        println!("skipped: unpacking needs root");
+        tepui_check::skip("unpacking needs root");
     }
     root
 }

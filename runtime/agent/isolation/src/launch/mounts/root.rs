@@ -210,7 +210,7 @@ mod tests {
     /// Runs the function in a mount namespace of its own, if this is root.
     fn apart(test: impl FnOnce() + Send + 'static) {
         if !rustix::process::geteuid().is_root() {
-            println!("skipped: needs root");
+            tepui_check::skip("needs root");
             return;
         }
         let thread = std::thread::spawn(|| {

@@ -26,12 +26,15 @@ impl Bed {
         let groups = Groups::find(&name);
         let bed = Bed { name, groups };
         if !bed.groups.is_usable() {
-            println!("{case} skipped: this process may not create control groups");
+            tepui_check::skip("this process may not create control groups");
             return None;
         }
         let missing = needed.iter().find_map(|needed| bed.groups.missing(*needed));
         if let Some(reason) = missing {
-            println!("{case} skipped: {reason}");
+            match std::env::var_os(super::hosts::REDUCED) {
+                Some(_) => println!("{case} does not apply to this host: {reason}"),
+                None => tepui_check::skip(reason),
+            }
             return None;
         }
         Some(bed)
@@ -368,10 +371,11 @@ fn only_old_empty_groups_are_swept() {
 }
 
 #[test]
+#[ignore = "all_cases_hold_with_only_version_2 runs it"]
 fn entering_can_be_sped_up() {
     // The option is for the whole host. Only change that of a kernel which is there for the test.
     if std::env::var_os("OWN_KERNEL").is_none() {
-        return;
+        return tepui_check::skip("needs a kernel of its own");
     }
     let Some(bed) = Bed::new("option", &[]) else {
         return;

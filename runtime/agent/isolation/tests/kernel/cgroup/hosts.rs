@@ -1,33 +1,42 @@
 //! Runs all cases as if the host lacked one of its hierarchies, and as an ordinary user.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// An ordinary user.
 const USER: u32 = 65_534;
 
+/// Set for the cases where a test has taken controllers away on purpose. A case that needs one of
+/// them does not count as skipped, because it also runs on the host as it is.
+pub const REDUCED: &str = "TEPUI_TEST_REDUCED_HOST";
+
 /// Runs this test binary again, in a mount namespace in which the hierarchy is not mounted.
 fn without(hierarchy: &str) {
     let path = Path::new("/sys/fs/cgroup").join(hierarchy);
     if !rustix::process::geteuid().is_root() || !path.exists() {
-        println!("skipped: needs root and {}", path.display());
+        tepui_check::skip(format!("needs root and {}", path.display()));
         return;
     }
     let script = format!("umount {} && exec \"$0\" \"$@\"", path.display());
-    run(Command::new("unshare").args(["--mount", "sh", "-c", &script]));
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", &script]);
+    run(&mut command, &std::env::current_exe().unwrap());
 }
 
 /// Adds this test binary and the cases to a command, and runs it.
-fn run(command: &mut Command) -> String {
+fn run(command: &mut Command, binary: &Path) -> String {
     let output = command
-        .arg(std::env::current_exe().unwrap())
+        .arg(binary)
+        .env(REDUCED, "1")
         .args(["cgroup::cases::", "--test-threads=1", "--nocapture"])
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
     println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success());
+    assert!(!stdout.contains(" 0 passed"), "the filter matches no case");
     stdout.into_owned()
 }
 
@@ -58,18 +67,25 @@ fn an_ordinary_user_can_track_processes() {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let unified = mounts.lines().find(|line| line.starts_with("cgroup2 "));
     let (true, Some(unified)) = (rustix::process::geteuid().is_root(), unified) else {
-        println!("skipped: needs root and control groups of version 2");
+        tepui_check::skip("needs root and control groups of version 2");
         return;
     };
     let unified = Path::new(unified.split(' ').nth(1).unwrap());
-    let binary = std::env::current_exe().unwrap();
+    // The checkout can be in a folder that only root may enter. The copy is made by a program,
+    // because a file cannot be run while a child of another test has it open for writing.
+    let folder = tempfile::tempdir().unwrap();
+    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    let binary = folder.path().join("cases");
+    let mut copy = Command::new("install");
+    copy.arg(std::env::current_exe().unwrap()).arg(&binary);
+    assert!(copy.status().unwrap().success());
     let user = format!("--reuid={USER}");
     let readable = Command::new("setpriv")
         .args([&user, "--clear-groups", "test", "-x"])
         .arg(&binary)
         .status();
     if !readable.is_ok_and(|status| status.success()) {
-        println!("skipped: an ordinary user cannot run {}", binary.display());
+        tepui_check::skip(format!("an ordinary user cannot run {}", binary.display()));
         return;
     }
     let group = Delegated(unified.join(format!("tepui-test-{}-user", std::process::id())));
@@ -84,6 +100,6 @@ fn an_ordinary_user_can_track_processes() {
     );
     let mut command = Command::new("sh");
     command.args(["-c", &enter, "sh", "setpriv", &user, "--clear-groups"]);
-    let output = run(&mut command);
+    let output = run(&mut command, &binary);
     assert!(output.contains(&format!("{}/tepui-test-", group.0.display())));
 }

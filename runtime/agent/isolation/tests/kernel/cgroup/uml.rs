@@ -19,7 +19,7 @@ export OWN_KERNEL=1
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-\"$TEST_BINARY\" cgroup::cases:: --test-threads=1 --nocapture 2>&1
+\"$TEST_BINARY\" cgroup::cases:: --include-ignored --test-threads=1 --nocapture 2>&1
 echo \"all cases ended with status $?\"
 echo o > /proc/sysrq-trigger
 sleep 10
@@ -40,7 +40,7 @@ fn shim(folder: &Path) -> Option<String> {
 fn all_cases_hold_with_only_version_2() {
     let is_there = Command::new("linux.uml").arg("--version").output();
     if is_there.is_err() {
-        println!("skipped: needs user-mode Linux (Debian's package 'user-mode-linux')");
+        tepui_check::skip("needs user-mode Linux (Debian's package 'user-mode-linux')");
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -63,8 +63,9 @@ fn all_cases_hold_with_only_version_2() {
     let stdout = String::from_utf8_lossy(&output.stdout);
     println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(stdout.contains("all cases ended with status 0"));
+    assert!(!stdout.contains(" 0 passed"), "the filter matches no case");
     assert!(
-        !stdout.contains("skipped: "),
+        !stdout.contains(tepui_check::SKIPPED),
         "version 2 lacks a controller"
     );
 }

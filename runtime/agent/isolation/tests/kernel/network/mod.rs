@@ -26,11 +26,11 @@ fn all_cases_hold_in_namespaces_of_their_own() {
         .iter()
         .find(|path| !std::path::Path::new(path).exists());
     if let Some(path) = missing {
-        println!("skipped: needs {path}");
+        tepui_check::skip(format!("needs {path}"));
         return;
     }
     if !rustix::process::geteuid().is_root() {
-        println!("skipped: needs root");
+        tepui_check::skip("needs root");
         return;
     }
     let output = Command::new("unshare")
@@ -43,4 +43,5 @@ fn all_cases_hold_in_namespaces_of_their_own() {
     let stdout = String::from_utf8_lossy(&output.stdout);
     println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success());
+    assert!(!stdout.contains(" 0 passed"), "the filter matches no case");
 }
