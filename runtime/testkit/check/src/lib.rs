@@ -44,7 +44,9 @@ pub fn shared(name: &str) -> Option<PathBuf> {
     let root = env::var_os("TEPUI_SHARED").map_or_else(beside, PathBuf::from);
     let folder = root.join(name);
     if !folder.is_dir() {
-        skip(format!("there is no {name} in ../shared or TEPUI_SHARED"));
+        skip(format!(
+            "needs ../shared/{name}: TEPUI_SHARED can name another place"
+        ));
         return None;
     }
     Some(folder)
