@@ -4,15 +4,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::frameworks::{Interest, Room, Script, TaskTemplate, answer};
-use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::invariant::{Cost, Invariant};
-use tepui_core::model::{Filters, Offer, TaskInfo, TaskState, TaskStatus};
-use tepui_core::outbox::Outbox;
-use tepui_core::scheduler::{Action, Event, Logic};
-use tepui_core::time::Now;
-use tepui_core::wire::{self, DecodeError};
-use tepui_sim::framework::{Finished, Simulated};
+use tepui_sim::author::wire::{self, DecodeError};
+use tepui_sim::author::{
+    Action, AgentId, Cost, Event, Filters, Finished, Interest, Invariant, Logic, Now, Offer,
+    Outbox, Room, Script, Simulated, TaskId, TaskInfo, TaskState, TaskStatus, TaskTemplate, answer,
+};
 
 /// What a scenario may set.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ mod primary;
 pub use backups::Backups;
 pub use primary::Primary;
 
-use tepui_sim::framework::Schedulers;
+use tepui_sim::author::Schedulers;
 
 /// The schedulers of this crate, by the names under which scenarios start them.
 #[must_use]

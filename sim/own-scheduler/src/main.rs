@@ -4,5 +4,5 @@ use std::env::args_os;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    tepui_sim::cli::run_with(&own_scheduler::schedulers(), args_os().skip(1))
+    tepui_sim::author::run_with(&own_scheduler::schedulers(), args_os().skip(1))
 }

@@ -3,14 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tepui_core::frameworks::{Interest, Room, TaskTemplate, answer};
-use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::model::{Filters, Offer, TaskInfo, TaskState};
-use tepui_core::outbox::Outbox;
-use tepui_core::scheduler::{Action, Event, Logic};
-use tepui_core::time::Now;
-use tepui_core::wire::{self, DecodeError};
-use tepui_sim::framework::Simulated;
+use tepui_sim::author::wire::{self, DecodeError};
+use tepui_sim::author::{
+    Action, AgentId, Event, Filters, Interest, Logic, Now, Offer, Outbox, Room, Simulated, TaskId,
+    TaskInfo, TaskState, TaskTemplate, answer,
+};
 
 /// What a scenario may set: nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The schedulers of this crate against failures.
 
 use own_scheduler::schedulers;
-use tepui_sim::check;
+use tepui_sim::author::check;
 
 #[test]
 fn every_database_is_backed_up_once_at_a_time() {

@@ -52,7 +52,7 @@ impl fmt::Debug for OwnLogic {
 ///
 /// ```
 /// # use tepui_core::frameworks::execute::{Config, Execute};
-/// use tepui_sim::framework::Schedulers;
+/// use tepui_sim::author::Schedulers;
 ///
 /// let schedulers =
 ///     Schedulers::new().with("mine", |config: &Config| Execute::new(config.clone()).unwrap());
