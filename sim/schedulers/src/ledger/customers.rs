@@ -4,9 +4,8 @@ use super::logic::{Ledger, RECEIPTS_KEPT, Request, task_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tepui_core::rng::Rng;
-use tepui_core::scheduler::replicated::Failure;
-use tepui_sim::replicated::{Context, Process, Users};
+use tepui_sim::author::Rng;
+use tepui_sim::author::replicated::{Context, Failure, Process, Users};
 
 const ACCOUNTS: u64 = 8;
 

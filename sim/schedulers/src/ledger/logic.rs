@@ -4,15 +4,12 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::frameworks::{Room, TaskTemplate};
-use tepui_core::ids::{AgentId, TaskId};
-use tepui_core::message::scheduler::Call;
-use tepui_core::model::{CommandInfo, Filters, Offer, OfferOperation};
-use tepui_core::rng::Rng;
-use tepui_core::scheduler::Event;
-use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
-use tepui_core::time::{Now, Time};
-use tepui_core::wire::{self, DecodeError};
+use tepui_sim::author::replicated::{Entries, Replicated, Step};
+use tepui_sim::author::wire::{self, DecodeError};
+use tepui_sim::author::{
+    AgentId, Call, CommandInfo, Event, Filters, Now, Offer, OfferOperation, Rng, Room, TaskId,
+    TaskTemplate, Time,
+};
 
 /// How many tasks run at a time.
 const TASKS: usize = 2;
