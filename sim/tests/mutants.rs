@@ -82,16 +82,16 @@ fn faults(patch: &str) -> Vec<String> {
 #[test]
 fn every_planted_bug_fits_the_tree() {
     let folder = fs::read_dir(root().join("sim/mutants")).expect("the folder is there");
-    let mut count = 0;
+    let (mut count, mut unfit) = (0, Vec::new());
     for entry in folder {
         let path = entry.expect("it can be listed").path();
         let patch = fs::read_to_string(&path).expect("a patch is text");
-        let faults = faults(&patch);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        assert!(faults.is_empty(), "{name}: make it anew: {faults:#?}");
+        unfit.extend(faults(&patch).iter().map(|why| format!("{name}: {why}")));
         count += 1;
     }
-    assert!(count >= 55, "only {count} patches were found");
+    assert!(unfit.is_empty(), "make these patches anew: {unfit:#?}");
+    assert!(count >= 121, "only {count} patches were found");
 }
 
 #[test]
