@@ -12,13 +12,14 @@
 //! | run as several instances | [`replicated`] |
 //!
 //! # What later releases keep
-//! A scheduler that compiles with this module compiles with that of every later release.
-//!
+//! - Every item of this module stays, under its name.
 //! - [`Event`] gets no new variant, and its variants get no new field. So a `match` may be
 //!   exhaustive. New information arrives by a new provided method of [`Logic`] or of
 //!   [`replicated::Replicated`], which a scheduler may ignore.
 //! - Every new method of a trait of this module is a provided method.
 //! - [`Action`], [`Call`] and [`Notice`], which a scheduler creates, may get new variants.
+//!   Structs such as [`Offer`] and [`TaskInfo`] may get new fields: create tasks with
+//!   [`TaskTemplate`].
 
 pub use crate::check::check;
 #[doc(inline)]
