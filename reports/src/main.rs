@@ -1,26 +1,28 @@
 //! Creates the reports in `reports/published/`, with one command for each.
 
 use clap::{Parser, Subcommand};
-use std::path::PathBuf;
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
     planning, schedulers, soak, speed, state, swarm, tasks,
 };
+use tepui_reports::setup::SetupFlags;
+use tepui_reports::{Setup, all};
 
 /// Creates the reports: measures, compares the results with other systems, and draws plots.
 #[derive(Parser)]
 #[command(name = "tepui-reports")]
 struct Arguments {
-    /// Where the reports are written.
-    #[arg(long, global = true, default_value = "reports/published")]
-    out: PathBuf,
+    #[command(flatten)]
+    flags: SetupFlags,
     #[command(subcommand)]
     command: Command,
 }
 
 #[derive(Subcommand)]
 enum Command {
+    /// Makes all reports that are not current. After an interruption, it resumes.
+    All(all::Selection),
     /// Compares the orders in which agents are offered, on tasks that come and go.
     AgentOrder(agent_order::Options),
     /// Measures the allocation cycle, and compares it with that of Mesos.
@@ -61,25 +63,31 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { out, command } = Arguments::parse();
+    let Arguments { flags, command } = Arguments::parse();
+    // This runs as a task, which must start at once and has no checkout.
+    if let Command::Answer { port } = command {
+        return finish(containers::answer(port).map(|()| ExitCode::SUCCESS));
+    }
+    let setup = Setup::new(flags);
     let result = match command {
-        Command::Soak(options) => return finish(soak::run(&options, &out)),
-        Command::Kills(options) => return finish(kills::run(&options, &out)),
-        Command::AgentOrder(options) => agent_order::run(&options, &out),
-        Command::Allocation(options) => allocation::run(&options, &out),
-        Command::Append(options) => append::run(&options, &out),
-        Command::Clusters => clusters::run(&out),
-        Command::Containers(options) => containers::run(&options, &out),
-        Command::Answer { port } => containers::answer(port),
-        Command::Failover(options) => failover::run(&options, &out),
-        Command::Launch(options) => launch::run(&options, &out),
-        Command::Mutants(options) => mutants::run(&options, &out),
-        Command::Planning(options) => planning::run(&options, &out),
-        Command::Schedulers(options) => schedulers::run(&options, &out),
-        Command::Speed(options) => speed::run(&options, &out),
-        Command::State(options) => state::run(&options, &out),
-        Command::Swarm(options) => swarm::run(&options, &out),
-        Command::Tasks(options) => tasks::run(&options, &out),
+        Command::Soak(options) => return finish(soak::run(&options, &setup)),
+        Command::Kills(options) => return finish(kills::run(&options, &setup)),
+        Command::AgentOrder(options) => agent_order::run(&options, &setup),
+        Command::Allocation(options) => allocation::run(&options, &setup),
+        Command::Append(options) => append::run(&options, &setup),
+        Command::Clusters => clusters::run(&setup),
+        Command::Containers(options) => containers::run(&options, &setup),
+        Command::Answer { .. } => unreachable!("it was handled above"),
+        Command::All(selection) => all::run(&selection, &setup),
+        Command::Failover(options) => failover::run(&options, &setup),
+        Command::Launch(options) => launch::run(&options, &setup),
+        Command::Mutants(options) => mutants::run(&options, &setup),
+        Command::Planning(options) => planning::run(&options, &setup),
+        Command::Schedulers(options) => schedulers::run(&options, &setup),
+        Command::Speed(options) => speed::run(&options, &setup),
+        Command::State(options) => state::run(&options, &setup),
+        Command::Swarm(options) => swarm::run(&options, &setup),
+        Command::Tasks(options) => tasks::run(&options, &setup),
     };
     finish(result.map(|()| ExitCode::SUCCESS))
 }

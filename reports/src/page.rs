@@ -1,6 +1,7 @@
 //! A report with text, tables and plots, written as Markdown, SVG, PNG and one HTML page.
 
-use crate::Provenance;
+use crate::commands::{Error, at};
+use crate::setup::{Setup, host};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::{fs, io};
@@ -15,19 +16,26 @@ enum Part {
 /// A report. Its parts are collected first, and written together.
 pub struct Report {
     title: String,
-    provenance: Provenance,
+    isolation: String,
+    profile: Option<&'static str>,
     parts: Vec<Part>,
 }
 
 impl Report {
-    /// An empty report.
+    /// An empty report. `isolation` says how the tasks were isolated, on each side of a comparison.
     #[must_use]
-    pub fn new(title: &str, provenance: Provenance) -> Report {
+    pub fn new(title: &str, isolation: &str) -> Report {
         Report {
             title: title.to_owned(),
-            provenance,
+            isolation: isolation.to_owned(),
+            profile: None,
             parts: Vec::new(),
         }
+    }
+
+    /// States the build profile, if the measured code is neither `tepui` nor this program.
+    pub fn profile(&mut self, profile: &'static str) {
+        self.profile = Some(profile);
     }
 
     /// Adds a paragraph.
@@ -48,15 +56,36 @@ impl Report {
         });
     }
 
-    /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png` into `folder`.
+    /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png`. The conditions are
+    /// added at the end.
     ///
     /// # Errors
     /// If a file cannot be written, or a plot cannot be drawn.
-    pub fn write(&self, folder: &Path, name: &str) -> io::Result<()> {
+    pub fn write(&self, setup: &Setup, name: &str) -> Result<(), Error> {
+        let mut conditions = Table::new(&["measured under", ""]);
+        let profile = self.profile.map_or_else(|| setup.profile(), String::from);
+        let commit = match setup.commit.ends_with('+') {
+            true => format!("{} (with uncommitted changes)", setup.commit),
+            false => setup.commit.clone(),
+        };
+        for (condition, value) in [
+            ("commit", commit),
+            ("profile", profile),
+            ("host", host()),
+            ("load", setup.load()),
+            ("isolation", self.isolation.clone()),
+        ] {
+            conditions.row([condition.to_owned(), value]);
+        }
+        let out = &setup.flags.out;
+        at(out.display(), self.write_files(out, name, conditions))
+    }
+
+    fn write_files(&self, folder: &Path, name: &str, conditions: Table) -> io::Result<()> {
         fs::create_dir_all(folder)?;
         let mut markdown = format!("# {}\n\n", self.title);
         let mut page = Page::new(&self.title);
-        for part in &self.parts {
+        for part in self.parts.iter().chain([&Part::Table(conditions)]) {
             match part {
                 Part::Text(text) => {
                     let _ = write!(markdown, "{text}\n\n");
@@ -76,23 +105,54 @@ impl Report {
                 }
             }
         }
-        let Provenance {
-            command,
-            commit,
-            machine,
-        } = &self.provenance;
-        let _ = writeln!(
-            markdown,
-            "Made by `{command}` at commit {commit} on {machine}."
-        );
+        let command = command(std::env::args().skip(1));
+        let _ = writeln!(markdown, "Made by `{command}`.");
         fs::write(folder.join(format!("{name}.md")), markdown)?;
-        let footer = format!(
-            "Made by <code>{}</code> at commit {} on {}.",
-            escape(command),
-            escape(commit),
-            escape(machine)
-        );
-        let page = page.html(&footer);
+        let page = page.html(&format!("Made by <code>{}</code>.", escape(&command)));
         fs::write(folder.join(format!("{name}.html")), page)
+    }
+}
+
+/// The commit that a report in Markdown states.
+pub(crate) fn commit_of(markdown: &str) -> Option<&str> {
+    let row = markdown
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("| commit | "))?;
+    row.split(' ').next()
+}
+
+/// The command that makes the report again, without the flags that name files of this host.
+fn command(mut arguments: impl Iterator<Item = String>) -> String {
+    let mut command = String::from("tepui-reports");
+    while let Some(argument) = arguments.next() {
+        let flag = argument.split('=').next().unwrap_or_default();
+        if !["--out", "--binary", "--profile", "--scratch"].contains(&flag) {
+            let quote = if argument.contains(' ') { "'" } else { "" };
+            let _ = write!(command, " {quote}{argument}{quote}");
+        } else if flag == argument {
+            // The flag's value is the next argument.
+            arguments.next();
+        }
+    }
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_has_no_files_of_this_host() {
+        let arguments = [
+            "--out",
+            "a",
+            "soak",
+            "--binary=b",
+            "--only",
+            "leader cut off",
+        ];
+        let shown = command(arguments.into_iter().map(String::from));
+        assert_eq!(shown, "tepui-reports soak --only 'leader cut off'");
     }
 }

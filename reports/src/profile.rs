@@ -81,7 +81,8 @@ fn shares(stacks: &str) -> Option<Profile> {
             counts[part] += 1;
         }
     }
-    if all == 0 {
+    // Without symbols, no sample belongs to a part.
+    if counts.iter().all(|count| *count == 0) {
         return None;
     }
     let percent = |count: u32| 100.0 * f64::from(count) / f64::from(all);
@@ -121,5 +122,6 @@ mod tests {
         }
         assert!(profile.parts.contains(&("the trace hash", 0.0)));
         assert_eq!(shares("\n"), None);
+        assert_eq!(shares("\n  1 [unknown]\n\n"), None);
     }
 }

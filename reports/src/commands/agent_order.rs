@@ -1,9 +1,9 @@
 //! How the order in which agents are offered affects fragmentation, and how many launches fail.
 
-use super::{Error, at};
-use crate::{Provenance, Report};
+use super::{Error, SIMULATED, at};
+use crate::{Report, Setup};
 use clap::Args;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tepui_plan::churn::{self, Options as Churn};
 use tepui_plan::input::{self, Mapping};
 use tepui_plan::report::agent_order::Compared;
@@ -49,8 +49,8 @@ const TASKS: &str = "../shared/traces/openb/openb_pod_list_default.csv,\
 ///
 /// # Errors
 /// If a list cannot be read, or the name of an order is invalid.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    let mut report = Report::new("Order of agents", Provenance::here(&command(options)));
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let mut report = Report::new("Order of agents", SIMULATED);
     for tasks in &options.tasks {
         let workload = input::read(&options.nodes, tasks, &Mapping::default())?;
         let all = all(options)?;
@@ -69,7 +69,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
             report.plot(&format!("{}-{name}", figure.name), figure.plot);
         }
     }
-    at(out.display(), report.write(out, "agent-order"))
+    report.write(setup, "agent-order")
 }
 
 fn all(options: &Options) -> Result<Vec<Churn>, Error> {
@@ -89,22 +89,4 @@ fn all(options: &Options) -> Result<Vec<Churn>, Error> {
         }
     }
     Ok(all)
-}
-
-fn command(options: &Options) -> String {
-    let list = |parts: Vec<String>| parts.join(",");
-    let tasks = options.tasks.iter().map(|path| path.display().to_string());
-    let loads = options.loads.iter().map(u32::to_string);
-    format!(
-        "cargo run --release -p tepui-reports -- agent-order --nodes {} --tasks {} --agent_order \
-         {} --load {} --frameworks {} --mean {} --patience {} --seeds {}",
-        options.nodes.display(),
-        list(tasks.collect()),
-        options.orders.join(","),
-        list(loads.collect()),
-        options.frameworks,
-        options.mean,
-        options.patience,
-        options.seeds
-    )
 }

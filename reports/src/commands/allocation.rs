@@ -2,9 +2,9 @@
 
 use super::{Error, at};
 use crate::criterion::{Estimate, estimates};
-use crate::{Provenance, Report};
+use crate::{Report, Setup};
 use clap::Args;
-use std::path::Path;
+use std::process::Command;
 use tepui_benches::allocation::{
     GOAL_LARGE_MS, GOAL_TIMES_LESS, GOAL_UNCHANGED_MS, MESOS_ADD_AGENTS, MESOS_DECLINED_FOREVER,
     MESOS_FILTERED, MESOS_OFFERED, MESOS_USED, mesos_ms, mesos_offered_ms,
@@ -22,6 +22,8 @@ pub struct Options {
     quick: bool,
 }
 
+const ISOLATION: &str = "none for Tepui or Mesos: only the allocators are measured";
+
 const GROUP: &str = "allocator_cycle_";
 
 struct Cycle {
@@ -37,9 +39,25 @@ struct Cycle {
 ///
 /// # Errors
 /// If the benchmark fails or wrote no results.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if !options.no_measure {
-        super::bench("allocator_cycle", options.quick)?;
+        let mut command = Command::new("cargo");
+        command.args([
+            "bench",
+            "-p",
+            "tepui-benches",
+            "--bench",
+            "allocator_cycle",
+            "--",
+        ]);
+        if !at(
+            "cargo bench",
+            command.args(options.quick.then_some("--quick")).status(),
+        )?
+        .success()
+        {
+            return Err(Error("the benchmark allocator_cycle failed".to_owned()));
+        }
     }
     let folder = super::target_folder().join("criterion");
     let found = estimates(&folder, GROUP).map_err(Error)?;
@@ -50,9 +68,8 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         ));
     }
     cycles.sort_by_key(|c| (c.state.clone(), c.role_each, c.agents, c.frameworks));
-    let quick = if options.quick { " --quick" } else { "" };
-    let command = format!("cargo run --release -p tepui-reports -- allocation{quick}");
-    let mut report = Report::new("Allocation cycle", Provenance::here(&command));
+    let mut report = Report::new("Allocation cycle", ISOLATION);
+    report.profile("bench");
     report.text(
         "CPU time of one cycle. Agents cpus:24;mem:4096;disk:4096;ports:[31000-32000] with 16 \
          cpus, 2014 MB, 1024 MB of disk and 16 port ranges in use. Mesos 1.12.0's figures were \
@@ -61,7 +78,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     report.table(goals(&cycles));
     report.plot("allocation", plot(&cycles));
     report.table(table(&cycles));
-    at(out.display(), report.write(out, "allocation"))
+    report.write(setup, "allocation")
 }
 
 /// Parses an id such as `allocator_cycle_offered/1000x50-one-role`.

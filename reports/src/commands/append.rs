@@ -1,10 +1,10 @@
 //! Compares durable appends to the log of three masters on one disk with those of etcd.
 
-use super::{Error, Figures, at};
-use crate::{Provenance, Report};
+use super::{Error, Figures, NO_TASKS};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tepui_show::{Plot, Shape, Table};
 
 /// How to measure.
@@ -50,10 +50,10 @@ const GOAL_SYNCS: f64 = 3.0;
 ///
 /// # Errors
 /// If the masters elect no leader, or the disk fails.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let seconds = options.seconds.to_string();
     let folder = options.folder.display().to_string();
-    let measured: Measured = super::measure(&[
+    let measured: Measured = setup.measure(&[
         "append",
         "--writers",
         "1,16,64",
@@ -62,8 +62,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         "--folder",
         &folder,
     ])?;
-    let command = format!("cargo run --release -p tepui-reports -- append --seconds {seconds}");
-    let mut report = Report::new("Durable appends", Provenance::here(&command));
+    let mut report = Report::new("Durable appends", NO_TASKS);
     report.text(format!(
         "Three masters' logs over loopback, each with its own journal on one disk; values of {} \
          bytes; an append is done when a quorum has it on disk. One write with fdatasync to a \
@@ -86,7 +85,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
             shape: Shape::Bars(bars(&measured)),
         },
     );
-    at(out.display(), report.write(out, "append"))
+    report.write(setup, "append")
 }
 
 fn etcd_rate(writers: u64) -> Option<f64> {

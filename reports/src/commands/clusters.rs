@@ -1,7 +1,7 @@
 //! Simulates two large clusters, and measures the CPU time and the memory of each run.
 
-use super::{Error, at, children_cpu};
-use crate::{Provenance, Report};
+use super::{Error, SIMULATED, at, children_cpu};
+use crate::{Report, Setup};
 use serde::Deserialize;
 use std::fmt::Write as _;
 use std::fs;
@@ -59,10 +59,9 @@ struct Outcome {
 ///
 /// # Errors
 /// If the simulator cannot be built or run, or a run does not pass.
-pub fn run(out: &Path) -> Result<(), Error> {
-    let program = super::build_tepui()?;
-    let command = "cargo run --release -p tepui-reports -- clusters";
-    let mut report = Report::new("Large clusters in the simulator", Provenance::here(command));
+pub fn run(setup: &Setup) -> Result<(), Error> {
+    let program = setup.tepui()?;
+    let mut report = Report::new("Large clusters in the simulator", SIMULATED);
     report.text(
         "Three masters, and services whose tasks all run. The leader is killed after half of the \
          simulated time. All checks are on, and one thread simulates everything.",
@@ -79,10 +78,10 @@ pub fn run(out: &Path) -> Result<(), Error> {
         "goal",
     ]);
     for cluster in &CLUSTERS {
-        table.row(cluster.measure(&program)?);
+        table.row(cluster.measure(program)?);
     }
     report.table(table);
-    at(out.display(), report.write(out, "clusters"))
+    report.write(setup, "clusters")
 }
 
 impl Cluster {

@@ -1,11 +1,10 @@
 //! Measures the loss of the leader on a real cluster: killed with `kill -9`, compared with Mesos,
 //! or stopped, so that it no longer answers.
 
-use super::{Error, Figures, at};
-use crate::{Provenance, Report};
+use super::{Error, Figures, MESOS_ISOLATION, real_isolation};
+use crate::{Report, Setup};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
-use std::path::Path;
 use tepui_show::{Plot, Shape, Table};
 
 /// How the leader is lost.
@@ -81,7 +80,7 @@ const MESOS_MS: [(&str, Option<Mesos>); 4] = [
 ///
 /// # Errors
 /// If the cluster does not recover, or a task was lost.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let Options {
         how,
         kills,
@@ -93,10 +92,9 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     let arguments = [
         "failover", "--how", name, "--kills", &kills, "--agents", &agents, "--tasks", &tasks,
     ];
-    let measured: Measured = super::measure(&arguments)?;
-    let options = format!("--how {name} --kills {kills} --agents {agents} --tasks {tasks}");
-    let command = format!("cargo run --release -p tepui-reports -- failover {options}");
-    let mut report = Report::new("Failover", Provenance::here(&command));
+    let measured: Measured = setup.measure(&arguments)?;
+    let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
+    let mut report = Report::new("Failover", &isolation);
     report.text(format!(
         "Three masters and {agents} agents as real processes on one machine, {tasks} tasks \
          running; {what}, {kills} times. Times from the leader's last sign of life, in ms. Mesos \
@@ -109,7 +107,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         How::Kill => "failover".to_owned(),
         How::Stop => format!("failover-{name}"),
     };
-    at(out.display(), report.write(out, &file))?;
+    report.write(setup, &file)?;
     if measured.tasks_lost == 0 {
         return Ok(());
     }

@@ -1,12 +1,11 @@
 //! Runs many containers, kills at random what belongs to them, and checks that none is lost and
 //! that nothing is left.
 
-use super::{Error, at, build_tepui};
-use crate::{Provenance, Report};
+use super::{Error, at, real_isolation};
+use crate::{Report, Setup};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_show::Table;
@@ -25,9 +24,6 @@ pub struct Options {
     /// The seed of all containers and kills; drawn and printed if it is not given.
     #[arg(long)]
     seed: Option<u64>,
-    /// The binary under test [default: the one of this checkout, built for release].
-    #[arg(long)]
-    binary: Option<PathBuf>,
 }
 
 /// Runs the containers and writes `kills.md`. It runs in its own namespaces, so that no process
@@ -35,22 +31,19 @@ pub struct Options {
 ///
 /// # Errors
 /// If a task was lost, or something is left.
-pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     match contain()? {
         Contained::Over(code) => return Ok(code),
         Contained::Go => {}
     }
-    let binary = match &options.binary {
-        Some(binary) => binary.canonicalize()?,
-        None => build_tepui()?.canonicalize()?,
-    };
+    let binary = setup.tepui()?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let fresh = || u64::from(since.unwrap_or_default().subsec_nanos());
     let seed = options.seed.unwrap_or_else(fresh);
     let folder = tempfile::Builder::new().prefix("tepui-kills-").tempdir()?;
     eprintln!("seed {seed}; logs in {}", folder.path().display());
     let outcome = containers::run(&containers::Options {
-        binary,
+        binary: binary.to_owned(),
         folder: folder.path().to_owned(),
         seed,
         containers: options.containers,
@@ -58,7 +51,7 @@ pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
     });
     let outcome = outcome.map_err(Error)?;
     if outcome.failures.is_empty() {
-        report(options, seed, &outcome, out)?;
+        report(options, seed, &outcome, setup)?;
         return Ok(ExitCode::SUCCESS);
     }
     let path = folder.keep().join("findings.txt");
@@ -74,17 +67,14 @@ pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
     )))
 }
 
-fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result<(), Error> {
-    let command = format!(
-        "cargo run --release -p tepui-reports -- kills --containers {} --at-once {} --seed {seed}",
-        options.containers, options.at_once
-    );
-    let mut report = Report::new("Containers and random kills", Provenance::here(&command));
+fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Result<(), Error> {
+    let isolation = real_isolation(setup)? + " Docker Engine isolates its own containers.";
+    let mut report = Report::new("Containers and random kills", &isolation);
     report.text(format!(
-        "One agent ran {} containers, at most {} at a time, in {:.0} s. Meanwhile tasks, processes \
-         of containers, keepers, the agent and Docker Engine were killed. Every task ended in one \
-         state that fits what happened to it. Afterwards no process, mount, control group, \
-         network, firewall rule or file was left.",
+        "One agent ran {} containers, at most {} at a time, in {:.0} s, from the seed {seed}. \
+         Meanwhile tasks, processes of containers, keepers, the agent and Docker Engine were \
+         killed. Every task ended in one state that fits what happened to it. Afterwards no \
+         process, mount, control group, network, firewall rule or file was left.",
         options.containers, options.at_once, outcome.seconds
     ));
     report.table(table("containers", &outcome.kinds, |kind| {
@@ -97,13 +87,10 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result
     ));
     report.table(table("killed", &outcome.kills, String::clone));
     report.table(table("ends of tasks", &outcome.ends, String::clone));
-    if options.binary.is_some() {
-        report.text("The binary was given with `--binary`, and need not be an optimised one.");
-    }
     for why in &outcome.left_out {
         report.text(format!("Left out: {why}."));
     }
-    at(out.display(), report.write(out, "kills"))
+    report.write(setup, "kills")
 }
 
 fn table<K, V: Display>(title: &str, counts: &BTreeMap<K, V>, name: fn(&K) -> String) -> Table {

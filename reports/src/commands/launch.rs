@@ -1,7 +1,7 @@
 //! Compares launching tasks through the scheduler API of a real cluster with Mesos.
 
-use super::{Error, at, build_tepui};
-use crate::{Provenance, Report};
+use super::{Error, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, real_isolation};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::io::{BufRead, BufReader};
@@ -181,8 +181,7 @@ impl Drop for Cluster {
     }
 }
 
-fn cluster(port: u16) -> Result<Cluster, Error> {
-    let program = build_tepui()?;
+fn cluster(program: &Path, port: u16) -> Result<Cluster, Error> {
     let mut command = Command::new(program);
     command
         .args(["local", "--masters=1", "--agents=1", "--no_schedulers"])
@@ -202,17 +201,17 @@ fn cluster(port: u16) -> Result<Cluster, Error> {
     Err(Error(format!("the cluster did not start on port {port}")))
 }
 
-fn drive(options: &Options, trial: &Trial) -> Result<Measured, Error> {
+fn drive(options: &Options, setup: &Setup, trial: &Trial) -> Result<Measured, Error> {
     match trial.driver {
         Driver::Script => drive_by_script(options, trial),
-        Driver::Own => drive_by_own(options, trial),
+        Driver::Own => drive_by_own(options, setup, trial),
     }
 }
 
-fn drive_by_own(options: &Options, trial: &Trial) -> Result<Measured, Error> {
+fn drive_by_own(options: &Options, setup: &Setup, trial: &Trial) -> Result<Measured, Error> {
     let master = format!("--master=127.0.0.1:{}", options.port);
     let (tasks, window) = (trial.tasks.to_string(), trial.window.to_string());
-    let measured: MeasuredByOwn = super::measure(&[
+    let measured: MeasuredByOwn = setup.measure(&[
         "launch", &master, "--mode", trial.mode, "--tasks", &tasks, "--window", &window,
     ])?;
     Ok(Measured {
@@ -255,12 +254,15 @@ fn drive_by_script(options: &Options, trial: &Trial) -> Result<Measured, Error> 
 ///
 /// # Errors
 /// If the driver is missing, or any task fails.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    let command = format!(
-        "cargo run --release -p tepui-reports -- launch --runs {}",
-        options.runs
-    );
-    let mut report = Report::new("Launch", Provenance::here(&command));
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    if !options.driver.is_dir() {
+        return Err(Error(format!(
+            "{} is missing. It is not part of the repository; name a copy with --driver",
+            options.driver.display()
+        )));
+    }
+    let isolation = format!("{} {MESOS_ISOLATION}", real_isolation(setup)?);
+    let mut report = Report::new("Launch", &isolation);
     report.text(format!(
         "One master and one agent as real processes on loopback; tasks of cpus:0.001;mem:1 \
          launched through the v1 scheduler API in JSON by the driver with which Mesos 1.12.0 was \
@@ -270,7 +272,8 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
          {} runs; no task failed.",
         options.runs
     ));
-    let cluster = cluster(options.port)?;
+    report.text(LAUNCH_OR_CONTAINERS);
+    let cluster = cluster(setup.tepui()?, options.port)?;
     let mut table = Table::new(&[
         "test",
         "driver",
@@ -287,7 +290,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     for trial in &TRIALS {
         let mut runs = Vec::new();
         for _ in 0..options.runs.max(1) {
-            runs.push(drive(options, trial)?);
+            runs.push(drive(options, setup, trial)?);
         }
         bars.extend(bar(trial, &runs));
         table.row(row(trial, &runs));
@@ -303,7 +306,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
             shape: Shape::Bars(bars),
         },
     );
-    at(out.display(), report.write(out, "launch"))
+    report.write(setup, "launch")
 }
 
 fn median(runs: &[Measured], figure: fn(&Measured) -> f64) -> f64 {

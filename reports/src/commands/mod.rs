@@ -17,12 +17,24 @@ pub mod state;
 pub mod swarm;
 pub mod tasks;
 
+use containers::real_isolation;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
+
+const SIMULATED: &str = "none: tasks are simulated";
+const NO_TASKS: &str = "none: no task runs";
+const MESOS_ISOLATION: &str = "Mesos 1.12.0: its default, posix/cpu and posix/mem, which enforces \
+    no limits and creates no namespaces.";
+
+/// Both reports measure launches, so both contain this.
+const LAUNCH_OR_CONTAINERS: &str = "The reports `launch` and `containers` have different figures \
+    for starting tasks, because they use different drivers. `launch` repeats the tests that Mesos \
+    was measured with: a Python scheduler, tasks of mem:1, and a few runs, so its time for one \
+    task rests on a few samples. `containers` uses a compiled scheduler, tasks of mem:32, hundreds \
+    of samples, and launches in groups of at least 16. Tasks on a shared executor start no \
+    container at all. Compare the two only if their commits and their isolation are the same.";
 
 /// Why a report could not be created, and what to do about it.
 #[derive(Debug)]
@@ -44,16 +56,6 @@ pub(crate) fn target_folder() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from)
 }
 
-/// Builds the `tepui` binary in release mode, and returns its path.
-pub(crate) fn build_tepui() -> Result<PathBuf, Error> {
-    let build = ["build", "--release", "--quiet", "-p", "tepui"];
-    let status = at("cargo build", Command::new("cargo").args(build).status())?;
-    if !status.success() {
-        return Err(Error("tepui does not build".to_owned()));
-    }
-    Ok(target_folder().join("release/tepui"))
-}
-
 /// The statistics of one kind of duration in the output of `tepui measure`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Figures {
@@ -61,40 +63,6 @@ pub(crate) struct Figures {
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub max_ms: f64,
-}
-
-/// Runs `tepui measure` and parses its output.
-pub(crate) fn measure<T: DeserializeOwned>(arguments: &[&str]) -> Result<T, Error> {
-    let program = build_tepui()?;
-    let mut command = Command::new(program);
-    let output = at(
-        "tepui measure",
-        command.arg("measure").args(arguments).output(),
-    )?;
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        return Err(Error(format!(
-            "tepui measure {}: {}",
-            arguments.join(" "),
-            why.trim()
-        )));
-    }
-    at("tepui measure", serde_json::from_slice(&output.stdout))
-}
-
-/// Runs one of the Criterion benchmarks. `quick` takes few samples, so its results are not exact
-/// enough to publish.
-pub(crate) fn bench(name: &str, quick: bool) -> Result<(), Error> {
-    let mut command = Command::new("cargo");
-    command.args(["bench", "-p", "tepui-benches", "--bench", name]);
-    if quick {
-        command.args(["--", "--quick"]);
-    }
-    let status = at("cargo bench", command.status())?;
-    if status.success() {
-        return Ok(());
-    }
-    Err(Error(format!("the benchmark {name} failed")))
 }
 
 /// The CPU time of all child processes that have exited.

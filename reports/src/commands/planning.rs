@@ -1,7 +1,7 @@
 //! Measures the speed of the capacity planner on the published trace of a real GPU cluster.
 
-use super::{Error, at};
-use crate::{Provenance, Report};
+use super::{Error, NO_TASKS, at};
+use crate::{Report, Setup};
 use clap::Args;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -88,7 +88,7 @@ struct Figure {
 ///
 /// # Errors
 /// If the trace is missing.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let gpu = load(&options.trace, "gpu")?;
     let all = load(&options.trace, "all")?;
     let figures = [
@@ -96,8 +96,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         all_replays(options, &gpu),
         compaction(options, &all),
     ];
-    let command = "cargo run --release -p tepui-reports -- planning";
-    let mut report = Report::new("Capacity planning", Provenance::here(command));
+    let mut report = Report::new("Capacity planning", NO_TASKS);
     report.text(format!(
         "On openb, the published trace of a GPU cluster (Weng et al., USENIX ATC 2023): {} \
          machines with {} GPUs, of which compaction also takes those without GPUs. Medians of {} \
@@ -133,7 +132,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         },
     );
     scores(&gpu, &mut report);
-    at(out.display(), report.write(out, "planning"))
+    report.write(setup, "planning")
 }
 
 fn one_replay(options: &Options, trace: &Trace) -> Figure {

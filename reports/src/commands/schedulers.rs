@@ -1,11 +1,11 @@
 //! Measures the schedulers of services and of jobs on real processes, and checks their goals.
 
-use super::{Error, Figures, at, build_tepui};
-use crate::{Provenance, Report};
+use super::{Error, Figures, at, real_isolation};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use tepui_show::Table;
 
@@ -18,9 +18,6 @@ pub struct Options {
     /// Multiplies the time limit of each part, for a slow host or a build without optimisation.
     #[arg(long, default_value_t = 1)]
     patience: u32,
-    /// The binary under test [default: the one of this checkout, built for release].
-    #[arg(long)]
-    binary: Option<PathBuf>,
 }
 
 /// One run of `tepui measure schedulers`.
@@ -138,17 +135,11 @@ fn large_parts(apps: u32) -> [Part; 2] {
 ///
 /// # Errors
 /// If a part does not finish. The report is written nevertheless, with the figures that exist.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    let binary = match &options.binary {
-        Some(binary) => at(binary.display(), binary.canonicalize())?,
-        None => build_tepui()?,
-    };
-    let (apps, rounds, flag) = match options.quick {
-        true => (100, 1, " --quick"),
-        false => (10_000, 3, ""),
-    };
-    let command = format!("cargo run --release -p tepui-reports -- schedulers{flag}");
-    let mut report = Report::new("Services and jobs", Provenance::here(&command));
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let binary = setup.tepui()?;
+    let (apps, rounds) = if options.quick { (100, 1) } else { (10_000, 3) };
+    let isolation = real_isolation(setup)? + " Simulated agents start no process.";
+    let mut report = Report::new("Services and jobs", &isolation);
     report.text(format!(
         "Masters and schedulers are real processes, and share one host with the agents and the \
          client. A simulated agent is a connection that reports each task as running at once. \
@@ -158,7 +149,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     for part in small_parts().into_iter().chain(large_parts(apps)) {
         eprintln!("measuring: {}", part.name);
         let seconds = part.seconds.saturating_mul(options.patience);
-        let measured = measure(&binary, &part, rounds, seconds);
+        let measured = measure(binary, &part, rounds, seconds);
         let measured = measured.unwrap_or_else(|Error(why)| Measured {
             error: Some(why),
             ..Measured::default()
@@ -170,7 +161,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
             failures.push(format!("{}: {why}", part.name));
         }
         // After each part, so that an interruption loses only the current one.
-        at(out.display(), report.write(out, "schedulers"))?;
+        report.write(setup, "schedulers")?;
     }
     match failures.is_empty() {
         true => Ok(()),

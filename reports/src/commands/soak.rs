@@ -1,12 +1,11 @@
 //! Injects random faults into a real cluster for a given time, and measures how long it takes to
 //! recover.
 
-use super::{Error, at, build_tepui};
-use crate::{Provenance, Report};
+use super::{Error, real_isolation};
+use crate::{Report, Setup};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,9 +42,6 @@ pub struct Options {
     /// Only faults of this kind, such as `leader cut off`, each alone; several may be given.
     #[arg(long, value_name = "KIND", value_parser = kind)]
     only: Vec<String>,
-    /// The binary under test [default: the one of this checkout, built for release].
-    #[arg(long)]
-    binary: Option<PathBuf>,
     /// Print the outcome as JSON, and nothing else, to standard output. No report is written.
     #[arg(long)]
     json: bool,
@@ -64,7 +60,7 @@ fn kind(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// If a promise was broken, or the cluster could not be started.
-pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
     match contain() {
         Ok(Contained::Over(code)) => return Ok(code),
         Ok(Contained::Go) => {}
@@ -73,17 +69,14 @@ pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
              started yourself."
         ),
     }
-    let binary = match &options.binary {
-        Some(binary) => binary.canonicalize()?,
-        None => build_tepui()?.canonicalize()?,
-    };
+    let binary = setup.tepui()?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let fresh = || u64::from(since.unwrap_or_default().subsec_nanos());
     let seed = options.seed.unwrap_or_else(fresh);
     let folder = tempfile::Builder::new().prefix("tepui-soak-").tempdir()?;
     let stop = Arc::new(AtomicBool::new(false));
     let soak = soak::Options {
-        binary,
+        binary: binary.to_owned(),
         folder: folder.path().to_owned(),
         seed,
         first_round: options.round,
@@ -100,7 +93,7 @@ pub fn run(options: &Options, out: &Path) -> Result<ExitCode, Error> {
     if options.json {
         println!("{}", serde_json::to_string(&outcome)?);
     } else {
-        report(options, seed, &outcome, out)?;
+        report(options, seed, &outcome, setup)?;
     }
     let Some(failure) = &outcome.failure else {
         eprintln!("passed: {}", summary(&outcome));
@@ -223,8 +216,10 @@ fn summary(outcome: &Outcome) -> String {
     )
 }
 
-fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result<(), Error> {
-    let mut report = Report::new("Soak", Provenance::here(&command(options, seed)));
+fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Result<(), Error> {
+    // A failure of this question must not hide the result of a long run.
+    let isolation = real_isolation(setup).unwrap_or_else(|Error(why)| format!("unknown: {why}"));
+    let mut report = Report::new("Soak", &isolation);
     report.text(match &outcome.failure {
         None => format!("Passed: {}.", summary(outcome)),
         Some(failure) => format!(
@@ -237,7 +232,8 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result
     report.text(format!(
         "{} masters, {} agents and two schedulers as real processes, while {} operators write to \
          the registry and tasks come and go. Times of faults that happened alone, in seconds: of \
-         a leader from the fault's beginning, as others take over; of all others from its end.",
+         a leader from the fault's beginning, as others take over; of all others from its end. \
+         The seed was {seed}.",
         options.masters, options.agents, options.writers
     ));
     for why in &outcome.left_out {
@@ -286,7 +282,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, out: &Path) -> Result
         usage.row([vec![kind.clone()], figures.to_vec()].concat());
     }
     report.table(usage);
-    at(out.display(), report.write(out, "soak"))
+    report.write(setup, "soak")
 }
 
 fn leader(recovery: &Recovery) -> Option<f64> {

@@ -1,18 +1,18 @@
 //! Compares the speed of the simulator with its goals and with public simulators.
 
-use super::{Error, at, build_tepui, target_folder};
+use super::{Error, SIMULATED, at, children_cpu, target_folder};
 use crate::criterion::estimates;
-use crate::{Provenance, Report, profile};
+use crate::{Report, Setup, profile};
 use clap::Args;
 use std::fs;
-use std::path::Path;
+use std::process::Command;
 use tepui_benches::sim_speed::{GOAL_LOG_ONLY, GOAL_WHOLE_CLUSTER, LOG_ONLY, PEERS, WHOLE_CLUSTER};
 use tepui_show::{Plot, Shape, Table};
 
 /// Whether to measure.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Only draw what was measured before.
+    /// Only draw what `cargo bench --bench sim_speed` measured before.
     #[arg(long)]
     no_measure: bool,
     /// Measure with few samples. The results are not exact enough to publish.
@@ -20,22 +20,16 @@ pub struct Options {
     quick: bool,
 }
 
-/// Runs the benchmark and writes `speed.md`.
+/// Measures and writes `speed.md`.
 ///
 /// # Errors
-/// If the benchmark fails or wrote no results.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    if !options.no_measure {
-        super::bench("sim_speed", options.quick)?;
-    }
-    let folder = target_folder().join("criterion");
-    let found = estimates(&folder, "sim_speed/").map_err(Error)?;
-    let quick = if options.quick { " --quick" } else { "" };
-    let command = format!("cargo run --release -p tepui-reports -- speed{quick}");
-    let mut report = Report::new("Simulator speed", Provenance::here(&command));
+/// If a run fails, or the benchmark wrote no results.
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let mut report = Report::new("Simulator speed", SIMULATED);
     report.text(
-        "Events a second on one core, all checks on. Public simulators' rates are of messages \
-         or events of tokio programs, measured on this kind of machine.",
+        "Events a second of CPU time, on one core and with all checks on; the median of several \
+         runs of one seed. Public simulators' rates are of messages or events of tokio programs, \
+         measured on this kind of machine.",
     );
     let mut table = Table::new(&["run", "events", "events/s", "goal", "reached"]);
     let mut bars = Vec::new();
@@ -44,14 +38,11 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         ("log-only", GOAL_LOG_ONLY, LOG_ONLY),
         ("whole-cluster", GOAL_WHOLE_CLUSTER, WHOLE_CLUSTER),
     ] {
-        let id = format!("sim_speed/{name}");
-        let estimate = found.iter().find(|estimate| estimate.id == id);
-        let Some((estimate, events)) = estimate.and_then(|e| Some((e, e.elements?))) else {
-            return Err(Error(format!(
-                "no results of {id}: run the benchmark first"
-            )));
+        let (events, seconds) = match options.no_measure {
+            true => from_benchmark(name)?,
+            false => measure(setup, name, scenario, if options.quick { 1 } else { RUNS })?,
         };
-        let rate = events as f64 / (estimate.median_ns / 1e9);
+        let rate = events as f64 / seconds;
         table.row([
             name.to_owned(),
             events.to_string(),
@@ -81,26 +72,61 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
             "What holds {name} back: an event of it costs {cost_ns:.0} ns, all that it causes \
              included; the goal leaves {wanted_ns:.0} ns."
         ));
-        explain(name, scenario, &mut report)?;
+        explain(setup, name, scenario, &mut report)?;
     }
-    at(out.display(), report.write(out, "speed"))
+    report.write(setup, "speed")
+}
+
+/// How often each scenario is run.
+const RUNS: usize = 9;
+
+fn write_scenario(name: &str, scenario: &str) -> Result<String, Error> {
+    let folder = target_folder().join("profile");
+    at(folder.display(), fs::create_dir_all(&folder))?;
+    let file = folder.join(format!("{name}.yaml"));
+    at(file.display(), fs::write(&file, scenario))?;
+    Ok(file.display().to_string())
+}
+
+/// The events of a run of the binary, and the median of its CPU time in seconds.
+fn measure(setup: &Setup, name: &str, scenario: &str, runs: usize) -> Result<(u64, f64), Error> {
+    let mut command = Command::new(setup.tepui()?);
+    command.args(["sim", "run", "--json", &write_scenario(name, scenario)?]);
+    let (mut events, mut times) = (None, Vec::new());
+    for _ in 0..runs {
+        let before = children_cpu();
+        let output = at("tepui sim run", command.output())?;
+        times.push(children_cpu().saturating_sub(before));
+        if !output.status.success() {
+            return Err(Error(format!("{name} did not pass: {}", output.status)));
+        }
+        events = serde_json::from_slice::<serde_json::Value>(&output.stdout)?["events"].as_u64();
+    }
+    times.sort_unstable();
+    let events = events.ok_or_else(|| Error(format!("{name}: the result has no `events`")))?;
+    Ok((events, times[runs / 2].as_secs_f64()))
+}
+
+fn from_benchmark(name: &str) -> Result<(u64, f64), Error> {
+    let id = format!("sim_speed/{name}");
+    let found = estimates(&target_folder().join("criterion"), &id).map_err(Error)?;
+    let result = found
+        .first()
+        .and_then(|one| Some((one.elements?, one.median_ns / 1e9)));
+    result.ok_or_else(|| Error(format!("no results of {id}: run the benchmark first")))
 }
 
 /// The seeds that are profiled.
 const SEEDS: &str = "1..8";
 
 /// Adds a paragraph about the parts in which a run spends its time.
-fn explain(name: &str, scenario: &str, report: &mut Report) -> Result<(), Error> {
-    let folder = target_folder().join("profile");
-    at(folder.display(), fs::create_dir_all(&folder))?;
-    let file = folder.join(format!("{name}.yaml"));
-    at(file.display(), fs::write(&file, scenario))?;
-    let file = file.display().to_string();
+fn explain(setup: &Setup, name: &str, scenario: &str, report: &mut Report) -> Result<(), Error> {
+    let file = write_scenario(name, scenario)?;
     let run = [
         "sim", "run", &file, "--seeds", SEEDS, "--jobs", "1", "--json",
     ];
-    let Some(profile) = profile::of(&build_tepui()?, &run, &folder) else {
-        report.text("No profile: perf is not installed, or may not look at processes here.");
+    let Some(profile) = profile::of(setup.tepui()?, &run, &target_folder().join("profile")) else {
+        report.text("No profile: that needs perf, its permission, and a binary with symbols.");
         return Ok(());
     };
     let mut table = Table::new(&["where the time goes", "percent"]);

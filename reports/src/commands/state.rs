@@ -1,11 +1,10 @@
 //! Measures how long it takes to read the state of a large cluster.
 
-use super::{Error, Figures, at};
-use crate::{Provenance, Report};
+use super::{Error, Figures, MESOS_ISOLATION};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::path::Path;
 use tepui_show::{Plot, Shape, Table};
 
 /// How large the cluster is.
@@ -66,29 +65,28 @@ fn flags(options: &Options) -> Vec<String> {
     pairs.into_iter().flatten().collect()
 }
 
-fn measure(options: &Options) -> Result<Measured, Error> {
+fn measure(options: &Options, setup: &Setup) -> Result<Measured, Error> {
     let flags = flags(options);
     let mut arguments = vec!["state"];
     arguments.extend(flags.iter().map(String::as_str));
-    super::measure(&arguments)
+    setup.measure(&arguments)
 }
 
 /// Measures and writes `state.md`.
 ///
 /// # Errors
 /// If not all agents and tasks are registered in time.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let small = Options {
         agents: 1,
         tasks: MESOS_TASKS,
         schedulers: 1,
         reads: options.reads,
     };
-    let small = measure(&small)?;
-    let large = measure(options)?;
-    let options_text = flags(options).join(" ");
-    let command = format!("cargo run --release -p tepui-reports -- state {options_text}");
-    let mut report = Report::new("State of a large cluster", Provenance::here(&command));
+    let small = measure(&small, setup)?;
+    let large = measure(options, setup)?;
+    let isolation = format!("Tepui: none, its tasks are simulated. {MESOS_ISOLATION}");
+    let mut report = Report::new("State of a large cluster", &isolation);
     report.text(format!(
         "One master as a real process; {} agents that are connections, each back with its tasks \
          as after an election, {} tasks together; {} schedulers subscribed over HTTP. `GET \
@@ -103,7 +101,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     meanwhile(&large, &mut report);
     memory(&large, &mut report);
     pages(&large.pages, &mut report);
-    at(out.display(), report.write(out, "state"))
+    report.write(setup, "state")
 }
 
 fn reads(options: &Options, small: &Measured, large: &Measured, report: &mut Report) {

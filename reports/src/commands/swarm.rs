@@ -1,7 +1,7 @@
 //! Runs thousands of seeds of the scenarios with random faults, and measures the speed.
 
-use super::{Error, at, children_cpu};
-use crate::{Provenance, Report};
+use super::{Error, SIMULATED, at, children_cpu};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -61,13 +61,9 @@ struct Sum {
 ///
 /// # Errors
 /// If the simulator cannot be built or run, or a seed does not pass.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    let program = super::build_tepui()?;
-    let command = format!(
-        "cargo run --release -p tepui-reports -- swarm --seeds {} --jobs {}",
-        options.seeds, options.jobs
-    );
-    let mut report = Report::new("Swarm", Provenance::here(&command));
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let program = setup.tepui()?;
+    let mut report = Report::new("Swarm", SIMULATED);
     let mut figures = Table::new(&[
         "scenario",
         "seeds",
@@ -83,7 +79,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     let mut probes = Table::new(&["scenario", "rare path", "times taken"]);
     let mut failures = Vec::new();
     for file in &options.files {
-        let sum = run_file(options, &program, file)?;
+        let sum = run_file(options, program, file)?;
         figures.row(row(file, &sum));
         for (probe, count) in &sum.probes {
             probes.row([name(file), probe.clone(), count.to_string()]);
@@ -99,7 +95,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     report.table(figures);
     report.text("How often rare paths were taken, over all seeds:");
     report.table(probes);
-    at(out.display(), report.write(out, "swarm"))?;
+    report.write(setup, "swarm")?;
     if failures.is_empty() {
         return Ok(());
     }

@@ -1,10 +1,9 @@
 //! Measures how fast one master launches tasks while millions of them run.
 
-use super::{Error, at};
-use crate::{Provenance, Report};
+use super::{Error, SIMULATED};
+use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
-use std::path::Path;
 use tepui_show::{Curve, Curves, Plot, Shape, Table};
 
 /// How large the cluster is.
@@ -59,18 +58,11 @@ const GIB: f64 = (1_u64 << 30) as f64;
 ///
 /// # Errors
 /// If a task does not run, or if everything takes too long.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let (agents, tasks) = (options.agents.to_string(), options.tasks.to_string());
     let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
-    let measured: Measured = super::measure(&arguments)?;
-    let command = format!(
-        "cargo run --release -p tepui-reports -- {}",
-        arguments.join(" ")
-    );
-    let mut report = Report::new(
-        "Millions of tasks on one master",
-        Provenance::here(&command),
-    );
+    let measured: Measured = setup.measure(&arguments)?;
+    let mut report = Report::new("Millions of tasks on one master", SIMULATED);
     report.text(format!(
         "One master as a real process launches {} tasks on {} agents, and all of them run in the \
          end. The time is from the first ACCEPT until the last task's `TASK_RUNNING` is \
@@ -84,7 +76,7 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
     results(&measured, &mut report);
     costs(&measured, &mut report);
     rates(&measured.progress, &mut report);
-    at(out.display(), report.write(out, "tasks"))
+    report.write(setup, "tasks")
 }
 
 fn results(measured: &Measured, report: &mut Report) {

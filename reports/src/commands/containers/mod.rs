@@ -8,11 +8,10 @@ mod neighbours;
 
 pub use neighbours::answer;
 
-use super::{Error, at, build_tepui};
-use crate::{Provenance, Report};
+use super::{Error, LAUNCH_OR_CONTAINERS};
+use crate::{Report, Setup};
 use clap::Args;
 use driver::{Driver, Work};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_show::Table;
 
@@ -31,9 +30,6 @@ pub struct Options {
     /// How many seconds each phase with neighbours takes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// The binary to measure [default: the one of this checkout, built for release].
-    #[arg(long)]
-    binary: Option<PathBuf>,
 }
 
 /// Statistics of durations, in ms.
@@ -75,30 +71,22 @@ impl Figures {
 ///
 /// # Errors
 /// If this process is not root, or a task fails.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Error(String::from("only root can isolate containers")));
     }
-    let binary = match &options.binary {
-        Some(binary) => binary.canonicalize()?,
-        None => build_tepui()?.canonicalize()?,
-    };
+    let binary = setup.tepui()?;
     let folder = tempfile::Builder::new()
         .prefix("tepui-containers-")
         .tempdir()?;
-    let mut driver = Driver::start(&binary, folder.path())?;
-    let command = format!(
-        "cargo run --release -p tepui-reports -- containers --single {} --many {} --idle {} \
-         --seconds {}",
-        options.single, options.many, options.idle, options.seconds
+    let mut driver = Driver::start(binary, folder.path())?;
+    let isolation = describe_isolation(&driver)?;
+    let mut report = Report::new("Containers", &isolation);
+    report.text(
+        "One master and one agent as real processes on loopback. The framework and the measured \
+         containers use the same cores.",
     );
-    let mut report = Report::new("Containers", Provenance::here(&command));
-    report.text(format!(
-        "One master and one agent as real processes on loopback. Every container has all \
-         isolation that the agent gives by default: {}. The framework and the measured containers \
-         use the same cores.",
-        driver.isolation()?
-    ));
+    report.text(LAUNCH_OR_CONTAINERS);
     launches(options, &mut driver, &mut report)?;
     idle(
         options,
@@ -107,7 +95,23 @@ pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
         &mut report,
     )?;
     separation(options, &mut driver, &mut report)?;
-    at(out.display(), report.write(out, "containers"))
+    drop(driver);
+    report.write(setup, "containers")
+}
+
+/// How the measured binary isolates tasks on this host. It starts an agent to ask it, because that
+/// depends on the user and on the kernel.
+pub(super) fn real_isolation(setup: &Setup) -> Result<String, Error> {
+    let folder = tempfile::tempdir()?;
+    let driver = Driver::start(setup.tepui()?, folder.path())?;
+    describe_isolation(&driver)
+}
+
+fn describe_isolation(driver: &Driver) -> Result<String, Error> {
+    let names = driver.isolation()?.replace(',', ", ");
+    Ok(format!(
+        "Tepui: all that its agent can apply on this host: {names}."
+    ))
 }
 
 fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Result<(), Error> {
@@ -121,13 +125,13 @@ fn launches(options: &Options, driver: &mut Driver, report: &mut Report) -> Resu
         "goal",
     ]);
     let plain = launches::one_by_one(driver, options.single, &work)?;
-    table.row(plain.row("a program of the host", "10 (Mesos 1.12.0: 114)"));
+    table.row(plain.row("a program of the host", "10"));
     match launches::with_image(driver, options.single)? {
         Some(image) => table.row(image.row("an image that is cached", "30")),
         None => eprintln!("left out: containers with images"),
     }
     report.text(format!(
-        "{} containers of each kind, one after another on an idle host:",
+        "{} containers of each kind, one after another:",
         options.single
     ));
     report.table(table);

@@ -5,18 +5,22 @@
 //!
 //! ```text
 //! What: a promise is forgotten at restart
-//! Breaks: A2
+//! Breaks: durability
 //! Run: scenarios/swarm/log_only_5.yaml
 //! ```
 //!
 //! Each patch is applied to a scratch copy of the source, never to the source itself.
 
-use super::{Error, at};
-use crate::{Provenance, Report};
+mod copy;
+
+use super::{Error, SIMULATED, at};
+use crate::setup::is_current;
+use crate::{Report, Setup};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -28,14 +32,24 @@ pub struct Options {
     /// The folder of patches.
     #[arg(long, default_value = "sim/mutants")]
     patches: PathBuf,
-    /// Only patches whose name contains this.
+    /// Only patches whose name contains one of these, such as `services-,jobs-`. The others keep
+    /// their earlier results.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
+    /// Leave out the bugs that were found with the code of this checkout.
     #[arg(long)]
-    only: Option<String>,
+    resume: bool,
+    /// Plant nothing: only list the patches with their earlier results.
+    #[arg(long)]
+    no_measure: bool,
     /// Give up a search after this many seeds.
-    #[arg(long, default_value_t = 5_000)]
+    #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
+    /// Give up a search at the first seed that ends after this time.
+    #[arg(long, default_value_t = 600)]
+    seconds: u64,
     /// Searches for each bug, each from another seed; the table shows their median.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
     /// Where the scratch copy and its build live.
     #[arg(long, default_value = "target/mutants")]
@@ -50,15 +64,20 @@ struct Mutant {
     scenario: String,
 }
 
+/// How many seeds each search ran.
+#[derive(Default)]
 struct Found {
+    /// The searches that found the bug, sorted.
     seeds: Vec<u64>,
     by: Vec<String>,
-    missed: u64,
+    /// The searches that gave up.
+    missed: Vec<u64>,
 }
 
 /// One line of `tepui sim run --json`.
 #[derive(Deserialize)]
 struct Outcome {
+    seed: u64,
     verdict: String,
     #[serde(default)]
     violations: Vec<ViolationLine>,
@@ -84,86 +103,125 @@ impl ViolationLine {
     }
 }
 
-/// Tests all mutants and writes `mutants.md`.
-///
-/// # Errors
-/// If a patch does not apply, the scratch copy does not build, or a bug was not found.
-pub fn run(options: &Options, out: &Path) -> Result<(), Error> {
-    let mutants = read_mutants(options)?;
-    let source = options.scratch.join("source");
-    copy_tree(&source)?;
-    let results = out.join("mutants.json");
-    let mut rows = read_rows(&results)?;
-    for (index, mutant) in mutants.iter().enumerate() {
-        eprintln!(
-            "[{}/{}] {}: {}",
-            index + 1,
-            mutants.len(),
-            mutant.name,
-            mutant.what
-        );
-        let started = Instant::now();
-        apply(&source, mutant, false)?;
-        let result = build(&source).and_then(|program| search(options, &source, &program, mutant));
-        apply(&source, mutant, true)?;
-        let found = result?;
-        eprintln!("    {} ({:.0?})", describe(&found), started.elapsed());
-        rows.insert(mutant.name.clone(), row(mutant, &found));
-        // Write after each mutant, so that the results of an interrupted run are kept.
-        write(&rows, &results, out)?;
-    }
-    let unfound: Vec<&String> = rows
-        .iter()
-        .filter(|(_, row)| row.missed > 0)
-        .map(|(n, _)| n)
-        .collect();
-    if unfound.is_empty() {
-        return Ok(());
-    }
-    Err(Error(format!(
-        "not always found within the given seeds: {unfound:?}"
-    )))
-}
-
-/// The results for one bug. They are kept between runs, so that single bugs can be tested again.
+/// The latest result for one bug. Results are kept between runs, in `mutants.json`.
 #[derive(Deserialize, Serialize)]
 struct Row {
-    what: String,
-    breaks: String,
     scenario: String,
     median: Option<u64>,
     range: String,
-    missed: u64,
+    missed: usize,
     by: Vec<String>,
     commit: String,
 }
 
-fn row(mutant: &Mutant, found: &Found) -> Row {
-    Row {
-        what: mutant.what.clone(),
-        breaks: mutant.breaks.clone(),
-        scenario: mutant.scenario.clone(),
-        median: median(found),
-        range: range(found),
-        missed: found.missed,
-        by: found.by.clone(),
-        commit: Provenance::here("").commit,
+/// Tests the selected mutants, and writes `mutants.md` with all of them.
+///
+/// # Errors
+/// If a patch does not apply, the scratch copy does not build, or a bug was not found. The other
+/// bugs are still tested.
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let all = read_mutants(&options.patches)?;
+    let results = setup.flags.out.join("mutants.json");
+    let mut rows: BTreeMap<String, Row> = match results.exists() {
+        true => at(
+            results.display(),
+            serde_json::from_slice(&fs::read(&results)?),
+        )?,
+        false => BTreeMap::new(),
+    };
+    rows.retain(|name, _| all.iter().any(|mutant| mutant.name == *name));
+    if options.no_measure {
+        return write(&all, &rows, &results, setup);
+    }
+    let selected = select(options, &all, &rows)?;
+    if selected.is_empty() {
+        return Ok(());
+    }
+    eprintln!("building the simulator without a bug; the first time, that takes minutes");
+    let sound = copy::build(&options.scratch, None)?;
+    let control = sound.with_file_name("without-bug");
+    at(control.display(), fs::copy(&sound, &control))?;
+    let mut failures = Vec::new();
+    for (index, mutant) in selected.iter().enumerate() {
+        let Mutant { name, what, .. } = mutant;
+        eprintln!("[{}/{}] {name}: {what}", index + 1, selected.len());
+        let started = Instant::now();
+        let program = copy::build(&options.scratch, Some(&mutant.patch));
+        let built = started.elapsed();
+        let found = match program.and_then(|program| search(options, &program, &control, mutant)) {
+            Ok(found) => found,
+            Err(Error(why)) => {
+                eprintln!("    {why}");
+                failures.push(format!("{name}: not tested"));
+                continue;
+            }
+        };
+        let (range, searched) = (range(&found), started.elapsed() - built);
+        eprintln!("    seeds: {range} (build {built:.0?}, search {searched:.0?})");
+        if !found.missed.is_empty() {
+            failures.push(format!("{name}: not always found within the limits"));
+        }
+        let row = Row {
+            scenario: mutant.scenario.clone(),
+            median: median(&found),
+            range,
+            missed: found.missed.len(),
+            by: found.by,
+            commit: setup.commit.clone(),
+        };
+        rows.insert(name.clone(), row);
+        // Write after each mutant, so that the results of an interrupted run are kept.
+        write(&all, &rows, &results, setup)?;
+    }
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(Error(failures.join("\n"))),
     }
 }
 
-fn read_rows(path: &Path) -> Result<BTreeMap<String, Row>, Error> {
-    match fs::read(path) {
-        Ok(text) => at(path.display(), serde_json::from_slice(&text)),
-        Err(_) => Ok(BTreeMap::new()),
+fn select<'a>(
+    options: &Options,
+    all: &'a [Mutant],
+    rows: &BTreeMap<String, Row>,
+) -> Result<Vec<&'a Mutant>, Error> {
+    let only = &options.only;
+    let is_unused = |part: &&String| all.iter().all(|mutant| !mutant.name.contains(*part));
+    if let Some(part) = only.iter().find(is_unused) {
+        let folder = options.patches.display();
+        return Err(Error(format!(
+            "--only {part}: no name in {folder} contains this"
+        )));
     }
+    let is_done = |row: &Row| options.resume && row.missed == 0 && is_current(&row.commit);
+    let selected = all
+        .iter()
+        .filter(|mutant| only.is_empty() || only.iter().any(|part| mutant.name.contains(part)))
+        .filter(|mutant| !rows.get(&mutant.name).is_some_and(is_done));
+    Ok(selected.collect())
 }
 
-fn write(rows: &BTreeMap<String, Row>, results: &Path, out: &Path) -> Result<(), Error> {
-    let command = "cargo run --release -p tepui-reports -- mutants";
-    let mut report = Report::new("Planted bugs", Provenance::here(command));
+fn write(
+    all: &[Mutant],
+    rows: &BTreeMap<String, Row>,
+    results: &Path,
+    setup: &Setup,
+) -> Result<(), Error> {
+    let mut report = Report::new("Planted bugs", SIMULATED);
+    report.profile("does not affect the results: a seed gives the same run in every build");
+    let found = rows.values().filter(|row| row.missed == 0).count();
+    report.text(format!(
+        "`sim/mutants` has {} bugs. In their latest runs {found} were found by every search, and \
+         {} were not. {} have not been run. Each result holds for the commit in its row; the \
+         conditions below are those of the last update of this list.",
+        all.len(),
+        rows.len() - found,
+        all.len() - rows.len()
+    ));
     report.text(
-        "Each bug was planted alone in a scratch copy and searched for a few times, each time \
-         from another seed. Those called cure take out what a scenario is there for.",
+        "Each bug is planted alone in a copy of the source. A search runs the scenario with one \
+         seed after another until a check fails, and each search begins at another seed. A patch \
+         called `cure` removes the protection that its scenario was written for. `MESOS-947`, \
+         `Marathon 712` and the like are tickets of those projects about a similar bug.",
     );
     let mut table = Table::new(&[
         "patch",
@@ -175,52 +233,45 @@ fn write(rows: &BTreeMap<String, Row>, results: &Path, out: &Path) -> Result<(),
         "found by",
         "commit",
     ]);
-    for (name, row) in rows {
+    for mutant in all {
+        let row = rows.get(&mutant.name);
+        let cell = |of: fn(&Row) -> &String| row.map(of).cloned().unwrap_or_default();
         table.row([
-            name.clone(),
-            row.what.clone(),
-            row.breaks.clone(),
-            format!("`{}`", row.scenario),
-            row.median
-                .map_or_else(|| "not found".to_owned(), |seeds| seeds.to_string()),
-            row.range.clone(),
-            row.by.join(", "),
-            row.commit.clone(),
+            mutant.name.clone(),
+            mutant.what.clone(),
+            mutant.breaks.clone(),
+            format!("`{}`", row.map_or(&mutant.scenario, |row| &row.scenario)),
+            match row.map(|row| row.median) {
+                None => String::from("not run"),
+                Some(None) => String::from("not found"),
+                Some(Some(seeds)) => seeds.to_string(),
+            },
+            cell(|row| &row.range),
+            row.map(|row| row.by.join(", ")).unwrap_or_default(),
+            cell(|row| &row.commit),
         ]);
     }
     report.table(table);
-    at(out.display(), report.write(out, "mutants"))?;
-    let text = at("the results", serde_json::to_string_pretty(rows))?;
-    at(results.display(), fs::write(results, text + "\n"))
+    report.write(setup, "mutants")?;
+    // An interruption must not leave half of the file, which has the only copy of the results.
+    let new = results.with_extension("new");
+    at(
+        new.display(),
+        fs::write(&new, serde_json::to_string_pretty(rows)? + "\n"),
+    )?;
+    at(results.display(), fs::rename(new, results))
 }
 
-fn read_mutants(options: &Options) -> Result<Vec<Mutant>, Error> {
-    let mut patches: Vec<PathBuf> = at(options.patches.display(), fs::read_dir(&options.patches))?
+fn read_mutants(folder: &Path) -> Result<Vec<Mutant>, Error> {
+    let mut patches: Vec<PathBuf> = at(folder.display(), fs::read_dir(folder))?
         .filter_map(|entry| Some(entry.ok()?.path()))
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "patch")
-        })
+        .filter(|path| path.extension().is_some_and(|ending| ending == "patch"))
         .collect();
+    if patches.is_empty() {
+        return Err(Error(format!("no patch to plant in {}", folder.display())));
+    }
     patches.sort();
-    let mut mutants = Vec::new();
-    for patch in patches {
-        let mutant = read_mutant(&patch)?;
-        if options
-            .only
-            .as_ref()
-            .is_none_or(|only| mutant.name.contains(only))
-        {
-            mutants.push(mutant);
-        }
-    }
-    if mutants.is_empty() {
-        return Err(Error(format!(
-            "no patch to plant in {}",
-            options.patches.display()
-        )));
-    }
-    Ok(mutants)
+    patches.iter().map(|patch| read_mutant(patch)).collect()
 }
 
 fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
@@ -250,139 +301,66 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
     })
 }
 
-/// Copies the source with uncommitted changes, but without the files that git ignores, such as
-/// builds.
-fn copy_tree(to: &Path) -> Result<(), Error> {
-    if to.exists() {
-        at(to.display(), fs::remove_dir_all(to))?;
-    }
-    let list = Command::new("git")
-        .args([
-            "ls-files",
-            "-z",
-            "--cached",
-            "--others",
-            "--exclude-standard",
-        ])
-        .output()?;
-    if !list.status.success() {
-        return Err(Error(
-            "git does not list the tree: run this from a checkout".to_owned(),
-        ));
-    }
-    for name in list
-        .stdout
-        .split(|byte| *byte == 0)
-        .filter(|name| !name.is_empty())
-    {
-        let name = PathBuf::from(String::from_utf8_lossy(name).into_owned());
-        // A file that was deleted but is still in the index is not part of the tree.
-        if name.is_file() {
-            let target = to.join(&name);
-            fs::create_dir_all(target.parent().unwrap_or(to))?;
-            at(target.display(), fs::copy(&name, &target))?;
-        }
-    }
-    Ok(())
-}
-
-fn apply(source: &Path, mutant: &Mutant, reverse: bool) -> Result<(), Error> {
-    let mut command = Command::new("patch");
-    command
-        .args([
-            "-p1",
-            "--quiet",
-            "--no-backup-if-mismatch",
-            "--fuzz=0",
-            "-i",
-        ])
-        .arg(&mutant.patch);
-    if reverse {
-        command.arg("--reverse");
-    }
-    let status = at(
-        "patch",
-        command.current_dir(source).stdout(Stdio::null()).status(),
-    )?;
-    if status.success() {
-        return Ok(());
-    }
-    Err(Error(format!(
-        "{}: does not apply to this tree any more: make it anew",
-        mutant.name
-    )))
-}
-
-fn build(source: &Path) -> Result<PathBuf, Error> {
-    let status = Command::new("cargo")
-        .args([
-            "build",
-            "--quiet",
-            "--profile",
-            "mutants",
-            "-p",
-            "tepui-sim-schedulers",
-            "--example",
-            "schedulers",
-        ])
-        .env("CARGO_TARGET_DIR", "../target")
-        .env("CARGO_INCREMENTAL", "1")
-        .env("RUSTFLAGS", "-A warnings")
-        .current_dir(source)
-        .status()?;
-    if !status.success() {
-        return Err(Error(
-            "the tree with the bug in it does not build".to_owned(),
-        ));
-    }
-    Ok(fs::canonicalize(
-        source.join("../target/mutants/examples/schedulers"),
-    )?)
-}
-
 fn search(
     options: &Options,
-    source: &Path,
     program: &Path,
+    control: &Path,
     mutant: &Mutant,
 ) -> Result<Found, Error> {
-    let mut found = Found {
-        seeds: Vec::new(),
-        by: Vec::new(),
-        missed: 0,
-    };
-    for repeat in 0..options.repeats {
-        let first = repeat * 1_000_000;
-        let seeds = format!("{first}..{}", first + options.seeds - 1);
-        let output = Command::new(program)
+    let simulate = |program: &Path, first: u64, last: u64| {
+        let mut command = Command::new(program);
+        command
             .args([
                 "run",
                 &mutant.scenario,
                 "--json",
-                "--until-failure",
                 "--seeds",
-                &seeds,
+                &format!("{first}..{last}"),
             ])
-            .current_dir(source)
-            .stderr(Stdio::null())
-            .output()?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let outcomes = text.lines().map(serde_json::from_str::<Outcome>);
-        let outcomes: Vec<Outcome> = at("the simulator's JSON", outcomes.collect())?;
-        let Some(at) = outcomes
-            .iter()
-            .position(|outcome| outcome.verdict != "passed")
-        else {
-            found.missed += 1;
-            continue;
-        };
-        found.seeds.push(at as u64 + 1);
-        let by = outcomes[at]
-            .violations
-            .first()
-            .map_or(outcomes[at].verdict.as_str(), ViolationLine::promise);
-        if !found.by.iter().any(|known| known == by) {
-            found.by.push(by.to_owned());
+            .current_dir(options.scratch.join("source"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        command
+    };
+    let mut found = Found::default();
+    for first in (0..options.repeats).map(|repeat| repeat * 1_000_000) {
+        let started = Instant::now();
+        let mut child = simulate(program, first, first + options.seeds - 1).spawn()?;
+        let output = BufReader::new(child.stdout.take().expect("it is piped"));
+        let mut count = 0;
+        let failure = (|| -> Result<Option<Outcome>, Error> {
+            for line in output.lines() {
+                let outcome: Outcome = at("the simulator's JSON", serde_json::from_str(&line?))?;
+                count += 1;
+                // A seed that also fails without the bug has not found it.
+                let mut without_bug = simulate(control, outcome.seed, outcome.seed);
+                if outcome.verdict != "passed" && without_bug.output()?.status.success() {
+                    return Ok(Some(outcome));
+                }
+                if started.elapsed().as_secs() >= options.seconds {
+                    break;
+                }
+            }
+            Ok(None)
+        })();
+        child.kill()?;
+        let status = child.wait()?;
+        match failure? {
+            Some(outcome) => {
+                let by = outcome.violations.first();
+                let by = by.map_or(outcome.verdict.as_str(), ViolationLine::promise);
+                if !found.by.iter().any(|known| known == by) {
+                    found.by.push(by.to_owned());
+                }
+                found.seeds.push(count);
+            }
+            None if count == 0 => {
+                return Err(Error(format!(
+                    "{}: no seed ran ({status})",
+                    mutant.scenario
+                )));
+            }
+            None => found.missed.push(count),
         }
     }
     found.seeds.sort_unstable();
@@ -390,25 +368,20 @@ fn search(
 }
 
 fn median(found: &Found) -> Option<u64> {
-    let searches = found.seeds.len() + found.missed as usize;
+    let searches = found.seeds.len() + found.missed.len();
     found.seeds.get(searches / 2).copied()
 }
 
 fn range(found: &Found) -> String {
-    match (found.seeds.first(), found.seeds.last(), found.missed) {
-        (Some(least), Some(most), 0) => format!("{least} to {most}"),
-        (Some(least), _, missed) => format!("{least} to never ({missed} searches)"),
-        _ => "never".to_owned(),
-    }
-}
-
-fn describe(found: &Found) -> String {
-    match median(found) {
-        Some(seeds) => format!(
-            "found after {seeds} seeds (median) by {}",
-            found.by.join(", ")
-        ),
-        None => "not found".to_owned(),
+    let (missed, searches) = (found.missed.len(), found.missed.len() + found.seeds.len());
+    let limit = found.missed.iter().min().unwrap_or(&0);
+    match found.seeds[..] {
+        [] => format!("over {limit}"),
+        [least, ..] if missed > 0 => {
+            format!("{least} to over {limit}; {missed} of {searches} searches gave up")
+        }
+        [only] => format!("{only}, in one search"),
+        [least, .., most] => format!("{least} to {most}"),
     }
 }
 
@@ -433,17 +406,17 @@ mod tests {
         let found = Found {
             seeds: vec![3, 9],
             by: vec![],
-            missed: 1,
+            missed: vec![40],
         };
         assert_eq!(median(&found), Some(9));
         let mostly_missed = Found {
             seeds: vec![3],
             by: vec![],
-            missed: 2,
+            missed: vec![40, 25],
         };
         assert_eq!(
             (median(&mostly_missed), range(&mostly_missed).as_str()),
-            (None, "3 to never (2 searches)")
+            (None, "3 to over 25; 2 of 3 searches gave up")
         );
     }
 }

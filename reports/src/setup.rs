@@ -1,0 +1,208 @@
+//! What is measured and where the results go, and the conditions that every report states.
+
+use crate::commands::{Error, at, target_folder};
+use clap::Args;
+use serde::de::DeserializeOwned;
+use std::cell::OnceCell;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// The folder of the reports that are committed.
+pub const PUBLISHED: &str = "reports/published";
+
+/// Changed reports do not change the code that was measured.
+const NOT_PUBLISHED: &str = ":!reports/published";
+
+/// How long the host's load is observed. The kernel counts CPU time in steps of 10 ms.
+const LOAD_WINDOW: Duration = Duration::from_millis(500);
+
+/// The flags of all commands.
+#[derive(Args, Debug)]
+pub struct SetupFlags {
+    /// Where the reports are written.
+    #[arg(long, global = true, default_value = PUBLISHED)]
+    pub out: PathBuf,
+    /// The `tepui` to measure [default: the one of this checkout, built for release].
+    #[arg(long, global = true)]
+    pub binary: Option<PathBuf>,
+    /// The profile that --binary was built with [default: from its folder, `release` or `debug`].
+    #[arg(long, global = true)]
+    pub profile: Option<String>,
+}
+
+/// The state of the checkout and of the host when a command starts.
+pub struct Setup {
+    /// The flags of the command.
+    pub flags: SetupFlags,
+    /// The checkout's commit, with a `+` if it has uncommitted changes.
+    pub commit: String,
+    busy_before: f64,
+    /// Set once a report has asked for the binary.
+    tepui: OnceCell<PathBuf>,
+}
+
+impl Setup {
+    /// Observes the checkout and the host. This takes half a second.
+    #[must_use]
+    pub fn new(flags: SetupFlags) -> Setup {
+        Setup {
+            flags,
+            commit: commit(),
+            busy_before: busy_cores(),
+            tepui: OnceCell::new(),
+        }
+    }
+
+    /// The absolute path of the binary to measure. It is built, unless `--binary` names it.
+    pub(crate) fn tepui(&self) -> Result<&Path, Error> {
+        if let Some(binary) = self.tepui.get() {
+            return Ok(binary);
+        }
+        let binary = match &self.flags.binary {
+            Some(binary) => binary.clone(),
+            None => {
+                let build = ["build", "--release", "-p", "tepui"];
+                if !at("cargo build", Command::new("cargo").args(build).status())?.success() {
+                    return Err(Error("tepui does not build".to_owned()));
+                }
+                target_folder().join("release/tepui")
+            }
+        };
+        let binary = at(binary.display(), binary.canonicalize())?;
+        Ok(self.tepui.get_or_init(|| binary))
+    }
+
+    /// Runs `tepui measure` and parses its output.
+    pub(crate) fn measure<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, Error> {
+        let mut command = Command::new(self.tepui()?);
+        let place = format!("tepui measure {}", arguments.join(" "));
+        let output = at(&place, command.arg("measure").args(arguments).output())?;
+        if !output.status.success() {
+            let why = String::from_utf8_lossy(&output.stderr);
+            return Err(Error(format!("{place}: {}", why.trim())));
+        }
+        at(place, serde_json::from_slice(&output.stdout))
+    }
+
+    /// The build profile of the measured code: of the binary if one was run, else of this program.
+    pub(crate) fn profile(&self) -> String {
+        let Some(binary) = self.tepui.get() else {
+            let own = if cfg!(debug_assertions) {
+                "dev"
+            } else {
+                "release"
+            };
+            return own.to_owned();
+        };
+        let folder = binary.parent().and_then(Path::file_name);
+        let profile = match (&self.flags.profile, folder.and_then(|name| name.to_str())) {
+            (Some(given), _) => given,
+            (None, Some("release")) => "release",
+            (None, Some("debug")) => "dev",
+            (None, _) => "unknown",
+        };
+        // A binary that was built earlier may be of another commit than the checkout.
+        let version = output_of(Command::new(binary).arg("--version")).unwrap_or_default();
+        format!("{profile}, of the binary `{}`", version.replace('\n', " "))
+    }
+
+    /// How busy the host was before the command, and is now. Call it after the measured processes
+    /// have ended.
+    pub(crate) fn load(&self) -> String {
+        let (before, after) = (self.busy_before, busy_cores());
+        format!("other processes used {before:.1} cores just before, and {after:.1} just after")
+    }
+}
+
+fn output_of(command: &mut Command) -> Option<String> {
+    let output = command.output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout)
+        .trim_end()
+        .to_owned();
+    output.status.success().then_some(text)
+}
+
+/// The output of git in the current folder. `None` if it fails.
+pub(crate) fn git(arguments: &[&str]) -> Option<String> {
+    output_of(Command::new("git").args(arguments))
+}
+
+/// The files with uncommitted changes, one a line. `None` outside a checkout.
+pub(crate) fn uncommitted() -> Option<String> {
+    git(&["status", "--porcelain", "--", ".", NOT_PUBLISHED])
+}
+
+/// The checkout's commit, with a `+` if it has uncommitted changes.
+pub(crate) fn commit() -> String {
+    match git(&["rev-parse", "--short=12", "HEAD"]) {
+        None => "unknown".to_owned(),
+        Some(commit) if uncommitted().as_deref() == Some("") => commit,
+        Some(commit) => commit + "+",
+    }
+}
+
+/// Whether a result of this commit describes the code of the checkout: only reports and guides have
+/// changed since. Git knows no commit that ends in `+`, so such a result is never current.
+pub(crate) fn is_current(commit: &str) -> bool {
+    git(&[
+        "diff",
+        "--quiet",
+        commit,
+        "--",
+        ".",
+        NOT_PUBLISHED,
+        ":!*.md",
+    ])
+    .is_some()
+}
+
+/// Processor, cores, memory and kernel.
+pub(crate) fn host() -> String {
+    let value = |file: &str, key: &str| {
+        let text = fs::read_to_string(file).unwrap_or_default();
+        let line = text.lines().find(|line| line.starts_with(key))?;
+        Some(line.split_once(':')?.1.trim().to_owned())
+    };
+    let processor = value("/proc/cpuinfo", "model name");
+    let memory = value("/proc/meminfo", "MemTotal");
+    let kib = memory.and_then(|text| text.strip_suffix(" kB")?.parse::<u64>().ok());
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    format!(
+        "{}, {} cores, {} GiB, Linux {}",
+        processor.as_deref().unwrap_or("unknown processor"),
+        std::thread::available_parallelism().map_or(1, usize::from),
+        kib.unwrap_or(0) >> 20,
+        kernel.trim()
+    )
+}
+
+/// How many cores are busy while this thread sleeps. The load average would still contain the
+/// previous report.
+fn busy_cores() -> f64 {
+    let ticks = || busy_ticks(&fs::read_to_string("/proc/stat").unwrap_or_default());
+    let before = ticks();
+    std::thread::sleep(LOAD_WINDOW);
+    ticks().saturating_sub(before) as f64 / 100.0 / LOAD_WINDOW.as_secs_f64()
+}
+
+/// The time of all cores in `/proc/stat`, without `idle` and `iowait`.
+fn busy_ticks(stat: &str) -> u64 {
+    // The time of guests, after the eighth column, is contained in `user` already.
+    let columns = stat.split_whitespace().skip(1).take(8).enumerate();
+    let busy = columns.filter(|(column, _)| !matches!(column, 3 | 4));
+    busy.filter_map(|(_, ticks)| ticks.parse::<u64>().ok())
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_is_not_load() {
+        let stat = "cpu  1 2 4 1000 2000 8 16 32 4000 0\ncpu0 1 2 4 1000 2000 8 16 32 4000 0\n";
+        assert_eq!(busy_ticks(stat), 63);
+    }
+}
