@@ -1,5 +1,8 @@
 //! Tepui's whole control plane, as one pure, sans-IO state machine.
 //!
+//! To write a scheduler, start at `tepui_sim::author`, which has the items of this crate that a
+//! scheduler needs. Later releases keep those; the other items may change.
+//!
 //! # Map
 //!
 //! - `master`: [`master`], and what it consists of: the replicated log ([`log`]), the state that
