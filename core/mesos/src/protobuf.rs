@@ -5,6 +5,8 @@
 
 use super::limits::{Budget, DEPTH_MAX};
 use super::reflect::{self, Field, FieldInfo, Kind, Label, Message, Read, Reflect, Scalar};
+use alloc::vec;
+use alloc::vec::Vec;
 use thiserror::Error;
 
 const VARINT: u8 = 0;
@@ -203,7 +205,7 @@ fn read_value(
             return read_message(message, bytes, depth + 1, budget);
         }
         (Kind::Str, Raw::Bytes(bytes)) => {
-            Scalar::Str(std::str::from_utf8(bytes).map_err(|_| ProtobufError::Text)?)
+            Scalar::Str(core::str::from_utf8(bytes).map_err(|_| ProtobufError::Text)?)
         }
         (Kind::Bytes, Raw::Bytes(bytes)) => Scalar::Bytes(bytes),
         (Kind::Message | Kind::Str | Kind::Bytes, _) => return Ok(()),
@@ -265,7 +267,7 @@ fn read_entry(
             _ => {}
         }
     }
-    let key = std::str::from_utf8(key).map_err(|_| ProtobufError::Text)?;
+    let key = core::str::from_utf8(key).map_err(|_| ProtobufError::Text)?;
     if !budget.spend(key.len()) {
         return Err(ProtobufError::Large);
     }

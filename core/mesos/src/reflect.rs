@@ -4,8 +4,13 @@
 //! One small table and three functions per message are enough for JSON and protobuf in both
 //! directions, the search for missing fields, and random messages in tests.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use alloc::borrow::ToOwned;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
 
 /// A message that both codecs read and write.
 pub trait Message: Reflect + Default + Clone + PartialEq {

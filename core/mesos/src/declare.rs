@@ -23,7 +23,10 @@ macro_rules! message {
     ($(
         $(#[$meta:meta])*
         $name:ident {
-            $( $label:ident $field:ident: $kind:ty = $number:literal $([$default:expr])?; )*
+            $(
+                $label:ident $field:ident: $($kind:ident)::+ $(<$inner:ty>)?
+                    = $number:literal $([$default:expr])?;
+            )*
         }
     )*) => { $(
         #[doc = concat!("Mesos' message `", stringify!($name), "`.")]
@@ -33,7 +36,7 @@ macro_rules! message {
         pub struct $name {
             $(
                 #[doc = concat!("Field ", $number, ", ", stringify!($label), ".")]
-                pub $field: field_type!($label $kind),
+                pub $field: field_type!($label value_type!($($kind)::+ $(<$inner>)?)),
             )*
         }
 
@@ -48,7 +51,8 @@ macro_rules! message {
                         name: $crate::reflect::plain_name(stringify!($field)),
                         number: $number,
                         label: field_label!($label),
-                        kind: <$kind as $crate::reflect::Single>::KIND,
+                        kind: <value_type!($($kind)::+ $(<$inner>)?) as $crate::reflect::Single>
+                            ::KIND,
                         default: field_default!($($default)?),
                     }
                 ),*];
@@ -158,11 +162,19 @@ macro_rules! enumeration {
     };
 }
 
+/// Resolves the types of `alloc`, so that no module of messages has to import them.
+macro_rules! value_type {
+    (String) => { alloc::string::String };
+    (Vec<$byte:ty>) => { alloc::vec::Vec<$byte> };
+    (Box<$message:ty>) => { alloc::boxed::Box<$message> };
+    ($other:ty) => { $other };
+}
+
 macro_rules! field_type {
     (optional $kind:ty) => { Option<$kind> };
     (required $kind:ty) => { Option<$kind> };
-    (repeated $kind:ty) => { Vec<$kind> };
-    (map $kind:ty) => { std::collections::BTreeMap<String, $kind> };
+    (repeated $kind:ty) => { alloc::vec::Vec<$kind> };
+    (map $kind:ty) => { alloc::collections::BTreeMap<alloc::string::String, $kind> };
 }
 
 macro_rules! field_label {
