@@ -16,6 +16,10 @@
 //! A field is `required`, `optional`, `repeated` or a `map` whose keys are strings. The value in
 //! brackets is the field's default, which JSON prints if the field is absent. JSON prints the
 //! fields in the order of their declaration.
+//!
+//! There are hundreds of messages, so each function in these macros is compiled hundreds of times.
+//! Anything that can be written once with `Reflect` belongs into `reflect.rs`. Functions that are
+//! derived or `#[inline]` become machine code only where they are called.
 
 /// Declares messages of the API: the struct, and [`Reflect`](super::reflect::Reflect), through
 /// which both codecs read and write it.
@@ -32,12 +36,19 @@ macro_rules! message {
         #[doc = concat!("Mesos' message `", stringify!($name), "`.")]
         #[doc = ""]
         $(#[$meta])*
-        #[derive(Clone, Debug, Default, PartialEq)]
+        #[derive(Clone, Default, PartialEq)]
         pub struct $name {
             $(
                 #[doc = concat!("Field ", $number, ", ", stringify!($label), ".")]
                 pub $field: field_type!($label value_type!($($kind)::+ $(<$inner>)?)),
             )*
+        }
+
+        impl core::fmt::Debug for $name {
+            #[inline]
+            fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+                <dyn $crate::reflect::Reflect as core::fmt::Debug>::fmt(self, f)
+            }
         }
 
         impl $crate::reflect::Reflect for $name {
@@ -80,18 +91,17 @@ macro_rules! message {
         impl $crate::reflect::Single for $name {
             const KIND: $crate::reflect::Kind = $crate::reflect::Kind::Message;
 
-            fn from_scalar(_: $crate::reflect::Scalar<'_>) -> Option<Self> {
-                None
-            }
-
+            #[inline]
             fn read(&self) -> $crate::reflect::Read<'_> {
                 $crate::reflect::Read::Message(self)
             }
 
+            #[inline]
             fn blank() -> Option<Self> {
                 Some(Self::default())
             }
 
+            #[inline]
             fn as_message(&mut self) -> Option<&mut dyn $crate::reflect::Reflect> {
                 Some(self)
             }

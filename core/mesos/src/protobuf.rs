@@ -43,6 +43,11 @@ const USUAL_BYTES: usize = 512;
 /// The bytes of `message`.
 #[must_use]
 pub fn encode<M: Message>(message: &M) -> Vec<u8> {
+    written(message)
+}
+
+// The generic functions only delegate, because they are compiled again for each type and package.
+fn written(message: &dyn Reflect) -> Vec<u8> {
     let mut out = Vec::with_capacity(USUAL_BYTES);
     write_message(message, &mut out);
     out
@@ -54,9 +59,14 @@ pub fn encode<M: Message>(message: &M) -> Vec<u8> {
 /// If the bytes are not a valid message, or if a required field is missing.
 pub fn decode<M: Message>(bytes: &[u8]) -> Result<M, ProtobufError> {
     let mut message = M::default();
-    read_message(&mut message, bytes, 0, &mut Budget::default())?;
-    match reflect::is_complete(&message) {
-        true => Ok(message),
+    fill(&mut message, bytes)?;
+    Ok(message)
+}
+
+fn fill(message: &mut dyn Reflect, bytes: &[u8]) -> Result<(), ProtobufError> {
+    read_message(message, bytes, 0, &mut Budget::default())?;
+    match reflect::is_complete(message) {
+        true => Ok(()),
         false => Err(ProtobufError::Missing),
     }
 }

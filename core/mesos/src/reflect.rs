@@ -13,13 +13,13 @@ use alloc::vec::Vec;
 use core::fmt;
 
 /// A message that both codecs read and write.
-pub trait Message: Reflect + Default + Clone + PartialEq {
+pub trait Message: Reflect + Single + Default + Clone + PartialEq + fmt::Debug {
     /// Mesos' name, without its package.
     const NAME: &'static str;
 }
 
 /// A message of any type, as the codecs see it.
-pub trait Reflect: fmt::Debug + Send + Sync {
+pub trait Reflect: Send + Sync {
     /// Mesos' name, without its package.
     fn name(&self) -> &'static str;
     /// Its fields, in the order of the declaration.
@@ -28,6 +28,29 @@ pub trait Reflect: fmt::Debug + Send + Sync {
     fn field(&self, number: u32) -> Option<&dyn Field>;
     /// The field with this number, for writing.
     fn field_mut(&mut self, number: u32) -> Option<&mut dyn Field>;
+}
+
+/// Prints the fields that are present. A repeated field is printed once for each value.
+impl fmt::Debug for dyn Reflect + '_ {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = f.debug_struct(self.name());
+        for info in self.fields() {
+            let Some(field) = self.field(info.number) else {
+                continue;
+            };
+            field.each(&mut |key, value| {
+                let value: &dyn fmt::Debug = match &value {
+                    Read::Message(message) => message,
+                    scalar => scalar,
+                };
+                match info.label {
+                    Label::Map => out.field(info.name, &(key, value)),
+                    _ => out.field(info.name, value),
+                };
+            });
+        }
+        out.finish()
+    }
 }
 
 /// How often a field may occur.
@@ -151,12 +174,16 @@ pub enum Read<'a> {
 }
 
 /// The type of a single value of a field.
-pub trait Single: Sized + Send + Sync + fmt::Debug {
+pub trait Single: Sized + Send + Sync {
     /// The kind of field that contains such values.
     const KIND: Kind;
+    /// Whether this type is a message.
+    const IS_MESSAGE: bool = matches!(Self::KIND, Kind::Message);
     /// Converts a scalar to this type. `None` if it is of another kind, or a number that the
     /// enumeration does not have.
-    fn from_scalar(scalar: Scalar<'_>) -> Option<Self>;
+    fn from_scalar(_scalar: Scalar<'_>) -> Option<Self> {
+        None
+    }
     /// The value, for an encoder.
     fn read(&self) -> Read<'_>;
     /// An empty message of this type, or `None` if this type is not a message.
@@ -189,6 +216,8 @@ pub trait Field {
     fn each(&self, visit: &mut dyn FnMut(&str, Read<'_>));
 }
 
+// The `const` conditions below repeat what `from_scalar` and `blank` return. With them, the
+// compiler does not generate the other half of the code for each of several hundred types.
 impl<T: Single> Field for Option<T> {
     fn is_absent(&self) -> bool {
         self.is_none()
@@ -199,12 +228,17 @@ impl<T: Single> Field for Option<T> {
     }
 
     fn put(&mut self, _: &str, scalar: Scalar<'_>) {
-        if let Some(value) = T::from_scalar(scalar) {
+        if const { !T::IS_MESSAGE }
+            && let Some(value) = T::from_scalar(scalar)
+        {
             *self = Some(value);
         }
     }
 
     fn message(&mut self, _: &str) -> Option<(&mut dyn Reflect, usize)> {
+        if const { !T::IS_MESSAGE } {
+            return None;
+        }
         if self.is_none() {
             *self = T::blank();
         }
@@ -228,10 +262,17 @@ impl<T: Single> Field for Vec<T> {
     }
 
     fn put(&mut self, _: &str, scalar: Scalar<'_>) {
-        self.extend(T::from_scalar(scalar));
+        if const { !T::IS_MESSAGE }
+            && let Some(value) = T::from_scalar(scalar)
+        {
+            self.push(value);
+        }
     }
 
     fn message(&mut self, _: &str) -> Option<(&mut dyn Reflect, usize)> {
+        if const { !T::IS_MESSAGE } {
+            return None;
+        }
         self.push(T::blank()?);
         Some((self.last_mut()?.as_message()?, size_of::<T>()))
     }
@@ -257,12 +298,17 @@ impl<T: Single> Field for BTreeMap<String, T> {
     }
 
     fn put(&mut self, key: &str, scalar: Scalar<'_>) {
-        if let Some(value) = T::from_scalar(scalar) {
+        if const { !T::IS_MESSAGE }
+            && let Some(value) = T::from_scalar(scalar)
+        {
             self.insert(key.to_owned(), value);
         }
     }
 
     fn message(&mut self, key: &str) -> Option<(&mut dyn Reflect, usize)> {
+        if const { !T::IS_MESSAGE } {
+            return None;
+        }
         if !self.contains_key(key) {
             self.insert(key.to_owned(), T::blank()?);
         }

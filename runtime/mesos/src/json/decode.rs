@@ -2,7 +2,7 @@
 
 use super::scalar::{BASE64, Number, is_number, parse_number};
 use crate::limits::Budget;
-use crate::reflect::{self, Field, FieldInfo, Kind, Label, Message, Reflect, Scalar};
+use crate::reflect::{self, Field, FieldInfo, Kind, Label, Message, Read, Reflect, Scalar};
 use base64::Engine as _;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Deserializer;
@@ -38,13 +38,7 @@ pub enum JsonError {
 /// If the bytes are not JSON, a field has the wrong type, or a required field is missing.
 pub fn decode<M: Message>(bytes: &[u8]) -> Result<M, JsonError> {
     let mut message = M::default();
-    let context = Context::default();
-    let root = Root {
-        message: &mut message,
-        context: &context,
-    };
-    read(root, &context, bytes, M::NAME)?;
-    check_missing::<M>([&message as &dyn Reflect])?;
+    read_one(&mut message, bytes)?;
     Ok(message)
 }
 
@@ -54,28 +48,38 @@ pub fn decode<M: Message>(bytes: &[u8]) -> Result<M, JsonError> {
 /// See [`decode`].
 pub fn decode_list<M: Message>(bytes: &[u8]) -> Result<Vec<M>, JsonError> {
     let mut messages: Vec<M> = Vec::new();
-    let context = Context::default();
-    let list = List {
-        messages: &mut messages,
-        context: &context,
-    };
-    read(list, &context, bytes, M::NAME)?;
-    check_missing::<M>(messages.iter().map(|message| message as &dyn Reflect))?;
+    read_list(&mut messages, M::NAME, bytes)?;
     Ok(messages)
 }
 
-fn check_missing<'a, M: Message>(
-    messages: impl IntoIterator<Item = &'a dyn Reflect>,
-) -> Result<(), JsonError> {
-    for message in messages {
-        let missing = reflect::missing(message, MISSING_NAMED_MAX);
-        if !missing.is_empty() {
-            let problem = format!("Missing required fields: {}", missing.join(", "));
-            let name = M::NAME;
-            return Err(JsonError::Convert { name, problem });
+// These two are not generic, so that the parser is compiled once and not for each type and package.
+fn read_one(message: &mut dyn Reflect, bytes: &[u8]) -> Result<(), JsonError> {
+    let (context, name) = (&Context::default(), message.name());
+    read(Root { message, context }, context, bytes, name)?;
+    check_missing(message)
+}
+
+fn read_list(messages: &mut dyn Field, name: &'static str, bytes: &[u8]) -> Result<(), JsonError> {
+    let context = &Context::default();
+    read(List { messages, context }, context, bytes, name)?;
+    let mut outcome = Ok(());
+    messages.each(&mut |_, value| {
+        if let (Ok(()), Read::Message(message)) = (&outcome, value) {
+            outcome = check_missing(message);
         }
+    });
+    outcome
+}
+
+fn check_missing(message: &dyn Reflect) -> Result<(), JsonError> {
+    let missing = reflect::missing(message, MISSING_NAMED_MAX);
+    if missing.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    Err(JsonError::Convert {
+        name: message.name(),
+        problem: format!("Missing required fields: {}", missing.join(", ")),
+    })
 }
 
 /// The state that all parts of one decoding share.
@@ -150,8 +154,8 @@ struct Root<'a> {
 }
 
 /// The whole body, as an array of messages.
-struct List<'a, M> {
-    messages: &'a mut Vec<M>,
+struct List<'a> {
+    messages: &'a mut dyn Field,
     context: &'a Context,
 }
 
@@ -209,7 +213,7 @@ impl<'de> Visitor<'de> for Root<'_> {
     }
 }
 
-impl<'de, M: Message> DeserializeSeed<'de> for List<'_, M> {
+impl<'de> DeserializeSeed<'de> for List<'_> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -217,7 +221,7 @@ impl<'de, M: Message> DeserializeSeed<'de> for List<'_, M> {
     }
 }
 
-impl<'de, M: Message> Visitor<'de> for List<'_, M> {
+impl<'de> Visitor<'de> for List<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -231,18 +235,27 @@ impl<'de, M: Message> Visitor<'de> for List<'_, M> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        let List { messages, context } = self;
         loop {
-            let mut message = M::default();
-            let root = Root {
-                message: &mut message,
-                context: self.context,
-            };
-            if list.next_element_seed(root)?.is_none() {
+            let element = Element(List { messages, context });
+            if list.next_element_seed(element)?.is_none() {
                 return Ok(());
             }
-            self.context.spend(size_of::<M>())?;
-            self.messages.push(message);
         }
+    }
+}
+
+/// The next message of a list. It is added only if the array has another element.
+struct Element<'a>(List<'a>);
+
+impl<'de> DeserializeSeed<'de> for Element<'_> {
+    type Value = ();
+
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        let List { messages, context } = self.0;
+        let (message, size) = messages.message("").expect("the list is one of messages");
+        context.spend(size)?;
+        Root { message, context }.deserialize(deserializer)
     }
 }
 

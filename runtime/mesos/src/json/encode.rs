@@ -11,6 +11,11 @@ use std::io;
 /// The JSON of `message`, on one line.
 #[must_use]
 pub fn encode<M: Message>(message: &M) -> Vec<u8> {
+    written(message)
+}
+
+/// Not generic, so that the serializer is compiled once and not in each package that calls it.
+fn written(message: &dyn Reflect) -> Vec<u8> {
     to_vec(&Shown(message))
 }
 
