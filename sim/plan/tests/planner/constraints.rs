@@ -2,7 +2,7 @@
 //! simple checker.
 
 use proptest::prelude::*;
-use tepui_plan::cluster::{Constraint, Machine, Operator, Spread};
+use tepui_plan::cluster::{Condition, Constraint, Machine, Operator, Spread};
 
 /// Machines with these racks; an empty name means that the machine has no rack.
 fn machines(racks: &[&str]) -> Vec<Machine> {
@@ -102,26 +102,27 @@ fn what_is_no_constraint_is_told_why() {
 fn plain(constraint: &Constraint, machines: &[Machine], instances: &[usize], at: usize) -> bool {
     let value = |machine: &usize| machines[*machine].value(&constraint.field);
     let Some(here) = value(&at) else {
-        return matches!(constraint.operator, Operator::Unlike(_));
+        return constraint.operator == Operator::Unlike;
     };
     let of = |wanted: Option<&str>| instances.iter().filter(|m| value(m) == wanted).count();
     let mut values: Vec<Option<&str>> = instances.iter().map(value).collect();
     values.sort_unstable();
     values.dedup();
-    match &constraint.operator {
-        Operator::Unique => of(Some(here)) == 0,
-        Operator::Cluster(wanted) => {
-            wanted.as_deref().is_none_or(|wanted| wanted == here)
-                && of(Some(here)) == instances.len()
+    match &constraint.condition {
+        Condition::Together => of(Some(here)) == instances.len(),
+        Condition::Equals(wanted, _) if constraint.operator == Operator::Cluster => {
+            **wanted == *here && of(Some(here)) == instances.len()
         }
-        Operator::GroupBy(least) => {
+        Condition::Equals(wanted, _) => **wanted == *here,
+        Condition::Spread(least) => {
             let rarest = values.iter().map(|value| of(*value)).min().unwrap_or(0);
             of(Some(here)) == 0 || of(Some(here)) == rarest && values.len() >= *least as usize
         }
         // The test draws no other pattern than `z[12]`.
-        Operator::Like(_) => ["z1", "z2"].contains(&here),
-        Operator::Unlike(_) => !["z1", "z2"].contains(&here),
-        Operator::MaxPer(most) => of(Some(here)) < *most as usize,
+        Condition::Like(_) => ["z1", "z2"].contains(&here),
+        Condition::Unlike(_) => !["z1", "z2"].contains(&here),
+        Condition::AtMost(most) => of(Some(here)) < *most as usize,
+        Condition::Never => false,
     }
 }
 
@@ -137,6 +138,7 @@ fn a_constraint() -> impl Strategy<Value = Constraint> {
         "UNLIKE:z[12]",
         "MAX_PER:1",
         "MAX_PER:3",
+        "IS:z2",
     ];
     let operator = prop::sample::select(operators.to_vec());
     let field = prop::sample::select(vec!["rack", "hostname"]);
