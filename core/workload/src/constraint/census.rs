@@ -1,7 +1,7 @@
 //! The constraints of one application or job, and where its instances are.
 
 use super::Constraint;
-use super::rule::{Rule, Test};
+use super::rule::{Condition, Rule};
 use crate::Agent;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -96,7 +96,7 @@ impl Census {
 
     fn spreading(&self) -> impl Iterator<Item = &Rule> {
         let rules = self.rules.iter();
-        rules.filter(|rule| matches!(rule.test, Test::Spread(_)))
+        rules.filter(|rule| matches!(rule.condition, Condition::Spread(_)))
     }
 
     /// The `GROUP_BY` constraints.
@@ -112,7 +112,8 @@ impl Census {
 
     /// The field of a `CLUSTER` constraint whose value the next instance decides.
     pub(crate) fn undecided(&self) -> Option<&str> {
-        let is_open = |rule: &&Rule| matches!(rule.test, Test::Together) && rule.counts.is_empty();
+        let is_open =
+            |rule: &&Rule| matches!(rule.condition, Condition::Together) && rule.counts.is_empty();
         let rule = self.rules.iter().find(is_open);
         rule.map(|rule| rule.constraint.field.as_str())
     }
@@ -129,8 +130,8 @@ impl Census {
             let offered = matching.iter().filter_map(|agent| rule.value(agent));
             let used = rule.counts.keys().map(|value| &**value);
             let values: BTreeSet<&str> = offered.chain(used).collect();
-            let expected = match rule.test {
-                Test::Spread(expected) => expected as usize,
+            let expected = match rule.condition {
+                Condition::Spread(expected) => expected.max(1) as usize,
                 _ => 1,
             };
             let groups = values.len().max(expected);

@@ -8,6 +8,7 @@ mod rule;
 
 pub use census::Census;
 pub(crate) use census::Shares;
+pub use rule::Condition;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -162,7 +163,7 @@ impl Constraint {
     /// # Errors
     /// The first problem found.
     pub fn validate(&self) -> Result<(), ConstraintError> {
-        rule::Test::of(self).map(drop)
+        Condition::of(self).map(drop)
     }
 
     /// The reverse of [`Self::parse`].

@@ -5,6 +5,7 @@ use crate::Agent;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use regex::bytes::{Regex, RegexBuilder};
 use tepui_core::resources::Scalar;
 
@@ -24,24 +25,31 @@ pub(super) fn pattern_cost(text: &str) -> usize {
     }
 }
 
-/// What a constraint requires of a field's value.
+/// What a constraint requires of a field's value. Schedulers and the planner share it.
 #[derive(Clone, Debug)]
-pub(super) enum Test {
+pub enum Condition {
     /// The text as it was written, and as agents write it if it is a number.
-    Equals(String, Option<String>),
+    Equals(Arc<str>, Option<Arc<str>>),
+    /// The expression is anchored at both ends.
     Like(Regex),
+    /// The opposite of [`Condition::Like`].
     Unlike(Regex),
+    /// The largest number of instances for each value.
     AtMost(u32),
     /// `CLUSTER` without a value.
     Together,
-    /// `GROUP_BY`, with the number of values to expect.
+    /// `GROUP_BY`, with the number of values to expect; 0 if it names none.
     Spread(u32),
     /// An invalid constraint, which no agent satisfies.
     Never,
 }
 
-impl Test {
-    pub(super) fn of(constraint: &Constraint) -> Result<Test, ConstraintError> {
+impl Condition {
+    /// Compiles a constraint.
+    ///
+    /// # Errors
+    /// The first problem found.
+    pub fn of(constraint: &Constraint) -> Result<Condition, ConstraintError> {
         if constraint.field.is_empty() {
             return Err(ConstraintError::Field);
         }
@@ -53,22 +61,38 @@ impl Test {
         // Forms send an empty third field in place of none.
         let value = constraint.value.as_deref().filter(|text| !text.is_empty());
         match (operator, value) {
-            (Operator::Unique, None) => Ok(Test::AtMost(1)),
+            (Operator::Unique, None) => Ok(Condition::AtMost(1)),
             (Operator::Unique, Some(_)) => Err(ConstraintError::Unused(operator)),
-            (Operator::Cluster, None) => Ok(Test::Together),
-            (Operator::GroupBy, None) => Ok(Test::Spread(1)),
+            (Operator::Cluster, None) => Ok(Condition::Together),
+            (Operator::GroupBy, None) => Ok(Condition::Spread(0)),
             (_, None) => Err(ConstraintError::Missing(operator)),
-            (Operator::GroupBy, Some(text)) => count(text).map(Test::Spread),
-            (Operator::MaxPer, Some(text)) => count(text).map(Test::AtMost),
-            (Operator::Like, Some(text)) => pattern(text).map(Test::Like),
-            (Operator::Unlike, Some(text)) => pattern(text).map(Test::Unlike),
+            (Operator::GroupBy, Some(text)) => count(text).map(Condition::Spread),
+            (Operator::MaxPer, Some(text)) => count(text).map(Condition::AtMost),
+            (Operator::Like, Some(text)) => pattern(text).map(Condition::Like),
+            (Operator::Unlike, Some(text)) => pattern(text).map(Condition::Unlike),
             (Operator::Is, Some(text)) if text.starts_with(['[', '{']) => {
                 Err(ConstraintError::Several(text.to_string()))
             }
             (Operator::Is | Operator::Equals | Operator::Cluster, Some(text)) => {
                 let number = Scalar::parse(text).ok().map(|number| number.to_string());
-                Ok(Test::Equals(text.to_string(), number))
+                Ok(Condition::Equals(text.into(), number.map(Arc::from)))
             }
+        }
+    }
+
+    /// Whether an agent with this value, or without the field, satisfies the condition while there
+    /// are no instances.
+    #[must_use]
+    pub fn accepts(&self, value: Option<&str>) -> bool {
+        let Some(value) = value else {
+            return matches!(self, Condition::Unlike(_));
+        };
+        match self {
+            Condition::Equals(text, number) => value == &**text || Some(value) == number.as_deref(),
+            Condition::Like(pattern) => pattern.is_match(value.as_bytes()),
+            Condition::Unlike(pattern) => !pattern.is_match(value.as_bytes()),
+            Condition::AtMost(_) | Condition::Together | Condition::Spread(_) => true,
+            Condition::Never => false,
         }
     }
 }
@@ -95,8 +119,8 @@ fn pattern(text: &str) -> Result<Regex, ConstraintError> {
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     pub(super) constraint: Constraint,
-    pub(super) test: Test,
-    /// Empty for tests that do not depend on other instances. No count is zero.
+    pub(super) condition: Condition,
+    /// Empty for conditions that do not depend on other instances. No count is zero.
     pub(super) counts: BTreeMap<String, u32>,
 }
 
@@ -104,7 +128,7 @@ impl Rule {
     pub(super) fn new(constraint: &Constraint) -> Rule {
         Rule {
             constraint: constraint.clone(),
-            test: Test::of(constraint).unwrap_or(Test::Never),
+            condition: Condition::of(constraint).unwrap_or(Condition::Never),
             counts: BTreeMap::new(),
         }
     }
@@ -121,32 +145,23 @@ impl Rule {
 
     /// Whether the agent satisfies the rule while there are no instances.
     pub(super) fn matches(&self, agent: &Agent) -> bool {
-        let Some(value) = self.value(agent) else {
-            return matches!(self.test, Test::Unlike(_));
-        };
-        match &self.test {
-            Test::Equals(text, number) => value == text || Some(value) == number.as_deref(),
-            Test::Like(pattern) => pattern.is_match(value.as_bytes()),
-            Test::Unlike(pattern) => !pattern.is_match(value.as_bytes()),
-            Test::AtMost(_) | Test::Together | Test::Spread(_) => true,
-            Test::Never => false,
-        }
+        self.condition.accepts(self.value(agent))
     }
 
     /// Whether another instance may run on the agent. `GROUP_BY` is decided by `Shares`.
     pub(super) fn admits(&self, agent: &Agent) -> bool {
         self.matches(agent)
-            && match self.test {
-                Test::AtMost(most) => self.count(agent) < most,
-                Test::Together => self.counts.is_empty() || self.count(agent) > 0,
+            && match self.condition {
+                Condition::AtMost(most) => self.count(agent) < most,
+                Condition::Together => self.counts.is_empty() || self.count(agent) > 0,
                 _ => true,
             }
     }
 
     pub(super) fn add(&mut self, agent: &Agent) {
         let is_counted = matches!(
-            self.test,
-            Test::AtMost(_) | Test::Together | Test::Spread(_)
+            self.condition,
+            Condition::AtMost(_) | Condition::Together | Condition::Spread(_)
         );
         if is_counted && let Some(value) = self.value(agent) {
             *self.counts.entry(value.to_string()).or_default() += 1;

@@ -1,154 +1,136 @@
-//! Placement constraints between the instances of an application, with the syntax and the meaning
-//! of Marathon.
+//! Placement constraints between the instances of an application, written as `field:OPERATOR` or
+//! `field:OPERATOR:value`.
 //!
-//! A constraint applies to `hostname` or to an attribute of machines, and is written as
-//! `field:OPERATOR` or `field:OPERATOR:value`. An instance may run on a machine if all constraints
-//! of its application allow the machine's value, given the instances that already run:
+//! The operators, and the values that each accepts, are those of the schedulers ([`Condition`]).
+//! Instances are counted here, by the index of their machine. Unlike in a scheduler, they may
+//! already violate their constraints, and they are placed one at a time. So, as in Marathon:
 //!
-//! - `UNIQUE`: no instance runs on a machine with this value.
-//! - `CLUSTER`: all instances run on machines with this value. If the constraint names a value, it
-//!   must be that one.
-//! - `GROUP_BY`: no instance has this value yet; or no value in use has fewer instances, and at
-//!   least as many values are in use as the constraint requires.
-//! - `LIKE`: the whole value matches a regular expression.
-//! - `UNLIKE`: the value does not match a regular expression.
-//! - `MAX_PER`: fewer instances have this value than the constraint allows.
-//!
-//! Only `UNLIKE` allows machines without the attribute. For `GROUP_BY`, instances on such machines
-//! form a group of their own.
+//! - `CLUSTER` allows a value only if no instance has another one.
+//! - `GROUP_BY` allows a value that no instance has yet. It allows another one if no value in use
+//!   has fewer instances, and at least as many values are in use as the constraint requires.
+//!   Instances on machines without the attribute form a group of their own.
 
 use super::machine::{Machine, is_host};
-use regex::Regex;
+use regex::bytes::Regex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use tepui_core::resources::Scalar;
+use tepui_workload::{Condition, ConstraintError, Operator};
 use thiserror::Error;
 
-/// One constraint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One constraint, compiled.
+#[derive(Clone, Debug)]
 pub struct Constraint {
     /// `hostname`, or the name of an attribute.
     pub field: Arc<str>,
-    /// The condition for its value.
+    /// The operator as it was written.
     pub operator: Operator,
+    /// What the operator and its value require.
+    pub condition: Condition,
+    value: Option<Arc<str>>,
 }
 
-/// The condition for the values of the machines on which instances run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operator {
-    /// No two instances have the same value.
-    Unique,
-    /// All instances have the same value; if one is given, it must be this one.
-    Cluster(Option<Arc<str>>),
-    /// Instances are spread evenly over at least this many values.
-    GroupBy(u32),
-    /// The value matches.
-    Like(Pattern),
-    /// The value does not match.
-    Unlike(Pattern),
-    /// At most this many instances have the same value.
-    MaxPer(u32),
-}
-
-/// A regular expression that must match the whole value.
-#[derive(Clone, Debug)]
-pub struct Pattern {
-    text: Arc<str>,
-    regex: Regex,
-}
-
-impl Pattern {
-    fn matches(&self, value: &str) -> bool {
-        self.regex.is_match(value)
+impl PartialEq for Constraint {
+    fn eq(&self, other: &Constraint) -> bool {
+        (&self.field, self.operator, &self.value) == (&other.field, other.operator, &other.value)
     }
 }
 
-impl PartialEq for Pattern {
-    fn eq(&self, other: &Pattern) -> bool {
-        self.text == other.text
-    }
-}
-
-impl Eq for Pattern {}
+impl Eq for Constraint {}
 
 /// Why the text of a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("'{given}' is no constraint: {problem}")]
+#[error("'{given}' is no constraint: {}", advice(.problem))]
 pub struct BadConstraint {
     given: String,
-    problem: String,
+    problem: ConstraintError,
+}
+
+/// The schedulers' texts are about lists in JSON, so some do not suit `field:OPERATOR:value`.
+fn advice(problem: &ConstraintError) -> String {
+    use ConstraintError::{Field, Missing, Parts, Unused};
+    match problem {
+        Parts => "write rack:GROUP_BY:3, hostname:UNIQUE or zone:LIKE:z[12]".to_owned(),
+        Field => "it begins with no hostname or attribute".to_owned(),
+        ConstraintError::Operator(name) => format!(
+            "there is no operator '{name}': use UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER, \
+             IS or EQUALS"
+        ),
+        Unused(name) => format!("{name} takes no value"),
+        Missing(Operator::MaxPer) => "MAX_PER needs a number".to_owned(),
+        Missing(name @ (Operator::Like | Operator::Unlike)) => {
+            format!("{name} needs a regular expression")
+        }
+        other => other.to_string(),
+    }
 }
 
 impl FromStr for Constraint {
     type Err = BadConstraint;
 
     fn from_str(text: &str) -> Result<Constraint, BadConstraint> {
-        let bad = |problem: String| BadConstraint {
+        let bad = |problem| BadConstraint {
             given: text.to_owned(),
             problem,
         };
-        let mut parts = text.trim().splitn(3, ':').map(str::trim);
-        let (Some(field), Some(name)) = (parts.next(), parts.next()) else {
-            let usage = "write rack:GROUP_BY:3, hostname:UNIQUE or zone:LIKE:z[12]";
-            return Err(bad(usage.to_owned()));
+        let parts: Vec<&str> = text.trim().splitn(3, ':').map(str::trim).collect();
+        let written = tepui_workload::Constraint::read(&parts).map_err(bad)?;
+        let condition = planner_only(&written).map_or_else(|| Condition::of(&written), Ok);
+        let condition = condition.map_err(bad)?;
+        // Constraints that differ only in the spelling of a count are equal.
+        let value = match (written.operator, &condition) {
+            (Operator::Unique, _) | (_, Condition::Together | Condition::Spread(0)) => None,
+            (_, Condition::AtMost(count) | Condition::Spread(count)) => Some(count.to_string()),
+            _ => written.value,
         };
-        if field.is_empty() {
-            return Err(bad("it begins with no hostname or attribute".to_owned()));
-        }
-        let value = parts.next().filter(|value| !value.is_empty());
-        let operator = Operator::read(name, value).map_err(bad)?;
         Ok(Constraint {
-            field: Arc::from(field),
-            operator,
+            field: Arc::from(written.field),
+            operator: written.operator,
+            condition,
+            value: value.map(Arc::from),
         })
     }
 }
 
-impl Operator {
-    fn read(name: &str, value: Option<&str>) -> Result<Operator, String> {
-        let number = |value: &str| {
-            let number = value.parse::<u32>();
-            number.map_err(|_| format!("'{value}' must be a whole number"))
-        };
-        let pattern = || {
-            let text = value.ok_or_else(|| format!("{name} needs a regular expression"))?;
-            let regex = Regex::new(&format!("^(?:{text})$")).map_err(|error| error.to_string())?;
-            Ok::<Pattern, String>(Pattern {
-                text: Arc::from(text),
-                regex,
-            })
-        };
-        match (name, value) {
-            ("UNIQUE", None) => Ok(Operator::Unique),
-            ("UNIQUE", Some(_)) => Err("UNIQUE takes no value".to_owned()),
-            ("CLUSTER", value) => Ok(Operator::Cluster(value.map(Arc::from))),
-            ("GROUP_BY", value) => Ok(Operator::GroupBy(value.map_or(Ok(0), number)?)),
-            ("LIKE", _) => Ok(Operator::Like(pattern()?)),
-            ("UNLIKE", _) => Ok(Operator::Unlike(pattern()?)),
-            ("MAX_PER", Some(value)) => Ok(Operator::MaxPer(number(value)?)),
-            ("MAX_PER", None) => Err("MAX_PER needs a number".to_owned()),
-            _ => Err(format!(
-                "there is no operator '{name}': use UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE or \
-                 MAX_PER"
-            )),
+/// The cases that existing plans rely on, and that a scheduler rejects or reads differently: a
+/// count of 0, patterns over Unicode without a scheduler's size limit, and `CLUSTER` with an exact
+/// text.
+fn planner_only(written: &tepui_workload::Constraint) -> Option<Condition> {
+    let value = written.value.as_deref();
+    let value = value.filter(|value| !value.is_empty() && !written.field.is_empty())?;
+    let pattern = || Regex::new(&format!("^(?:{value})$")).ok();
+    let is_zero = value.parse() == Ok(0_u32);
+    match written.operator {
+        Operator::GroupBy if is_zero => Some(Condition::Spread(0)),
+        Operator::MaxPer if is_zero => Some(Condition::AtMost(0)),
+        Operator::Like => pattern().map(Condition::Like),
+        Operator::Unlike => pattern().map(Condition::Unlike),
+        Operator::Cluster => Some(Condition::Equals(Arc::from(value), None)),
+        _ => None,
+    }
+}
+
+impl Constraint {
+    /// Whether a machine's value is allowed, without regard to instances.
+    fn accepts(&self, value: &str) -> bool {
+        // An agent offers the attribute `2.0` as `2`, but files and a master's JSON have `2.0`.
+        if let Condition::Equals(_, Some(wanted)) = &self.condition
+            && let Ok(number) = Scalar::parse(value)
+        {
+            return number.to_string() == **wanted;
         }
+        self.condition.accepts(Some(value))
     }
 }
 
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let field = &self.field;
-        match &self.operator {
-            Operator::Unique => write!(f, "{field}:UNIQUE"),
-            Operator::Cluster(None) => write!(f, "{field}:CLUSTER"),
-            Operator::Cluster(Some(value)) => write!(f, "{field}:CLUSTER:{value}"),
-            Operator::GroupBy(0) => write!(f, "{field}:GROUP_BY"),
-            Operator::GroupBy(groups) => write!(f, "{field}:GROUP_BY:{groups}"),
-            Operator::Like(pattern) => write!(f, "{field}:LIKE:{}", pattern.text),
-            Operator::Unlike(pattern) => write!(f, "{field}:UNLIKE:{}", pattern.text),
-            Operator::MaxPer(most) => write!(f, "{field}:MAX_PER:{most}"),
-        }
+        write!(f, "{}:{}", self.field, self.operator)?;
+        self.value
+            .iter()
+            .try_for_each(|value| write!(f, ":{value}"))
     }
 }
 
@@ -217,7 +199,7 @@ impl Spread {
     /// instances evenly: once each value has one instance, each may get a second one.
     #[must_use]
     pub fn evens(&self) -> bool {
-        let is_group = |one: &Counted| matches!(one.constraint.operator, Operator::GroupBy(_));
+        let is_group = |one: &Counted| one.constraint.operator == Operator::GroupBy;
         self.constraints.iter().any(is_group)
     }
 
@@ -225,7 +207,7 @@ impl Spread {
     #[must_use]
     pub fn clusters(&self) -> bool {
         let undecided = |one: &Counted| {
-            matches!(one.constraint.operator, Operator::Cluster(None)) && one.sizes.is_empty()
+            matches!(one.constraint.condition, Condition::Together) && one.sizes.is_empty()
         };
         self.constraints.iter().any(undecided)
     }
@@ -242,13 +224,13 @@ impl Spread {
 impl Counted {
     fn new(constraint: &Constraint, machines: &[&Machine]) -> Counted {
         let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
-        let mut allowed = vec![matches!(constraint.operator, Operator::Unlike(_))];
+        let mut allowed = vec![constraint.condition.accepts(None)];
         let group_of = machines.iter().map(|machine| {
             let Some(value) = machine.value(&constraint.field) else {
                 return 0;
             };
             *numbers.entry(value).or_insert_with(|| {
-                allowed.push(constraint.operator.allows(value));
+                allowed.push(constraint.accepts(value));
                 allowed.len() as u32 - 1
             })
         });
@@ -299,16 +281,14 @@ impl Counted {
         }
         let here = self.instances[group];
         let values = || self.sizes.values().sum::<u32>();
-        match self.constraint.operator {
-            Operator::Unique => here == 0,
-            Operator::Cluster(_) => values() == u32::from(here > 0),
-            Operator::GroupBy(least) => {
+        match self.constraint.condition {
+            Condition::AtMost(most) => here < most,
+            Condition::Spread(least) => {
                 let smallest = self.sizes.keys().next().copied().unwrap_or(0);
                 let is_even = here == 0 || here == smallest && values() >= least;
                 is_even && replaced.is_none_or(|from| self.stays_even(group, from, least))
             }
-            Operator::MaxPer(most) => here < most,
-            Operator::Like(_) | Operator::Unlike(_) => true,
+            _ => self.constraint.operator != Operator::Cluster || values() == u32::from(here > 0),
         }
     }
 }
@@ -327,28 +307,17 @@ impl Counted {
     }
 }
 
-impl Operator {
-    /// Whether a value is allowed, without regard to instances.
-    fn allows(&self, value: &str) -> bool {
-        match self {
-            Operator::Cluster(Some(wanted)) => **wanted == *value,
-            Operator::Like(pattern) => pattern.matches(value),
-            Operator::Unlike(pattern) => !pattern.matches(value),
-            _ => true,
-        }
-    }
-}
-
 /// How many instances a constraint allows on each host; `None` if it is about something else.
 #[must_use]
 pub fn per_host(constraint: &Constraint, machines: &[Machine]) -> Option<i64> {
-    let most = match constraint.operator {
-        Operator::Unique => 1,
-        Operator::MaxPer(most) => i64::from(most),
-        _ => return None,
+    let Condition::AtMost(most) = constraint.condition else {
+        return None;
     };
     let field = &constraint.field;
     let mut all = machines.iter();
     let is_about_hosts = is_host(field) && all.all(|one| one.value(field) == Some(one.host()));
-    is_about_hosts.then_some(most)
+    is_about_hosts.then_some(i64::from(most))
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use super::change::Changes;
 use super::plan::Plan;
 use super::remedy::after;
 use crate::PlanError;
-use crate::cluster::{Constraint, Daemons, Demand, Machine, Operator, Snapshot, Task};
+use crate::cluster::{Condition, Daemons, Demand, Machine, Snapshot, Task};
 use crate::fit::Occupied;
 use crate::place::Crowd;
 use crate::place::bounds::{by_shape, least_machines};
@@ -198,8 +198,9 @@ fn too_few(after: &Snapshot, applications: &BTreeSet<&Arc<str>>) -> Vec<TooFew> 
     let mut found: BTreeMap<(String, u32, usize), BTreeSet<Arc<str>>> = BTreeMap::new();
     for application in applications {
         let constraints = after.constraints.get(*application).into_iter().flatten();
-        for Constraint { field, operator } in constraints {
-            let Operator::GroupBy(needs) = operator else {
+        for constraint in constraints {
+            let (field, Condition::Spread(needs)) = (&constraint.field, &constraint.condition)
+            else {
                 continue;
             };
             let values = after.machines.iter().filter_map(|one| one.value(field));
