@@ -3,7 +3,7 @@
 //! # Map
 //!
 //! - `definition`: what a task consists of ([`TaskSpec`]), and its translation to `TaskInfo`.
-//! - `protobuf`: the parts of Mesos' messages that the core's model does not contain.
+//! - `messages`: the parts of Mesos' messages that the core's model does not contain.
 //! - `constraint`: where instances may run ([`Constraint`]), and where they do ([`Census`]).
 //! - `pool`: the offers of one step, and the choice among them ([`Pool`]).
 //! - `why`: why work did not fit ([`Explanation`]).
@@ -34,18 +34,20 @@ mod agent;
 mod constraint;
 mod definition;
 mod kills;
+mod messages;
 mod pool;
+#[cfg(test)]
 mod protobuf;
 mod why;
 
 pub use agent::Agent;
-pub use constraint::{Census, Constraint, ConstraintError, Operator};
+pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     CheckPort, Container, ContainerKind, Discovery, DiskKind, Fetch, HealthCheck, NamedNetwork,
     Network, PersistentVolume, Port, Probe, Protocol, SERVICE_PORT_LABEL, TaskSpec, Volume,
     VolumeSource, command, port_variables, variable_name,
 };
 pub use kills::Kills;
+pub use messages::ip_addresses;
 pub use pool::{Demand, GROUP_PATIENCE, Needs, Placement, Pool};
-pub use protobuf::ip_addresses;
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

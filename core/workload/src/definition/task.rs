@@ -1,7 +1,7 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
 use super::{Container, Fetch, HealthCheck, Network, Port};
-use crate::{Placement, protobuf};
+use crate::{Placement, messages};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -9,6 +9,7 @@ use core::time::Duration;
 use tepui_core::ids::{ExecutorId, TaskId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
 use tepui_core::resources::Resources;
+use tepui_mesos_v1::protobuf;
 
 /// Everything about one task except its id and its placement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -68,8 +69,9 @@ impl TaskSpec {
     /// The task as it is sent to the master.
     #[must_use]
     pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
-        let verbatim = protobuf::task(&self, &task_id, placement);
-        let executor = self.executor.as_ref().map(|executor_id| {
+        let message = messages::task(&self, &task_id, placement);
+        let executor = self.executor.as_ref().zip(message.executor.as_deref());
+        let executor = executor.map(|(executor_id, message)| {
             Arc::new(ExecutorInfo {
                 executor_id: executor_id.clone(),
                 framework_id: placement.framework_id.clone(),
@@ -78,7 +80,7 @@ impl TaskSpec {
                 name: String::new(),
                 data: Arc::default(),
                 shutdown_grace: None,
-                verbatim: protobuf::executor(&self, executor_id, placement),
+                verbatim: protobuf::encode(message).into(),
             })
         });
         Arc::new(TaskInfo {
@@ -91,7 +93,7 @@ impl TaskSpec {
             data: Arc::from(self.data),
             labels: self.labels,
             kill_grace: self.kill_grace,
-            verbatim,
+            verbatim: protobuf::encode(&message).into(),
         })
     }
 }

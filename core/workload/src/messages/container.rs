@@ -1,0 +1,124 @@
+//! The container of a task, with its networks.
+
+use super::{labels, pairs, text, volume};
+use crate::{Container, ContainerKind, Network, Port, Protocol, TaskSpec, VolumeSource};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::mem::take;
+use tepui_mesos_v1::v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
+use tepui_mesos_v1::v1::{self, network_info::PortMapping};
+
+/// `None` if the task needs no container.
+pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::ContainerInfo>> {
+    let plain = Container {
+        kind: ContainerKind::Mesos,
+        ..Container::default()
+    };
+    let container = match &spec.container {
+        Some(container) => container,
+        None if spec.network == Network::Host => return None,
+        None => &plain,
+    };
+    let mut mappings = match spec.network {
+        Network::Bridge | Network::Named(_) => mappings(&spec.ports, host_ports),
+        Network::Host | Network::None => Vec::new(),
+    };
+    let mut out = Box::<v1::ContainerInfo>::default();
+    if container.kind == ContainerKind::Docker {
+        out.r#type = Some(Type::Docker);
+        out.docker = Some(docker(container, &spec.network, take(&mut mappings)));
+    } else {
+        out.r#type = Some(Type::Mesos);
+        out.mesos = image(container);
+    }
+    let mut join = |name: &str, own| {
+        out.network_infos.push(v1::NetworkInfo {
+            name: text(name),
+            labels: labels(own),
+            // A port of the host can lead to one address only.
+            port_mappings: take(&mut mappings),
+            ..Default::default()
+        });
+    };
+    match &spec.network {
+        Network::Bridge if container.kind == ContainerKind::Mesos => join("bridge", Vec::new()),
+        Network::Named(networks) => {
+            for network in networks {
+                join(&network.name, pairs(network.labels.iter()));
+            }
+        }
+        Network::Host | Network::Bridge | Network::None => {}
+    }
+    for own in &container.volumes {
+        // Persistent volumes are left out, because they are among the task's resources.
+        if let VolumeSource::Host(path) = &own.source {
+            out.volumes.push(v1::Volume {
+                host_path: text(path),
+                ..volume(&own.container_path, own.read_only)
+            });
+        }
+    }
+    Some(out)
+}
+
+fn docker(container: &Container, network: &Network, ports: Vec<PortMapping>) -> Box<DockerInfo> {
+    let ports = ports.into_iter().map(|port| docker_info::PortMapping {
+        host_port: port.host_port,
+        container_port: port.container_port,
+        protocol: port.protocol,
+    });
+    let parameters = container.parameters.iter();
+    let parameters = parameters.map(|(key, value)| v1::Parameter {
+        key: text(key),
+        value: text(value),
+    });
+    Box::new(DockerInfo {
+        image: Some(container.image.clone().unwrap_or_default()),
+        network: Some(match network {
+            Network::Host => docker_info::Network::Host,
+            Network::Bridge => docker_info::Network::Bridge,
+            Network::None => docker_info::Network::None,
+            Network::Named(_) => docker_info::Network::User,
+        }),
+        port_mappings: ports.collect(),
+        privileged: Some(container.privileged),
+        parameters: parameters.collect(),
+        force_pull_image: Some(container.force_pull),
+        volume_driver: None,
+    })
+}
+
+fn image(container: &Container) -> Option<Box<MesosInfo>> {
+    let image = Some(v1::Image {
+        r#type: Some(v1::image::Type::Docker),
+        docker: Some(v1::image::Docker {
+            name: text(container.image.as_ref()?),
+            ..Default::default()
+        }),
+        cached: Some(!container.force_pull),
+        appc: None,
+    });
+    Some(Box::new(MesosInfo { image }))
+}
+
+fn mappings(ports: &[Port], host_ports: &[u16]) -> Vec<PortMapping> {
+    let mut out = Vec::new();
+    for (port, host) in ports.iter().zip(Port::assigned(ports, host_ports)) {
+        let Some(host) = host else { continue };
+        out.extend(protocols(port.protocol).iter().map(|name| PortMapping {
+            host_port: Some(host.into()),
+            container_port: Some(port.inside(Some(host)).into()),
+            protocol: text(name),
+        }));
+    }
+    out
+}
+
+/// Mesos' messages have one protocol per entry.
+pub(super) fn protocols(protocol: Protocol) -> &'static [&'static str] {
+    match protocol {
+        Protocol::Tcp => &["tcp"],
+        Protocol::Udp => &["udp"],
+        Protocol::Both => &["tcp", "udp"],
+    }
+}

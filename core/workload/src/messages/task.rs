@@ -1,0 +1,174 @@
+//! A task, with its executor, its command, its health check and its ports.
+
+use super::container::{container, protocols};
+use super::resources::resource;
+use super::{label, labels, pairs, text};
+use crate::{
+    CheckPort, Fetch, HealthCheck, Network, Placement, Port, Probe, SERVICE_PORT_LABEL, TaskSpec,
+};
+use alloc::boxed::Box;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::CommandInfo;
+use tepui_mesos_v1::v1::{self, health_check};
+
+pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> v1::TaskInfo {
+    let host_ports = &placement.host_ports;
+    let mut command = Some(command(&spec.command, &spec.fetch));
+    let mut container = container(spec, host_ports);
+    let executor = spec.executor.as_ref().map(|id| v1::ExecutorInfo {
+        executor_id: Some(v1::ExecutorId {
+            value: text(id.as_str()),
+        }),
+        framework_id: Some(v1::FrameworkId {
+            value: text(placement.framework_id.as_str()),
+        }),
+        command: command.take(),
+        container: container.take(),
+        ..Default::default()
+    });
+    let discovery = spec.discovery.as_ref().map(|own| v1::DiscoveryInfo {
+        visibility: Some(v1::discovery_info::Visibility::Framework),
+        name: text(&own.name),
+        ports: Some(discovery_ports(spec, host_ports)),
+        ..Default::default()
+    });
+    let (check, own) = (spec.health_check.as_ref(), spec.labels.iter());
+    let own = own.map(|one| label(&one.key, one.value.as_deref()));
+    v1::TaskInfo {
+        name: text(&spec.name),
+        task_id: Some(v1::TaskId {
+            value: text(task_id.as_str()),
+        }),
+        agent_id: Some(v1::AgentId {
+            value: text(placement.agent.id.as_str()),
+        }),
+        resources: placement.resources.iter().map(resource).collect(),
+        executor: executor.map(Box::new),
+        command,
+        container,
+        health_check: check.map(|check| health_check(check, spec, host_ports)),
+        kill_policy: spec.kill_grace.map(|grace| v1::KillPolicy {
+            grace_period: Some(duration(grace)),
+        }),
+        data: (!spec.data.is_empty()).then(|| spec.data.clone()),
+        labels: labels(own.collect()),
+        discovery: discovery.map(Box::new),
+        max_completion_time: spec.time_limit.map(duration),
+        ..Default::default()
+    }
+}
+
+fn duration(span: Duration) -> v1::DurationInfo {
+    let nanoseconds = Some(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX));
+    v1::DurationInfo { nanoseconds }
+}
+
+fn command(command: &CommandInfo, fetch: &[Fetch]) -> v1::CommandInfo {
+    let uris = fetch.iter().map(|file| v1::command_info::Uri {
+        value: text(&file.uri),
+        executable: Some(file.executable),
+        extract: Some(file.extract),
+        cache: Some(file.cache),
+        output_file: file.output_file.clone(),
+    });
+    let variables = command.environment.iter();
+    let variables = variables.map(|(name, value)| v1::environment::Variable {
+        name: text(name),
+        value: text(value),
+        ..Default::default()
+    });
+    let variables: Vec<_> = variables.collect();
+    v1::CommandInfo {
+        uris: uris.collect(),
+        environment: (!variables.is_empty()).then_some(v1::Environment { variables }),
+        shell: Some(command.shell),
+        // Without a value, the image's entry point runs.
+        value: text(&command.value).filter(|value| !value.is_empty()),
+        arguments: command.arguments.clone(),
+        user: command.user.clone(),
+    }
+}
+
+fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box<v1::HealthCheck> {
+    let mut out = Box::new(v1::HealthCheck {
+        delay_seconds: Some(check.delay.as_secs_f64()),
+        interval_seconds: Some(check.interval.as_secs_f64()),
+        timeout_seconds: Some(check.timeout.as_secs_f64()),
+        // With zero, the agent would kill the task at the first failure.
+        consecutive_failures: Some(match check.consecutive_failures {
+            0 => u32::MAX,
+            count => count,
+        }),
+        grace_period_seconds: Some(check.grace_period.as_secs_f64()),
+        ..Default::default()
+    });
+    let number = |port: &CheckPort| Some(checked_port(*port, spec, host_ports).into());
+    out.r#type = Some(match &check.probe {
+        Probe::Command(line) => {
+            let probe = CommandInfo {
+                environment: spec.command.environment.clone(),
+                ..CommandInfo::shell(line)
+            };
+            out.command = Some(command(&probe, &[]));
+            health_check::Type::Command
+        }
+        Probe::Http { https, port, path } => {
+            out.http = Some(health_check::HttpCheckInfo {
+                scheme: text(if *https { "https" } else { "http" }),
+                port: number(port),
+                path: text(path),
+                ..Default::default()
+            });
+            health_check::Type::Http
+        }
+        Probe::Tcp(port) => {
+            out.tcp.insert(Default::default()).port = number(port);
+            health_check::Type::Tcp
+        }
+    });
+    out
+}
+
+/// The agent checks from within the task's network, so the container's own port counts there. An
+/// index without a port gives 0, and the check fails.
+fn checked_port(port: CheckPort, spec: &TaskSpec, host_ports: &[u16]) -> u16 {
+    let index = match port {
+        CheckPort::Number(number) => return number,
+        CheckPort::Index(index) => index as usize,
+    };
+    let assigned = Port::assigned(&spec.ports, host_ports);
+    match spec.ports.iter().zip(assigned).nth(index) {
+        Some((_, host)) if spec.network == Network::Host => host.unwrap_or(0),
+        Some((port, host)) => port.inside(host),
+        None => 0,
+    }
+}
+
+/// Lists each port under the number that clients connect to. As in Marathon, the label
+/// `network-scope` tells whether that is a port of the host or of the container.
+fn discovery_ports(spec: &TaskSpec, host_ports: &[u16]) -> v1::Ports {
+    let mut ports = Vec::new();
+    let assigned = Port::assigned(&spec.ports, host_ports);
+    for (port, host) in spec.ports.iter().zip(assigned) {
+        let mut own = pairs(port.labels.iter());
+        if spec.network != Network::Host {
+            let scope = if host.is_some() { "host" } else { "container" };
+            own.push(label("network-scope", Some(scope)));
+        }
+        if port.service_port != 0 {
+            let number = port.service_port.to_string();
+            own.push(label(SERVICE_PORT_LABEL, Some(&number)));
+        }
+        ports.extend(protocols(port.protocol).iter().map(|protocol| v1::Port {
+            number: Some(host.unwrap_or(port.container_port).into()),
+            name: port.name.clone(),
+            protocol: text(protocol),
+            visibility: None,
+            labels: labels(own.clone()),
+        }));
+    }
+    v1::Ports { ports }
+}
