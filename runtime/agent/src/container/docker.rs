@@ -229,7 +229,7 @@ impl Containers {
                 .flat_map(|docker| docker.volumes.clone())
                 .collect(),
         };
-        let share = Share::of_task(task, &launch.resources);
+        let share = kind.share(&launch.resources);
         if share.gpus()? > 0 {
             return Err(String::from(
                 "gpus: tasks in Docker Engine get no GPUs on this agent: use an image with a \

@@ -1,9 +1,12 @@
 //! Which program an executor runs, and what its container needs.
 
 use super::secrets;
+use super::share::Share;
+use std::collections::BTreeMap;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::ids::{ContainerId, TaskId, UpdateId};
 use tepui_core::model::{CommandInfo, TaskInfo};
+use tepui_core::resources::Resources;
 use tepui_mesos::convert::task::command_to_core;
 use tepui_mesos::protobuf;
 use tepui_mesos::reflect::Message;
@@ -52,37 +55,51 @@ pub(super) struct Kind {
     pub(super) command: Option<v1::CommandInfo>,
     /// The same as the core has it, but with the secrets in its environment.
     pub(super) run: Option<CommandInfo>,
+    /// The task's own limits.
+    pub(super) limits: BTreeMap<String, v1::value::Scalar>,
     /// Why the description cannot be obeyed as a whole.
-    pub(super) unreadable: Option<&'static str>,
+    pub(super) unreadable: Option<String>,
     /// Whether to join the command and the image's entrypoint as Docker Engine does.
     pub(super) as_docker: bool,
 }
 
 impl Kind {
+    /// What an executor needs. A command task is described by [`Kind::of_task`] instead.
     pub(super) fn of(launch: &ContainerLaunch) -> Kind {
-        let (mut executor, is_whole) = read::<v1::ExecutorInfo>(&launch.executor.verbatim);
-        secrets::reveal(&mut executor);
-        let program = match &launch.command {
-            Some(_) if executor.r#type == Some(Type::Default) => Program::Groups,
-            Some(command) => {
-                let own = executor.command.as_ref().map(command_to_core);
-                Program::Custom(own.unwrap_or_else(|| command.clone()))
-            }
-            None => {
-                let task = launch.task.as_deref();
-                return task.map_or_else(|| Kind::new(Program::Command, None, None), Kind::of_task);
+        let Some(command) = &launch.command else {
+            return Kind::new(Program::Command, None, None);
+        };
+        let mut executor: v1::ExecutorInfo = match decode(&launch.executor.verbatim) {
+            Ok(executor) => executor,
+            Err(problem) => {
+                return Kind {
+                    unreadable: Some(problem),
+                    ..Kind::new(Program::Custom(command.clone()), None, None)
+                };
             }
         };
+        secrets::reveal(&mut executor);
+        let program = match (executor.r#type, &executor.command) {
+            (Some(Type::Default), _) => Program::Groups,
+            (_, Some(own)) => Program::Custom(command_to_core(own)),
+            (_, None) => Program::Custom(command.clone()),
+        };
         let container = executor.container.map(|container| *container);
-        Kind::new(program, executor.command, container).checked(is_whole)
+        Kind::new(program, executor.command, container)
     }
 
-    /// What a command task, or a task of a group, needs.
-    pub(super) fn of_task(task: &TaskInfo) -> Kind {
-        let (mut info, is_whole) = read::<v1::TaskInfo>(&task.verbatim);
-        secrets::reveal(&mut info);
-        let container = info.container.map(|container| *container);
-        Kind::new(Program::Command, info.command, container).checked(is_whole)
+    /// What a command task, or a task of a group, needs. `task` comes from [`described`].
+    pub(super) fn of_task(task: &v1::TaskInfo) -> Kind {
+        let container = task.container.as_deref().cloned();
+        Kind {
+            limits: task.limits.clone(),
+            ..Kind::new(Program::Command, task.command.clone(), container)
+        }
+    }
+
+    /// The share of the task's container. `requested` may include the resources of its executor.
+    pub(super) fn share(&self, requested: &Resources) -> Share {
+        Share::new(requested.clone(), &self.limits)
     }
 
     fn new(
@@ -103,28 +120,40 @@ impl Kind {
             container,
             run: command.as_ref().map(command_to_core),
             command,
-            unreadable: lost_secret.then_some(
-                "a secret cannot be decrypted any more, because this host was started again: \
-                 launch the task again",
-            ),
+            limits: BTreeMap::new(),
+            unreadable: lost_secret.then(|| {
+                String::from(
+                    "a secret cannot be decrypted any more, because this host was started again: \
+                     launch the task again",
+                )
+            }),
             as_docker: false,
-        }
-    }
-
-    fn checked(self, is_whole: bool) -> Kind {
-        let problem = (!is_whole).then_some("the task's description cannot be decoded");
-        Kind {
-            unreadable: problem.or(self.unreadable),
-            ..self
         }
     }
 }
 
-/// Decodes a description. False if that failed: then the task must not run, because it could lack
-/// what it asks for. The agent's own executors have an empty description, which is correct.
-fn read<M: Message>(verbatim: &[u8]) -> (M, bool) {
-    match protobuf::decode(verbatim) {
-        Ok(message) => (message, true),
-        Err(_) => (M::default(), verbatim.is_empty()),
+/// The description of a task that is about to run, with the values of its secrets. Its container,
+/// its limits and its checks are all read from this one message.
+///
+/// # Errors
+/// See [`decode`].
+pub fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
+    let mut message = decode(&task.verbatim)?;
+    secrets::reveal(&mut message);
+    Ok(message)
+}
+
+/// Decodes the description of a task or an executor. It is empty if the core's model has all
+/// fields, as for the agent's own executors.
+///
+/// # Errors
+/// If the bytes are invalid. Then nothing may run, because it could lack its image or its limits.
+pub fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
+    if verbatim.is_empty() {
+        return Ok(M::default());
     }
+    protobuf::decode(verbatim).map_err(|error| {
+        let name = M::NAME;
+        format!("the {name} cannot be decoded ({error}): its scheduler must send a valid message")
+    })
 }

@@ -165,7 +165,7 @@ impl Containers {
         };
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
         if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
-            self.show_networks(launch, &attached);
+            self.show_networks(launch, kind, &attached);
         }
         Ok((Watched::Child(child), tree))
     }

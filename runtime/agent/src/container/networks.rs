@@ -109,8 +109,8 @@ fn shown(attached: &Attached, info: Option<&v1::ContainerInfo>) -> Vec<v1::Netwo
 
 impl Containers {
     /// Stores the addresses of an executor's container, for the statuses of its tasks.
-    pub(super) fn show_networks(&self, launch: &ContainerLaunch, attached: &Attached) {
-        let shown = shown(attached, Kind::of(launch).container.as_ref());
+    pub(super) fn show_networks(&self, launch: &ContainerLaunch, kind: &Kind, attached: &Attached) {
+        let shown = shown(attached, kind.container.as_ref());
         let mut history = self.settings().history.lock();
         history.set_networks(&launch.container_id, shown);
     }

@@ -28,6 +28,7 @@ use tepui_core::ids::{ContainerId, TaskId};
 use tepui_core::model::TaskInfo;
 use tepui_docker::Running;
 use tepui_isolation::cgroup::Group;
+use tepui_mesos::v1;
 use tokio::sync::watch;
 
 /// A task's container that was started.
@@ -104,7 +105,7 @@ pub fn name_of(launch: &ContainerLaunch, task_id: &TaskId, in_group: bool) -> Na
 fn own_share(task: &TaskInfo, kind: &Kind) -> Option<Share> {
     let linux = kind.container.as_ref()?.linux_info.as_ref()?;
     let has_limits = linux.share_cgroups == Some(false);
-    has_limits.then(|| Share::of_task(task, &task.resources))
+    has_limits.then(|| kind.share(&task.resources))
 }
 
 impl Containers {
@@ -150,15 +151,15 @@ impl Containers {
     pub async fn start_task(
         &self,
         launch: &Arc<ContainerLaunch>,
-        task: &Arc<TaskInfo>,
+        (task, described): (&Arc<TaskInfo>, &v1::TaskInfo),
         stop: &Stop,
         in_group: bool,
     ) -> Result<TaskContainer, String> {
-        let mut kind = Kind::of_task(task);
-        Share::of_task(task, &task.resources).gpus()?;
+        let mut kind = Kind::of_task(described);
+        kind.share(&task.resources).gpus()?;
         if !in_group {
             // A command task's container is that of its executor.
-            let share = Share::of_task(task, &launch.resources);
+            let share = kind.share(&launch.resources);
             self.table().grant(&launch.container_id, share);
         }
         if docker::is_asked(kind.container.as_ref()) {
@@ -189,7 +190,7 @@ impl Containers {
     ) -> Result<TaskContainer, String> {
         let prepared = self.make(launch, kind, stop)?;
         let id = &launch.container_id;
-        let share = Share::of_task(task, &launch.resources);
+        let share = kind.share(&launch.resources);
         let order = Order {
             share: Some(&share),
             ..self.order(launch, (task, kind), &prepared, stop)?
@@ -197,7 +198,7 @@ impl Containers {
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
         let pid = self.store_pid(id, &tree);
         if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
-            self.show_networks(launch, &attached);
+            self.show_networks(launch, kind, &attached);
         }
         let is_wanted = self.table().set_processes(id, &tree);
         let running = self.follow(id, &tree, prepared.sandbox, Watched::Child(child));
@@ -272,9 +273,10 @@ impl Containers {
     pub async fn resume_task(
         &self,
         launch: &ContainerLaunch,
-        task: &TaskInfo,
+        (task, described): (&TaskInfo, &v1::TaskInfo),
         FormerContainer { id, file }: &FormerContainer,
     ) -> Result<TaskContainer, String> {
+        let kind = Kind::of_task(described);
         let watched = file.process().map_or(Watched::Gone, Watched::Found);
         self.resume_terminal(id, file);
         let (tree, fields) = (file.tree(id), &file.fields);
@@ -284,7 +286,7 @@ impl Containers {
         };
         let outermost = ContainerId::new(outermost).map_err(|error| error.to_string())?;
         if rest.is_empty() {
-            let share = Share::of_task(task, &launch.resources);
+            let share = kind.share(&launch.resources);
             self.table().grant(&outermost, share);
             self.store_pid(&outermost, &tree);
             if fields.common.is_docker {
@@ -303,7 +305,7 @@ impl Containers {
             tree,
             outer: fields.outer.clone(),
             session: None,
-            share: own_share(task, &Kind::of_task(task)),
+            share: own_share(task, &kind),
             is_task: true,
             watched,
         };
@@ -369,11 +371,12 @@ impl Containers {
                 created.map(|group| self.table().set_group(id, group))
             }
         };
-        let joins = requested(Kind::of(launch).container.as_ref(), Some(&launch.resources))?;
+        let kind = Kind::of(launch);
+        let joins = requested(kind.container.as_ref(), Some(&launch.resources))?;
         let network = match self.network_of(id.as_str()) {
             None if !joins.is_empty() => {
                 let attached = settings.networks.attach(id.as_str(), &joins)?;
-                self.show_networks(launch, &attached);
+                self.show_networks(launch, &kind, &attached);
                 Some(attached.namespace)
             }
             network => network,

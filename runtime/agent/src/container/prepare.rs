@@ -96,8 +96,8 @@ impl Containers {
 
     /// Checks that the agent can do what a container asks for.
     fn check(&self, kind: &Kind) -> Result<(), String> {
-        if let Some(problem) = kind.unreadable {
-            return Err(String::from(problem));
+        if let Some(problem) = &kind.unreadable {
+            return Err(problem.clone());
         }
         // The rest of such a description is about the executor's process, which does not exist.
         let has_name = kind

@@ -25,6 +25,9 @@ use tepui_mesos::{protobuf, v1::executor::Event};
 /// The first bytes of an encrypted value.
 const MARK: &[u8] = b"encrypted by this agent:";
 
+/// Replaces a description that cannot be decoded. No message begins with the field number 0.
+const INVALID: &[u8] = &[0];
+
 const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 12;
 
@@ -169,7 +172,10 @@ impl Vault {
         verbatim: &[u8],
         change: &dyn Fn(&Vault, &mut Secret),
     ) -> Option<Arc<[u8]>> {
-        let mut info: M = protobuf::decode(verbatim).ok()?;
+        let Ok(mut info) = super::kind::decode::<M>(verbatim) else {
+            // Its secrets cannot be found, so none of it is stored. Its launch fails either way.
+            return Some(Arc::from(INVALID));
+        };
         let mut found = false;
         info.each(&mut |secret| {
             found = true;
@@ -329,6 +335,16 @@ mod tests {
         assert_eq!(other.open(&sealed), None);
         assert_eq!(vault.open(&sealed[..sealed.len() - 1]), None);
         assert_eq!(vault.open(MARK), None);
+    }
+
+    #[test]
+    fn an_invalid_description_stays_invalid_and_loses_its_secrets() {
+        let vault = Vault::new(&[1; KEY_BYTES], None);
+        let sealed = |bytes| vault.rewritten::<v1::TaskInfo>(bytes, &Vault::seal_one);
+        let stored = sealed(b"\x3a\x7fpassword").unwrap();
+        assert_eq!(*stored, *INVALID);
+        assert!(super::super::kind::decode::<v1::TaskInfo>(&stored).is_err());
+        assert_eq!(sealed(b""), None);
     }
 
     #[test]

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use tepui_core::model::TaskInfo;
 use tepui_core::resources::{Resources, Value};
 use tepui_isolation::cgroup::Limits;
-use tepui_mesos::protobuf;
-use tepui_mesos::v1::{self, value::Scalar};
+use tepui_mesos::v1::value::Scalar;
 
 /// The resources of a container.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -37,13 +35,6 @@ impl Share {
             cpus_max: limit("cpus"),
             megabytes_max: limit("mem"),
         }
-    }
-
-    /// The container of a task. `requested` may include the resources of its executor.
-    #[must_use]
-    pub fn of_task(task: &TaskInfo, requested: &Resources) -> Share {
-        let info: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap_or_default();
-        Share::new(requested.clone(), &info.limits)
     }
 
     /// What a container around containers with these shares needs.

@@ -24,6 +24,8 @@ struct RunningExecutor {
     user: String,
     /// What the executor and all its tasks that have not ended need.
     needed: Vec<Share>,
+    /// Why the description of one of these tasks is invalid.
+    invalid: Option<String>,
 }
 
 /// The tasks that an event starts. All of them have the same executor.
@@ -64,9 +66,11 @@ impl Containers {
         let Some(running) = executor.and_then(|executor| self.running_executor(executor)) else {
             return Ok(());
         };
-        let linked = match running.is_custom {
-            true => self.link_volumes(tasks, &running),
-            false => Ok(()),
+        let linked = match (running.is_custom, &running.invalid) {
+            // It would receive an empty task. The agent's own executor fails only that task.
+            (true, Some(problem)) => Err(problem.clone()),
+            (true, None) => self.link_volumes(tasks, &running),
+            (false, _) => Ok(()),
         };
         let updated = linked.and_then(|()| self.raise_limits(&running));
         updated.map_err(|error| (running.container_id, error))
@@ -172,11 +176,16 @@ impl Containers {
         let running = framework.executors.get(&executor.executor_id)?;
         let of_framework = || Some(framework.info.as_ref()?.user.clone());
         let user = running.info.command.user.clone().or_else(of_framework);
+        let mut living = running
+            .tasks
+            .values()
+            .filter(|task| !task.state().is_terminal());
         Some(RunningExecutor {
             container_id: running.container_id.clone(),
             is_custom: running.kind != Some(Type::Default),
             user: user.unwrap_or_default(),
             needed: needs(running),
+            invalid: living.find_map(|task| task.share().as_ref().err().cloned()),
         })
     }
 }
@@ -185,7 +194,8 @@ impl Containers {
 fn needs(running: &ExecutorEntry) -> Vec<Share> {
     let tasks = running.tasks.values();
     let living = tasks.filter(|task| !task.state().is_terminal());
-    let needed = living.map(|task| Share::of_task(&task.info, &task.info.resources));
+    // An invalid task is never started.
+    let needed = living.filter_map(|task| task.share().clone().ok());
     let own = running.info.resources.clone().into();
     needed.chain([own]).collect()
 }

@@ -6,6 +6,7 @@
 pub mod checks;
 
 use crate::container::Ended as ContainerEnd;
+use crate::container::kind;
 use crate::container::launch::Containers;
 use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups, name_of};
@@ -28,6 +29,7 @@ use tepui_core::ids::{Peer, TaskId};
 use tepui_core::model::{TaskInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::time::Now;
+use tepui_mesos::v1;
 use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
@@ -117,6 +119,9 @@ impl Resumed {
         tokio::spawn(self.own.run(self.inputs, self.tasks));
     }
 }
+
+/// The container of a task, and the task's decoded description.
+type Running = (TaskContainer, v1::TaskInfo);
 
 /// A task as its executor's ports see it.
 #[derive(Clone, Debug)]
@@ -251,11 +256,12 @@ impl OwnExecutor {
         let (own, stop) = (self.clone(), self.insert(&task.task_id));
         tokio::spawn(async move {
             let starting = async {
+                let described = kind::described(&task)?;
                 own.prepare().await?;
                 let (containers, launch) = (&own.containers, &own.launch);
-                containers
-                    .start_task(launch, &task, &stop, own.in_groups)
-                    .await
+                let start =
+                    containers.start_task(launch, (&task, &described), &stop, own.in_groups);
+                Ok((start.await?, described))
             };
             let started = starting.await;
             own.follow(&task, started, Duration::ZERO).await;
@@ -278,7 +284,12 @@ impl OwnExecutor {
         self.insert(&task.info.task_id);
         let own = self.clone();
         tokio::spawn(async move {
-            let resuming = own.containers.resume_task(&own.launch, &task.info, &former);
+            let resuming = async {
+                let described = kind::described(&task.info)?;
+                let both = (&*task.info, &described);
+                let resume = own.containers.resume_task(&own.launch, both, &former);
+                Ok((resume.await?, described))
+            };
             let container = resuming.await;
             // A task that has ended meanwhile is judged by its exit status.
             let age = former.file.process().and_then(|process| process.age());
@@ -288,12 +299,12 @@ impl OwnExecutor {
     }
 
     /// Reports the start and the end of a task's container, which has run for `age` already.
-    async fn follow(&self, task: &TaskInfo, started: Result<TaskContainer, String>, age: Duration) {
+    async fn follow(&self, task: &TaskInfo, started: Result<Running, String>, age: Duration) {
         let task_id = task.task_id.clone();
         let (status, message) = match started {
             Err(message) => (None, message),
-            Ok(container) => {
-                let ended = self.until_end(task, container, age).await;
+            Ok(running) => {
+                let ended = self.until_end(task, running, age).await;
                 if let Some(termination) = ended.limit {
                     let task_id = task_id.clone();
                     let limited = Input::Limited {
@@ -324,11 +335,14 @@ impl OwnExecutor {
     async fn until_end(
         &self,
         task: &TaskInfo,
-        mut container: TaskContainer,
+        (mut container, described): Running,
         age: Duration,
     ) -> ContainerEnd {
         let task_id = task.task_id.clone();
-        if let Some(mut watch) = self.checks.enter(task, &container) {
+        let watch = self.checks.enter(&task_id, &described, &container);
+        // The task may run for months.
+        drop(described);
+        if let Some(mut watch) = watch {
             watch.completion = watch.completion.map(|most| most.saturating_sub(age));
             let task_id = task_id.clone();
             self.node.input(Input::Watch { task_id, watch }).await;

@@ -4,9 +4,11 @@
 //! It is computed from the agent's own journal, so it is also correct after a restart. Readers lock
 //! it only briefly, so that they do not delay the agent.
 
+use crate::container::kind;
+use crate::container::share::Share;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 use tepui_core::agent::Write;
 use tepui_core::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
@@ -41,9 +43,19 @@ pub struct TaskEntry {
     acknowledged: usize,
     /// Whether the task was killed with its framework, without an update.
     killed: bool,
+    share: OnceLock<Result<Share, String>>,
 }
 
 impl TaskEntry {
+    /// What the task adds to the container of its executor, or why it is invalid. The result is
+    /// kept, because each new task of an executor needs those of all others.
+    pub fn share(&self) -> &Result<Share, String> {
+        self.share.get_or_init(|| {
+            let described: v1::TaskInfo = kind::decode(&self.info.verbatim)?;
+            Ok(Share::new(self.info.resources.clone(), &described.limits))
+        })
+    }
+
     /// The task's newest state.
     #[must_use]
     pub fn state(&self) -> TaskState {
@@ -317,6 +329,7 @@ impl AgentHistory {
             received: 0,
             acknowledged: 0,
             killed: false,
+            share: OnceLock::new(),
         };
         if let Some(executor) = self.executor_mut(f, e) {
             executor.tasks.insert(task.task_id.clone(), entry);

@@ -267,6 +267,29 @@ async fn files_are_fetched_before_a_task_starts() {
     assert!(failed.message.contains("/no/such/file"), "{failed:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_cannot_be_decoded_reaches_no_executor() {
+    let folder = Folder::new();
+    let (mut master, address) = FakeMaster::start().await;
+    let agent = Agent::start(&address, folder.path());
+    let mut connection = master.registered().await;
+    let cut_off = |task: Arc<TaskInfo>| {
+        let whole = protobuf::encode(&tepui_mesos::convert::task::to_v1(&task));
+        Arc::new(TaskInfo {
+            verbatim: whole[..whole.len() - 1].into(),
+            ..(*task).clone()
+        })
+    };
+    connection.run(vec![cut_off(task("t1", "true"))]).await;
+    let failed = connection.until("t1", TaskState::Failed).await;
+    assert!(failed.message.contains("cannot be decoded"), "{failed:?}");
+    let custom = executor_task("t2", "e1", "sleep 1000");
+    connection.run(vec![cut_off(custom)]).await;
+    let _stream = listen(&agent, &[]).await;
+    let lost = connection.until("t2", TaskState::Lost).await;
+    assert!(lost.message.contains("cannot be decoded"), "{lost:?}");
+}
+
 /// Disk that is reserved at run time; a volume if it has an id and a path.
 fn disk(mib: u32, volume: Option<(&str, &str)>) -> Resources {
     let space: Resources = format!("disk:{mib}").parse().unwrap();

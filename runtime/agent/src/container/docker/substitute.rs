@@ -108,6 +108,7 @@ mod tests {
             container: Some(json::decode(text.as_bytes()).unwrap()),
             command: None,
             run: None,
+            limits: Default::default(),
             unreadable: None,
             as_docker: false,
         };

@@ -3,7 +3,6 @@
 
 use crate::container::launch::Containers;
 use crate::container::own::TaskContainer;
-use crate::container::secrets;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use tepui_base::driver::Handle;
 use tepui_base::http::client;
 use tepui_core::executor::{CheckKind, CheckPolicy, CommandExecutor, HealthPolicy, Input, Watch};
 use tepui_core::ids::TaskId;
-use tepui_core::model::{CommandInfo, TaskInfo};
+use tepui_core::model::CommandInfo;
 use tepui_mesos::convert::task::command_to_core;
 use tepui_mesos::convert::{ids, time};
 use tepui_mesos::protobuf;
@@ -90,11 +89,15 @@ impl Checks {
     /// Stores the checks of a task whose container was started. Returns how to schedule them, if
     /// there are any.
     #[must_use]
-    pub fn enter(&self, task: &TaskInfo, container: &TaskContainer) -> Option<Watch> {
-        let info = described(task);
+    pub fn enter(
+        &self,
+        task_id: &TaskId,
+        info: &v1::TaskInfo,
+        container: &TaskContainer,
+    ) -> Option<Watch> {
         let (check, health) = (info.check.as_deref(), info.health_check.as_deref());
         let watched = Watched {
-            task_id: task.task_id.clone(),
+            task_id: task_id.clone(),
             container: container.clone(),
             health: health.and_then(|info| Some((of_health(info)?, timeout(info.timeout_seconds)))),
             check: check.and_then(|info| Some((of_check(info)?, timeout(info.timeout_seconds)))),
@@ -106,7 +109,7 @@ impl Checks {
                 .map(health_policy),
             check: check
                 .filter(|_| watched.check.is_some())
-                .map(|info| check_policy(&task.task_id, info)),
+                .map(|info| check_policy(task_id, info)),
             completion: info
                 .max_completion_time
                 .as_ref()
@@ -115,7 +118,7 @@ impl Checks {
         if watch == Watch::default() {
             return None;
         }
-        self.table().insert(task.task_id.clone(), Arc::new(watched));
+        self.table().insert(task_id.clone(), Arc::new(watched));
         Some(watch)
     }
 
@@ -234,12 +237,6 @@ impl CheckMethod {
             CheckMethod::Tcp { .. } => check_info::Type::Tcp,
         }
     }
-}
-
-fn described(task: &TaskInfo) -> v1::TaskInfo {
-    let mut info: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap_or_default();
-    secrets::reveal(&mut info);
-    info
 }
 
 fn command(info: &v1::CommandInfo) -> CheckMethod {
