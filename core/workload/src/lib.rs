@@ -36,8 +36,6 @@ mod definition;
 mod kills;
 mod messages;
 mod pool;
-#[cfg(test)]
-mod protobuf;
 mod why;
 
 pub use agent::Agent;

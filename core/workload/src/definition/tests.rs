@@ -5,11 +5,10 @@ use crate::pool::tests::{needs, offer, place, pool};
 use crate::*;
 use core::time::Duration;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::vec::Vec;
 use std::{format, vec};
 use tepui_core::ids::{ExecutorId, TaskId};
-use tepui_core::model::{Label, TaskInfo};
+use tepui_core::model::Label;
 use tepui_mesos::media::Codec;
 use tepui_mesos::{convert, protobuf, v1};
 
@@ -18,16 +17,7 @@ fn decoded(spec: TaskSpec, placement: &Placement) -> Value {
     let task = spec.into_task(TaskId::new("t.1").unwrap(), placement);
     let message: v1::TaskInfo = protobuf::decode(&task.verbatim).unwrap();
     let converted = convert::task::to_core(&message, &placement.framework_id).unwrap();
-    // The two encoders write fields in different orders, so the messages are compared decoded.
-    let normal = |task: &TaskInfo| {
-        let mut task = task.clone();
-        task.verbatim = Arc::default();
-        let executor = task.executor.as_mut().map(Arc::make_mut);
-        let bytes = executor.map(|executor| core::mem::take(&mut executor.verbatim));
-        let decode = |bytes: Arc<[u8]>| protobuf::decode::<v1::ExecutorInfo>(&bytes).unwrap();
-        (task, bytes.map(decode))
-    };
-    assert_eq!(normal(&converted), normal(&task));
+    assert_eq!(converted, *task);
     serde_json::from_slice(&Codec::Json.encode(&message)).unwrap()
 }
 

@@ -144,12 +144,3 @@ fn tasks_have_the_fields_that_the_release_wrote() {
         assert_eq!(executor, decoded.executor.as_deref().map(protobuf::encode));
     }
 }
-
-#[test]
-fn temporary_dump() {
-    for (spec, placement) in cases() {
-        let bytes = crate::protobuf::task(&spec, &TaskId::new("t.1").unwrap(), &placement);
-        let hex: String = bytes.iter().map(|b| std::format!("{b:02x}")).collect();
-        std::println!("HEX {hex}");
-    }
-}
