@@ -61,7 +61,7 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
     Ok(scenario)
 }
 
-/// Adds a suggestion to the parser's error message, if a key is misspelt.
+/// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
 pub fn explain(message: &str) -> String {
     // The line number is already in front of the message.
     let message = match message.rfind(" at line ") {
@@ -69,6 +69,12 @@ pub fn explain(message: &str) -> String {
         None => message,
     };
     let unknown = message.split('`').nth(1);
+    // The release 1cf39c78 had this key.
+    if unknown == Some("same_framework_as") {
+        return "`same_framework_as` was removed: delete it. For several schedulers with one \
+                framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
+            .to_owned();
+    }
     let known = message.split_once("expected one of ").map(|(_, list)| list);
     let (Some(unknown), Some(known)) = (unknown, known) else {
         return message.to_owned();
@@ -186,6 +192,19 @@ mod tests {
         let bad = fails("faults:\n  - { at: 5s, crsh: leader }\n");
         assert_eq!(bad.line, Some(2));
         assert!(bad.message.contains("did you mean 'crash'?"), "{bad}");
+    }
+
+    #[test]
+    fn a_removed_key_names_its_successor() {
+        let bad = fails(
+            "workload:\n- service: { name: a, instances: 2 }\n\
+             - service: { name: b, instances: 2, framework: { same_framework_as: a } }",
+        );
+        assert_eq!(bad.line, Some(3));
+        assert!(bad.message.contains("was removed"), "{bad}");
+        let successor = bad.message.split('`').nth(3).unwrap();
+        let scenario = parse("x.yaml", &format!("workload:\n- {successor}")).unwrap();
+        assert!(matches!(scenario.workload[..], [Workload::Replicated(_)]));
     }
 
     #[test]
