@@ -1,0 +1,177 @@
+//! Writes the folder of a release, by driving its binary from outside.
+
+use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS};
+use crate::probe::{self, Probe};
+use crate::{archive, frozen, releases};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The user and the group `nobody`.
+const ORDINARY_USER: u32 = 65534;
+
+#[test]
+#[ignore = "writes the folder of a release: see main.rs"]
+fn freeze() {
+    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
+    let binary = fs::canonicalize(variable("TEPUI_FREEZE")).unwrap();
+    let commit = variable("TEPUI_FREEZE_COMMIT");
+    let is_root = nix::unistd::geteuid().is_root();
+    assert!(is_root, "run as root, so that containers are isolated");
+    let release = releases().join(&commit);
+    assert!(!release.exists(), "{commit} is frozen already");
+
+    // The release gets its name only when it is complete.
+    let draft = tempfile::tempdir_in(releases()).unwrap();
+    let mut contents = write_state(&binary, &commit, draft.path());
+    let (mut cluster, mut commands) = (Vec::new(), Vec::new());
+    // A fact is frozen only if it holds every time, and for both kinds of users.
+    for user in [None, Some(ORDINARY_USER), None] {
+        let mut nodes = frozen::unpack(draft.path(), &binary);
+        if let Some(id) = user {
+            shell(&format!("chown -R {id}:{id} \"$1\""), &[nodes.folder()]);
+            nodes.user = user;
+        }
+        nodes.start_all(&binary);
+        record(&mut nodes, "contents", &mut contents);
+        record(&mut nodes, "cluster", &mut cluster);
+        record(&mut nodes, "commands", &mut commands);
+    }
+    for (name, probes) in [
+        ("contents", contents),
+        ("cluster", cluster),
+        ("commands", commands),
+    ] {
+        let file = draft.path().join(format!("{name}.txt.gz"));
+        archive::write_text(&file, &probe::print(&probes));
+    }
+    copy_example(&commit, draft.path());
+    fs::rename(draft.keep(), release).unwrap();
+}
+
+fn list(name: &str) -> Vec<Probe> {
+    probe::parse(&fs::read_to_string(releases().join(format!("probes/{name}.txt"))).unwrap())
+}
+
+/// Runs a list of probes, and keeps the facts that the earlier runs in `recorded` had too.
+fn record(nodes: &mut Nodes, name: &str, recorded: &mut Vec<Probe>) {
+    let mut answered = probe::run(nodes, &list(name));
+    for (now, before) in answered.iter_mut().zip(&*recorded) {
+        now.facts.retain(|fact| before.facts.contains(fact));
+        let has_contents = now.line.starts_with("values") || now.line.starts_with("words");
+        let is_empty = now.facts.iter().all(|fact| fact.starts_with("Content-"));
+        assert!(!(has_contents && is_empty), "always differs: {}", now.line);
+    }
+    *recorded = answered;
+}
+
+/// Fills a new cluster, and packs its files. Returns what it answered about its contents.
+fn write_state(binary: &Path, commit: &str, release: &Path) -> Vec<Probe> {
+    let mut nodes = Nodes::new(binary);
+    let agent = with_another_boot(binary, release);
+    nodes.masters = &MASTERS[..1];
+    nodes.start(&[nodes.masters, &SCHEDULERS].concat(), binary);
+    nodes.start(&AGENTS, &agent);
+    // Everything is stored twice: once for the snapshot, and once for the journal after it.
+    for round in ["early", "late"] {
+        nodes.variables.insert("round".into(), round.into());
+        probe::run(&mut nodes, &list("write"));
+        if round == "early" {
+            grow_from_snapshot(&mut nodes, binary);
+        }
+    }
+    let mut contents = Vec::new();
+    record(&mut nodes, "contents", &mut contents);
+    nodes.stop(&[&SCHEDULERS[..], &AGENTS, &MASTERS].concat());
+    let scenarios = "git archive \"$1\" scenarios sim/schedulers/scenarios | tar -x -C \"$2\"";
+    shell(scenarios, &[Path::new(commit), nodes.folder()]);
+    shell(
+        "cp runtime/tests/releases/probes/*.yaml \"$1\"",
+        &[nodes.folder()],
+    );
+    archive::pack(nodes.folder(), &release.join(frozen::STATE));
+
+    // Only agents end the tasks that still run.
+    nodes.start(&MASTERS, binary);
+    nodes.start(&AGENTS, &agent);
+    let waits = "status 200 GET <agent-1|agent-2> /metrics/snapshot => /slave~1registered=1.0";
+    probe::run(&mut nodes, &probe::parse(waits));
+    shell("rm \"$1\" \"$1.id\"", &[&agent]);
+    contents
+}
+
+/// A script that runs the binary with a made-up boot id. Agents store that id, and the tests must
+/// see a rebooted host everywhere, also on the host that froze the release.
+fn with_another_boot(binary: &Path, folder: &Path) -> PathBuf {
+    let script = folder.join("agent");
+    let id = "00000000-0000-4000-8000-000000000000\n";
+    fs::write(script.with_extension("id"), id).unwrap();
+    let text = format!(
+        "#!/bin/sh\nexec unshare --mount sh -c 'mount --bind \"$0\" \
+         /proc/sys/kernel/random/boot_id && exec \"$@\"' \"$0.id\" '{}' \"$@\"\n",
+        binary.display()
+    );
+    fs::write(&script, text).unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    script
+}
+
+/// Rescues the only master from its saved registry, and adds the others. Then each has a snapshot.
+/// One that is taken in normal operation comes with thousands of entries, which do not compress.
+fn grow_from_snapshot(nodes: &mut Nodes, binary: &Path) {
+    frozen::rescue(nodes, "saved-early.tepui");
+    nodes.start(&MASTERS[..1], binary);
+    nodes.masters = &MASTERS;
+    nodes.start(&MASTERS[1..], binary);
+    let add = "status 0 tepui masters add 2=@master-2@ 3=@master-3@";
+    probe::run(nodes, &probe::parse(add));
+    for name in MASTERS {
+        assert!(nodes.folder().join(name).join("log/snapshot").exists());
+    }
+}
+
+/// Copies the example scheduler and the guide that its tests read. Only the manifest is replaced,
+/// because two packages cannot have the same name.
+fn copy_example(commit: &str, release: &Path) {
+    let copy = "git archive \"$1\":sim own-scheduler SCHEDULERS.md | tar -x -C \"$2\"";
+    shell(copy, &[Path::new(commit), release]);
+    let manifest = release.join("own-scheduler/Cargo.toml");
+    let text = fs::read_to_string(&manifest).unwrap();
+    let text = text.replace("\"own-scheduler\"", &format!("\"own-scheduler-{commit}\""));
+    let targets = "autobins = false\nautotests = false\n\n\
+                   [lib]\npath = \"../example.rs\"\ndoctest = false\n\n[dependencies]";
+    let text = text.replace("\n[dependencies]", targets);
+    // Later lints do not apply to frozen code.
+    let text = text.replace("\n[lints]\nworkspace = true\n", "");
+    fs::write(manifest, text).unwrap();
+    fs::write(release.join("example.rs"), EXAMPLE).unwrap();
+}
+
+/// The root of the package that [`copy_example`] makes.
+const EXAMPLE: &str = r#"//! The example scheduler of this release, compiled against today's packages.
+#![cfg(test)]
+#![allow(warnings, clippy::all)]
+
+extern crate self as own_scheduler;
+
+#[rustfmt::skip]
+#[path = "own-scheduler/src/lib.rs"]
+mod library;
+#[rustfmt::skip]
+#[path = "own-scheduler/src/main.rs"]
+mod program;
+#[rustfmt::skip]
+#[path = "own-scheduler/tests/failures.rs"]
+mod failures;
+
+pub use library::*;
+"#;
+
+/// Runs a script in the top folder of the repository.
+fn shell(script: &str, arguments: &[&Path]) {
+    let mut command = Command::new("sh");
+    command.args(["-c", script, "sh"]).args(arguments);
+    let status = command.current_dir(releases().join("../../..")).status();
+    assert!(status.unwrap().success(), "{script} {arguments:?}");
+}

@@ -1,0 +1,145 @@
+//! Replays every frozen release against the present binary.
+
+use crate::nodes::{MASTERS, Nodes, comes_true};
+use crate::{archive, present, probe, releases};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The files of a stopped cluster, a saved registry, a context file and scenarios.
+pub const STATE: &str = "state.tar.gz";
+
+/// The folders that `freeze` has written.
+fn all() -> Vec<PathBuf> {
+    let mut found = files(&releases());
+    found.retain(|folder| folder.join("contents.txt.gz").exists());
+    assert!(found.contains(&releases().join("f8ef5294")), "{found:?}");
+    found
+}
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).unwrap();
+    entries.map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Nodes with the files of a release. They do not run yet.
+pub fn unpack(release: &Path, client: &Path) -> Nodes {
+    println!("release {}", release.display());
+    let nodes = Nodes::new(client);
+    archive::unpack(&release.join(STATE), nodes.folder());
+    nodes
+}
+
+/// Prepares a cluster of one master that has nothing but the saved registry `file`.
+pub fn rescue(nodes: &mut Nodes, file: &str) {
+    nodes.stop(&MASTERS);
+    nodes.masters = &MASTERS[..1];
+    fs::remove_dir_all(nodes.folder().join("master-1")).unwrap();
+    let flags = "--work_dir master-1 --master 1=@master-1@";
+    let line = format!("change 0 tepui masters rescue --from {file} {flags}");
+    probe::run(nodes, &probe::parse(&line));
+}
+
+fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
+    let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
+    probe::run(nodes, &probe::parse(&recording));
+}
+
+#[test]
+fn work_directories_open_whole_and_the_cluster_answers_as_before() {
+    for release in all() {
+        let mut nodes = unpack(&release, present());
+        nodes.start_all(present());
+        replay(&mut nodes, &release, "contents");
+        replay(&mut nodes, &release, "cluster");
+    }
+}
+
+#[test]
+fn a_saved_registry_opens_whole() {
+    for release in all() {
+        let mut nodes = unpack(&release, present());
+        rescue(&mut nodes, "saved-late.tepui");
+        nodes.start_all(present());
+        replay(&mut nodes, &release, "contents");
+    }
+}
+
+#[test]
+fn commands_flags_and_variables_are_accepted_as_before() {
+    for release in all() {
+        replay(&mut unpack(&release, present()), &release, "commands");
+    }
+}
+
+#[cfg(feature = "tools")]
+#[test]
+fn scenarios_load() {
+    let schedulers = tepui_sim_schedulers::schedulers();
+    for release in all() {
+        let nodes = unpack(&release, present());
+        let folders = ["scenarios", "sim/schedulers/scenarios"];
+        let mut waiting = Vec::from(folders.map(|name| nodes.folder().join(name)));
+        let mut count = 0;
+        while let Some(path) = waiting.pop() {
+            if path.is_dir() {
+                waiting.extend(files(&path));
+            } else if path.extension().is_some_and(|ending| ending == "yaml") {
+                let plan = tepui_sim::run::Plan::load_with(&path, &schedulers);
+                plan.unwrap_or_else(|bad| panic!("{bad}"));
+                count += 1;
+            }
+        }
+        assert!(count > 50, "only {count} scenarios");
+    }
+}
+
+/// The frozen containers have ended long ago, so each record is pointed at a process of this test.
+/// An agent that can read the record ends that process, because no task owns it any more.
+#[test]
+fn an_agent_finds_containers_by_their_records() {
+    for release in all() {
+        let mut nodes = unpack(&release, present());
+        let agents = files(&nodes.folder().join("run"));
+        let records = agents.iter().flat_map(|run| files(&run.join("containers")));
+        let records = records.filter(|path| path.extension().is_none());
+        let records = Vec::from_iter(records.map(|path| (fs::read(&path).unwrap(), path)));
+        assert!(!records.is_empty());
+
+        // The name of the agent's folder for records depends on the path of its work directory.
+        nodes.start(&["agent-1"], present());
+        probe::run(&mut nodes, &probe::parse("status 200 GET agent-1 /state"));
+        let run = fs::read_link(nodes.folder().join("agent-1/meta/run")).unwrap();
+        nodes.stop(&["agent-1"]);
+        let containers = run.join("containers");
+        assert!(comes_true(|| !run.exists()), "the keeper does not end");
+        fs::create_dir_all(&containers).unwrap();
+
+        let mut processes = Vec::new();
+        for (bytes, path) in records {
+            let process = Command::new("sleep").arg("300").spawn().unwrap();
+            let mut record: Value = serde_json::from_slice(&bytes).unwrap();
+            point_at(&mut record, process.id(), &nodes.folder().join("sandbox"));
+            let copy = containers.join(path.file_name().unwrap());
+            fs::write(copy, record.to_string()).unwrap();
+            processes.push(process);
+        }
+        nodes.start(&["agent-1"], present());
+        for mut process in processes {
+            let has_ended = comes_true(|| process.try_wait().unwrap().is_some());
+            assert!(has_ended, "a record was not read");
+        }
+    }
+}
+
+/// Replaces what a record says about the host on which it was written.
+fn point_at(record: &mut Value, pid: u32, sandbox: &Path) {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    let start_ticks: u64 = stat.split(' ').nth(21).unwrap().parse().unwrap();
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+    record["pid"] = pid.into();
+    record["start_ticks"] = start_ticks.into();
+    record["boot_id"] = boot_id.trim().into();
+    record["sandbox"] = sandbox.to_str().into();
+}

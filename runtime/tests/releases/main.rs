@@ -1,0 +1,36 @@
+//! What earlier releases stored still opens, and what they answered is still answered.
+//!
+//! Each folder that is named after a commit is a frozen release. Its files are never changed. To
+//! freeze a release, first add its new routes, hidden flags and stored data to the lists in
+//! `probes/`. Then run this as root, with the release's binary in a place that all users can read:
+//!
+//! ```sh
+//! TEPUI_FREEZE=/usr/local/bin/tepui TEPUI_FREEZE_COMMIT=f8ef5294 \
+//!     cargo test -p tepui --test releases -- --ignored freeze
+//! ```
+//!
+//! Before a release, also upgrade a running cluster from the former one, and go back:
+//!
+//! ```sh
+//! TEPUI_FORMER=/usr/local/bin/tepui cargo test -p tepui --test releases rolling
+//! ```
+
+mod archive;
+mod facts;
+mod freeze;
+mod frozen;
+mod nodes;
+mod probe;
+mod rolling;
+
+use std::path::{Path, PathBuf};
+
+/// The binary under test.
+fn present() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_tepui"))
+}
+
+/// The folder with the frozen releases.
+fn releases() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")
+}

@@ -1,0 +1,257 @@
+//! The processes of a cluster, each from a binary of its own choice, and requests to them.
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// Generous: the host may be busy with something else.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The pause before a condition is checked again.
+pub const POLL: Duration = Duration::from_millis(50);
+
+pub const MASTERS: [&str; 3] = ["master-1", "master-2", "master-3"];
+pub const AGENTS: [&str; 2] = ["agent-1", "agent-2"];
+pub const SCHEDULERS: [&str; 2] = ["service-1", "cron-1"];
+pub const STANDBYS: [&str; 2] = ["service-2", "cron-2"];
+
+/// The prefixes of the variables that the binary reads.
+pub const PREFIXES: [&str; 4] = ["TEPUI_", "MESOS_", "MARATHON_", "CHRONOS_"];
+
+pub struct Nodes {
+    /// The binary for commands.
+    pub client: PathBuf,
+    /// The masters that the cluster consists of.
+    pub masters: &'static [&'static str],
+    /// The user and group of all processes, if they are not those of the test.
+    pub user: Option<u32>,
+    /// The address of each node, and what probes have captured.
+    pub variables: BTreeMap<String, String>,
+    /// Responses without an end, which stay open.
+    pub streams: Vec<BufReader<TcpStream>>,
+    running: BTreeMap<&'static str, Child>,
+    folder: TempDir,
+}
+
+/// A response whose body has not been read yet.
+pub struct Response {
+    pub status: i32,
+    pub media_type: String,
+    pub body: BufReader<TcpStream>,
+}
+
+impl Nodes {
+    /// Chooses a folder and ports, and starts nothing.
+    pub fn new(client: &Path) -> Nodes {
+        let names = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS, &["closed"]].concat();
+        let ports = tepui_testkit::ports::free_ports(names.len()).unwrap();
+        let addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
+        Nodes {
+            client: client.to_owned(),
+            masters: &MASTERS,
+            user: None,
+            variables: names.into_iter().map(Into::into).zip(addresses).collect(),
+            streams: Vec::new(),
+            running: BTreeMap::new(),
+            // Not in TMPDIR: the path ends up in the files of a frozen release.
+            folder: tempfile::tempdir_in("/tmp").unwrap(),
+        }
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Runs in the folder, and uses nothing of the user's settings or of another cluster.
+    pub fn command(&self, binary: &Path) -> Command {
+        let mut command = Command::new(binary);
+        for (name, _) in std::env::vars_os() {
+            let starts = |prefix: &&str| name.to_string_lossy().starts_with(prefix);
+            if PREFIXES.iter().any(starts) {
+                command.env_remove(name);
+            }
+        }
+        let masters = self.masters.iter().map(|name| &*self.variables[*name]);
+        command
+            .env("TEPUI_MASTER", Vec::from_iter(masters).join(","))
+            .env("XDG_CONFIG_HOME", self.folder().join("config"))
+            .current_dir(self.folder())
+            .stdin(Stdio::null());
+        if let Some(user) = self.user {
+            command.uid(user).gid(user);
+        }
+        command
+    }
+
+    pub fn start(&mut self, names: &[&'static str], binary: &Path) {
+        for name in names {
+            let log = self.folder().join(format!("{name}.log"));
+            let log = File::options().create(true).append(true).open(log);
+            let mut command = self.command(binary);
+            command.args(self.arguments(name).split(' '));
+            let child = command.stdout(Stdio::null()).stderr(log.unwrap()).spawn();
+            assert!(self.running.insert(name, child.unwrap()).is_none());
+        }
+    }
+
+    /// Starts the masters, the agents and one instance of each scheduler.
+    pub fn start_all(&mut self, binary: &Path) {
+        self.start(&[self.masters, &AGENTS, &SCHEDULERS].concat(), binary);
+    }
+
+    fn arguments(&self, name: &str) -> String {
+        let (role, number) = name.split_once('-').unwrap();
+        let (_, port) = self.variables[name].split_once(':').unwrap();
+        let folder = self.folder().display();
+        let node = format!("--port={port} --work_dir={folder}/{name}");
+        let flags = match role {
+            "master" => {
+                let member = |name: &&str| {
+                    let id = name.trim_start_matches("master-");
+                    format!("{id}={}", self.variables[*name])
+                };
+                let masters = Vec::from_iter(self.masters.iter().map(member)).join(",");
+                // The leader must not change only because the host is busy.
+                format!(
+                    "{node} --id={number} --masters={masters} --state_dir={folder}/state \
+                     --log_lease_timeout=2secs --log_election_timeout=2400ms"
+                )
+            }
+            "agent" => format!(
+                "{node} --runtime_dir={folder}/run --task_users=root --attributes=rack:r{number} \
+                 --resources=cpus:4;mem:2048;disk:1024;ports:[31000-31099] --gc_disk_headroom=0"
+            ),
+            "service" => format!(
+                "--http_port={port} --mesos_role=services --cron={}",
+                self.variables["cron-1"]
+            ),
+            _ => format!("--http_port={port}"),
+        };
+        format!("{role} {flags} --end_with_parent")
+    }
+
+    /// Stops nodes as an operator does for an upgrade: their tasks run on.
+    pub fn stop(&mut self, names: &[&str]) {
+        for name in names {
+            assert!(self.end(name, Signal::SIGTERM), "{name} does not end");
+        }
+    }
+
+    /// Returns whether the signal was enough.
+    fn end(&mut self, name: &str, signal: Signal) -> bool {
+        let Some(mut child) = self.running.remove(name) else {
+            return true;
+        };
+        // The id of a process that was waited for may belong to another one.
+        if child.try_wait().unwrap().is_none() {
+            kill(Pid::from_raw(child.id() as i32), signal).unwrap();
+        }
+        let has_ended = comes_true(|| child.try_wait().unwrap().is_some());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        has_ended
+    }
+
+    /// Fails if a node has ended by itself, or has logged that it cannot read something.
+    pub fn assert_sound(&mut self) {
+        for (name, child) in &mut self.running {
+            assert_eq!(child.try_wait().unwrap(), None, "{name} has ended");
+        }
+        for name in self.running.keys() {
+            let log = self.log(name);
+            for complaint in ["ignored a message", "this build lacks", "damaged"] {
+                let line = log.lines().find(|line| line.contains(complaint));
+                assert_eq!(line, None, "in the log of {name}");
+            }
+        }
+    }
+
+    fn log(&self, name: &str) -> String {
+        fs::read_to_string(self.folder().join(format!("{name}.log"))).unwrap_or_default()
+    }
+}
+
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for name in self.running.keys() {
+                let log = self.log(name);
+                let lines = Vec::from_iter(log.lines());
+                let last = lines[lines.len().saturating_sub(15)..].join("\n");
+                eprintln!("--- {name} ---\n{last}");
+            }
+        }
+        // The schedulers would replace the tasks that end with the agents.
+        for name in [&SCHEDULERS[..], &STANDBYS, &AGENTS, &MASTERS].concat() {
+            match AGENTS.contains(&name) {
+                true => self.end(name, Signal::SIGUSR1),
+                false => self.end(name, Signal::SIGKILL),
+            };
+        }
+    }
+}
+
+/// Waits for a condition. Does not panic, because `drop` uses it.
+pub fn comes_true(mut holds: impl FnMut() -> bool) -> bool {
+    let start = Instant::now();
+    while !holds() {
+        if start.elapsed() > PATIENCE {
+            return false;
+        }
+        std::thread::sleep(POLL);
+    }
+    true
+}
+
+/// Sends a request, and follows one redirect to the same path of the leader.
+pub fn request(method: &str, address: &str, path: &str, body: &str) -> io::Result<Response> {
+    let (response, location) = send(method, address, path, body)?;
+    let leader = location.trim_start_matches("http:").strip_prefix("//");
+    match leader.and_then(|leader| leader.strip_suffix(path)) {
+        Some(leader) => Ok(send(method, leader, path, body)?.0),
+        None => Ok(response),
+    }
+}
+
+/// Returns the response, and its header `Location`.
+fn send(method: &str, address: &str, path: &str, body: &str) -> io::Result<(Response, String)> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let sent = match body.contains('=') && !body.starts_with(['{', '[']) {
+        true => "application/x-www-form-urlencoded",
+        false => "application/json",
+    };
+    // With HTTP/1.0 the response has no chunks: its body ends with the connection.
+    let request = format!(
+        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: {sent}\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(request.as_bytes())?;
+    let mut body = BufReader::new(stream);
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        if body.read_line(&mut head)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    let header = |name: &str| {
+        let mut lines = head.lines().filter_map(|line| line.split_once(": "));
+        let found = lines.find(|(key, _)| key.eq_ignore_ascii_case(name));
+        found.map_or("", |(_, value)| value)
+    };
+    let response = Response {
+        status: head.split(' ').nth(1).unwrap().parse().unwrap(),
+        media_type: header("content-type").split(';').next().unwrap().to_owned(),
+        body,
+    };
+    Ok((response, header("location").to_owned()))
+}

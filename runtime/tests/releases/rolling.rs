@@ -1,0 +1,111 @@
+//! A running cluster is upgraded process by process, and goes back.
+
+use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, STANDBYS};
+use crate::{present, probe};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Two apps and a long job that note each start, a job that runs on request, and a periodic one.
+const WORKLOAD: &str = r#"
+status 200 GET service-1 /v2/apps
+change 201 POST service-1 /v2/apps {"id": "/web", "instances": 2, "cpus": 0.1, "mem": 32,
+  "cmd": "echo web >> @folder@/starts; exec sleep 900", "constraints": [["rack", "UNIQUE"]],
+  "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true"}, "intervalSeconds": 1,
+  "maxConsecutiveFailures": 0, "delaySeconds": 0}]}
+change 201 POST service-1 /v2/apps {"id": "/db", "cpus": 0.1, "mem": 32,
+  "cmd": "echo db >> @folder@/starts; exec sleep 900", "container": {"type": "MESOS",
+  "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 8}}]}}
+change 201 POST service-1 /v2/apps {"id": "/waits", "cmd": "true", "cpus": 64, "mem": 32}
+  => /deployments/0/id>deployment
+status 200 GET cron-1 /scheduler/jobs
+change 204 POST cron-1 /scheduler/iso8601 {"name": "long", "cpus": 0.1, "mem": 32, "command":
+  "echo long >> @folder@/starts; until [ -e @folder@/go ]; do sleep 0.2; done"}
+change 204 POST cron-1 /scheduler/iso8601 {"name": "step", "manual": true, "cpus": 0.1, "mem": 32,
+  "command": "echo step >> @folder@/steps"}
+change 204 POST cron-1 /scheduler/iso8601 {"name": "tick", "schedule": "R//PT2S", "cpus": 0.1,
+  "mem": 32, "command": "true"}
+status 200 GET service-1 /v2/apps/web => /app/tasksHealthy=2 /app/deployments=[]
+status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1 /app/deployments=[]
+status 0 tepui tasks --json long --until state:running --timeout 30s
+"#;
+
+/// Holds when all nodes have joined, and nothing was lost.
+const SETTLED: &str = r#"
+status 200 GET <master-1|master-2|master-3> /tepui/v1/ready
+status 200 GET master-1 /masters => /masters/0/answers=true /masters/1/answers=true
+  /masters/2/answers=true
+status 200 GET <agent-1|agent-2> /metrics/snapshot => /slave~1registered=1.0
+status 200 GET master-1 /slaves => /slaves/0/active=true /slaves/1/active=true
+status 200 GET <service-1|service-2> /v2/apps/web => /app/tasksHealthy=2
+status 200 GET service-1 /v2/apps/db => /app/tasksRunning=1
+status 200 GET service-1 /v2/deployments/@deployment@
+status 200 GET <cron-1|cron-2> /scheduler/job/step => /successCount=@steps@ /errorCount=0
+"#;
+
+/// Makes masters, agents and both schedulers store something while the releases are mixed.
+const STEP: &str = r#"
+status 0 tepui weights set step-@steps@ 2 --yes
+status 201 POST service-1 /v2/apps {"id": "/step-@steps@", "cmd": "sleep 900", "cpus": 0.01,
+  "mem": 32}
+change 0 tepui run --job step --yes
+status 200 GET service-1 /v2/apps/step-@steps@ => /app/tasksRunning=1 /app/tasks/0/id>task-@steps@
+"#;
+
+fn run(nodes: &mut Nodes, probes: &str) {
+    probe::run(nodes, &probe::parse(probes));
+}
+
+fn lines(nodes: &Nodes, file: &str) -> Vec<String> {
+    let text = fs::read_to_string(nodes.folder().join(file)).unwrap();
+    let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
+    lines.sort();
+    lines
+}
+
+/// `TEPUI_FORMER` names the binary of the former release. Without it, the present one replaces
+/// itself.
+#[test]
+fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
+    let former = std::env::var_os("TEPUI_FORMER").map_or(present().into(), PathBuf::from);
+    let former: &Path = &fs::canonicalize(former).unwrap();
+    let mut nodes = Nodes::new(former);
+    let folder = nodes.folder().display().to_string();
+    nodes.variables.insert("folder".into(), folder);
+    nodes.variables.insert("steps".into(), "0".into());
+    nodes.start_all(former);
+    nodes.start(&STANDBYS, former);
+    run(&mut nodes, WORKLOAD);
+    run(&mut nodes, SETTLED);
+
+    let order = [&MASTERS[..], &AGENTS, &SCHEDULERS, &STANDBYS].concat();
+    let forth = order.iter().map(|name| (*name, present()));
+    let back = order.iter().rev().map(|name| (*name, former));
+    let steps = Vec::from_iter(forth.chain(back));
+    for (done, (name, binary)) in steps.iter().enumerate() {
+        println!("{name} becomes {}", binary.display());
+        nodes.stop(&[name]);
+        nodes.start(&[name], binary);
+        run(&mut nodes, SETTLED);
+        // Each release's commands also meet the other release's masters.
+        nodes.client = [former, present()][done % 2].to_owned();
+        let count = (done + 1).to_string();
+        nodes.variables.insert("steps".into(), count);
+        run(&mut nodes, STEP);
+    }
+
+    run(&mut nodes, SETTLED);
+    for step in 1..=steps.len() {
+        let kept = format!(
+            "status 0 tepui roles step-{step} --json => /0/weight=2.0\n\
+             status 200 GET service-1 /v2/apps/step-{step} => /app/tasks/0/id=\"@task-{step}@\""
+        );
+        run(&mut nodes, &kept);
+    }
+    fs::write(nodes.folder().join("go"), "").unwrap();
+    let jobs = "status 200 GET cron-1 /scheduler/job/long => /successCount=1 /errorCount=0\n\
+                status 200 GET cron-1 /scheduler/job/tick => /errorCount=0 /lastSuccess>tick";
+    run(&mut nodes, jobs);
+    assert_ne!(nodes.variables["tick"], "", "the periodic job never ran");
+    assert_eq!(lines(&nodes, "starts"), ["db", "long", "web", "web"]);
+    assert_eq!(lines(&nodes, "steps").len(), steps.len());
+}
