@@ -45,6 +45,10 @@ pub fn files(roots: &[&str], extensions: &[&str]) -> Vec<String> {
             if name.is_some_and(|name| name == "target" || name.starts_with('.')) {
                 continue;
             }
+            // A frozen release is never changed, so later rules do not apply to it.
+            if path.join("state.tar.gz").exists() {
+                continue;
+            }
             let entries = fs::read_dir(&path).unwrap();
             waiting.extend(entries.map(|entry| entry.unwrap().path()));
         } else if path
