@@ -6,6 +6,7 @@
 //! builds the same indices from the stored state, so it needs nothing from the old one.
 
 mod agenda;
+mod early;
 mod edit;
 mod graph;
 mod invariants;

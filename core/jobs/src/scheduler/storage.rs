@@ -11,7 +11,7 @@
 //! Names and task ids contain no `/`.
 
 use super::leftovers::Unwanted;
-use super::{Jobs, Step, edit};
+use super::{Jobs, Step, early, edit};
 use crate::api::status::{State, UsedIds};
 use crate::schedule::{Calendar, zone_rules_version};
 use crate::{Job, JobName, JobStatus, Output, Record};
@@ -118,7 +118,7 @@ impl Jobs {
             for (_, record) in below(entries, &format!("result/{key}/")) {
                 history.push_back(Arc::new(wire::decode(record)?));
             }
-            self.load_job(wire::decode(value)?, wire::decode(state)?, history);
+            self.load_job(wire::decode(value)?, early::decode_state(state)?, history);
         }
         let stored = self.table.values().filter_map(|status| status.zone_rules());
         let newer = stored.filter(|version| *version > zone_rules_version());

@@ -137,6 +137,7 @@ pub enum ToInstance {
         /// The ping's number.
         number: u64,
         /// The [cost] of the entries of all other schedulers.
+        #[serde(default)]
         other_bytes: u64,
     },
     /// Stored entries, in ascending order of their keys.

@@ -12,8 +12,8 @@
 use super::frameworks::FrameworkRecords;
 use crate::ids::FrameworkId;
 use crate::message::replicated::{
-    KEY_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, TRANSACTION_BYTES_MAX, Transaction,
-    VALUE_BYTES_MAX, Value, WRITES_MAX, cost,
+    ENTRY_BYTES, KEY_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, TRANSACTION_BYTES_MAX,
+    Transaction, VALUE_BYTES_MAX, Value, WRITES_MAX, cost,
 };
 use crate::wire;
 use alloc::collections::BTreeMap;
@@ -109,6 +109,7 @@ pub struct SchedulerRecord {
     /// The cost of `entries`.
     bytes: u64,
     /// The size of `staged`.
+    #[serde(default)]
     staged_bytes: u64,
 }
 
@@ -281,6 +282,20 @@ pub(super) fn apply(
             };
             records.insert(String::from(name), record);
             Ok(())
+        }
+    }
+}
+
+/// Recounts the records that the first builds of wire version 5 have stored. These counted only the
+/// bytes of keys and values, and no staged parts. Other wrong counts are left to [`are_bounded`].
+pub(super) fn recount_early(records: &mut SchedulerRecords) {
+    for record in records.values_mut() {
+        let entries = record.entries.iter();
+        let bytes: u64 = entries.map(|(key, value)| size(key, Some(value))).sum();
+        let overhead = ENTRY_BYTES * record.entries.len() as u64;
+        if (record.bytes, record.staged_bytes) == (bytes - overhead, 0) {
+            record.bytes = bytes;
+            record.staged_bytes = record.staged.iter().map(|part| part.0.len() as u64).sum();
         }
     }
 }

@@ -131,6 +131,7 @@ pub fn decode(bytes: &[u8], format: &Format) -> Result<Registry, SnapshotError> 
         schedulers: record.schedulers.into_owned(),
         ..Registry::default()
     };
+    schedulers::recount_early(&mut registry.schedulers);
     let mut gone = registry.gone.keys();
     if let Some(id) = gone.find(|id| registry.removed.contains(*id)) {
         return Err(SnapshotError::Twice(id.clone()));

@@ -136,13 +136,33 @@ fn a_framework_is_replaced_only_after_it_has_ended() {
 }
 
 #[test]
-fn the_former_release_reads_a_snapshot_only_while_there_is_no_replicated_scheduler() {
+fn the_oldest_version_reads_a_snapshot_only_while_there_is_no_replicated_scheduler() {
     let reads = |registry: &Registry| {
         let bytes = snapshot::encode(registry, &Format::PRESENT);
-        snapshot::decode(&bytes, &Format::former()).is_ok()
+        snapshot::decode(&bytes, &Format::oldest()).is_ok()
     };
     assert!(reads(&Registry::default()));
     assert!(!reads(&registry()));
+    let bytes = snapshot::encode(&registry(), &Format::PRESENT);
+    assert_eq!(snapshot::decode(&bytes, &Format::former()), Ok(registry()));
+}
+
+/// The build of commit bfba5ef4 wrote this snapshot. It counted entries without their overhead,
+/// and did not count staged parts.
+#[test]
+fn a_snapshot_of_the_first_builds_with_replicated_schedulers_is_read() {
+    let mut same = registry();
+    for operation in parts(1, 1, &["a"]).iter().chain(&parts(1, 3, &["b"])[..1]) {
+        assert_eq!(operation.apply(&mut same), Ok(()));
+    }
+    let read = snapshot::decode(include_bytes!("early_snapshot.bin"), &Format::PRESENT);
+    let mut read = read.unwrap();
+    assert_eq!(read.schedulers()["table"].bytes(), ENTRY_BYTES + 2);
+    for registry in [&mut read, &mut same] {
+        assert_eq!(parts(1, 3, &["b"])[1].apply(registry), Ok(()));
+    }
+    assert_eq!(read, same);
+    assert_eq!(keys(&read), ["a", "b"]);
 }
 
 /// Stores a transaction of the scheduler `name` in term 1, in parts of this size.
