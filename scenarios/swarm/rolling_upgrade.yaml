@@ -1,8 +1,8 @@
 # What breaks: everything that `random_faults_3.yaml` breaks, while the cluster is upgraded from the
-# former release: masters, then agents. Besides, random processes are upgraded, and go back again.
+# oldest release: masters, then agents. Besides, random processes are upgraded, and go back again.
 # What must hold: what holds there, and nodes of both releases read each other's messages and files.
 cluster:
-  release: former
+  release: oldest
   masters: 3
   spare_masters: 6
   agents: 20

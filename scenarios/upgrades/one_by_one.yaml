@@ -1,10 +1,10 @@
-# What breaks: nothing but the processes that an upgrade replaces. A cluster of the former release is
+# What breaks: nothing but the processes that an upgrade replaces. A cluster of the oldest release is
 # upgraded in the order of the guide: masters, agents, schedulers. Old executors run on under new
 # agents.
 # What must hold: nodes of both releases read each other's messages and files, no task ends because
 # of the upgrade, and no agent is taken for unreachable.
 cluster:
-  release: former
+  release: oldest
   masters: 3
   agents: 6
   master: { log: { snapshot_every: 32, retain: 8 } }

@@ -1,12 +1,7 @@
 //! What was found out about the encoding of types, and how it becomes a schema.
 
 use super::text::{ALL, Kind, Schema};
-use crate::wire::VERSION;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The encoding of one place in a type. A place is identified by its index in [`Found::shapes`].
 #[derive(Clone, Debug)]
@@ -153,7 +148,11 @@ impl Found {
 
     /// The schema of everything that was found. `roots` are the names of the envelopes' types and
     /// their places.
-    pub(super) fn schema(mut self, roots: Vec<(&'static str, usize)>) -> Schema {
+    pub(super) fn schema(
+        mut self,
+        version: Option<u16>,
+        roots: Vec<(&'static str, usize)>,
+    ) -> Schema {
         let entries = roots.into_iter().map(|(name, shape)| Entry {
             name,
             shape,
@@ -178,7 +177,7 @@ impl Found {
             (label.clone(), (found.kind, entries.collect()))
         });
         Schema {
-            version: VERSION,
+            version,
             types: types.collect(),
         }
     }

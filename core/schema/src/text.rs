@@ -1,11 +1,7 @@
 //! Schemas as text, and which changes of a schema other builds can read.
 
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec;
-use alloc::vec::Vec;
-use core::fmt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// The name of the list of all traced types.
 pub(super) const ALL: &str = "everything";
@@ -24,14 +20,17 @@ type Entries = Vec<(String, String)>;
 
 /// How types are encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Schema {
-    pub(super) version: u16,
+pub struct Schema {
+    pub(super) version: Option<u16>,
     pub(super) types: BTreeMap<String, (Kind, Entries)>,
 }
 
 impl fmt::Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "version {}", self.version)?;
+        match self.version {
+            Some(version) => writeln!(f, "version {version}")?,
+            None => writeln!(f, "version none")?,
+        }
         for (name, (kind, entries)) in &self.types {
             let kind = match kind {
                 Kind::Struct => "struct",
@@ -48,9 +47,13 @@ impl fmt::Display for Schema {
 
 impl Schema {
     /// Reads the text form.
-    pub(super) fn parse(text: &str) -> Schema {
+    ///
+    /// # Panics
+    /// When `text` is not a schema.
+    #[must_use]
+    pub fn parse(text: &str) -> Schema {
         let mut schema = Schema {
-            version: 0,
+            version: None,
             types: BTreeMap::new(),
         };
         let mut last = String::new();
@@ -63,7 +66,7 @@ impl Schema {
                     continue;
                 }
                 "version" => {
-                    schema.version = rest.parse().expect("a number");
+                    schema.version = rest.parse().ok();
                     continue;
                 }
                 "struct" => Kind::Struct,
@@ -77,7 +80,10 @@ impl Schema {
 
     /// Checks that builds with this schema and builds with the `old` one read each other's data.
     /// Names of types do not matter.
-    pub(super) fn extends(&self, old: &Schema) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// The first entry that they would misread.
+    pub fn extends(&self, old: &Schema) -> Result<(), String> {
         let mut seen = BTreeSet::new();
         let mut waiting = vec![(ALL, ALL)];
         while let Some((was, is)) = waiting.pop() {
@@ -117,7 +123,10 @@ impl Schema {
     /// Checks the fields that are new in the types that `agreed` names, and in all types within
     /// them. Builds with the `old` schema drop such a field only if it is zero, so its default must
     /// be encoded as zeros.
-    pub(super) fn adds_only_zeros(&self, old: &Schema, agreed: &[&str]) -> Result<(), String> {
+    ///
+    /// # Errors
+    /// The first field with another default.
+    pub fn adds_only_zeros(&self, old: &Schema, agreed: &[&str]) -> Result<(), String> {
         let mut waiting = Vec::new();
         for name in agreed {
             let is_named = |(root, _): &&(String, String)| root == name;
@@ -148,6 +157,29 @@ impl Schema {
             }
         }
         Ok(())
+    }
+
+    /// A checksum of what is written. The names of types and the defaults of fields do not count.
+    pub(super) fn checksum(&self) -> u32 {
+        let mut sum = crc32fast::Hasher::new();
+        self.expand(ALL, &mut sum);
+        sum.finalize()
+    }
+
+    fn expand(&self, of: &str, sum: &mut crc32fast::Hasher) {
+        for word in of.split_inclusive(SEPARATORS) {
+            let name = word.trim_end_matches(SEPARATORS);
+            let Some((kind, entries)) = self.types.get(name) else {
+                sum.update(word.as_bytes());
+                continue;
+            };
+            sum.update(format!("{kind:?} {}", entries.len()).as_bytes());
+            for (entry, of) in entries {
+                sum.update(format!(" {} ", entry.trim_end_matches('?')).as_bytes());
+                self.expand(of, sum);
+            }
+            sum.update(&word.as_bytes()[name.len()..]);
+        }
     }
 
     /// Whether the usual default of a type is encoded as zeros. Structs are not, since their

@@ -6,34 +6,50 @@
 
 use super::found::Found;
 use super::text::{Kind, Schema};
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec;
-use alloc::vec::Vec;
-use core::any::type_name;
-use core::cell::RefCell;
 use serde::de::value::{Error, U32Deserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer,
     MapAccess, SeqAccess, VariantAccess, Visitor,
 };
+use std::any::type_name;
+use std::cell::RefCell;
+use std::vec;
 
 /// Traces types that are sent or stored.
 #[derive(Default)]
-pub(in crate::base::wire) struct Tracer(RefCell<Found>);
+pub struct Tracer {
+    found: RefCell<Found>,
+    /// The names of whole values, and the places of their types.
+    roots: Vec<(&'static str, usize)>,
+    /// The text that is given to types that are stored as JSON; `None` for the wire format.
+    json_text: Option<&'static str>,
+}
 
 impl Tracer {
-    /// Returns the place of `T`.
-    pub(in crate::base::wire) fn trace<T: DeserializeOwned>(&self) -> usize {
-        let place = self.0.borrow_mut().place();
-        while !self.0.borrow_mut().is_done(place) {
-            let before = self.0.borrow().news;
+    /// A tracer for types that are stored as JSON. All their texts are read from `text`, so types
+    /// that validate a text must accept it.
+    #[must_use]
+    pub fn json(text: &'static str) -> Tracer {
+        Tracer {
+            json_text: Some(text),
+            ..Tracer::default()
+        }
+    }
+
+    /// Adds `T` and all types within it. New names go last.
+    ///
+    /// # Panics
+    /// When `T` contains itself, or rejects the values that the tracer gives it.
+    pub fn trace<T: DeserializeOwned>(&mut self, name: &'static str) {
+        let place = self.found.borrow_mut().place();
+        while !self.found.borrow_mut().is_done(place) {
+            let before = self.found.borrow().news;
             let read = T::deserialize(At {
                 tracer: self,
                 place,
                 of: type_name::<T>(),
             });
-            let stuck = self.0.borrow().news == before;
+            let stuck = self.found.borrow().news == before;
             assert!(
                 !stuck,
                 "{} cannot be traced: {:?}",
@@ -41,13 +57,13 @@ impl Tracer {
                 read.err()
             );
         }
-        place
+        self.roots.push((name, place));
     }
 
-    /// The schema of everything that was traced. `roots` are the names of the envelopes' types and
-    /// their places.
-    pub(super) fn schema(self, roots: Vec<(&'static str, usize)>) -> Schema {
-        self.0.into_inner().schema(roots)
+    /// The schema of everything that was traced. `version` is the one that the values carry.
+    #[must_use]
+    pub fn schema(self, version: Option<u16>) -> Schema {
+        self.found.into_inner().schema(version, self.roots)
     }
 }
 
@@ -62,8 +78,8 @@ struct At<'t> {
 }
 
 impl<'t> At<'t> {
-    fn found(&self) -> core::cell::RefMut<'t, Found> {
-        self.tracer.0.borrow_mut()
+    fn found(&self) -> std::cell::RefMut<'t, Found> {
+        self.tracer.found.borrow_mut()
     }
 
     fn parts(self, name: &'static str, count: usize) -> Vec<usize> {
@@ -137,14 +153,22 @@ impl<'de> Deserializer<'de> for At<'_> {
         deserialize_f32 visit_f32 1.0, "f32";
         deserialize_f64 visit_f64 1.0, "f64";
         deserialize_char visit_char 'a', "char";
-        deserialize_str visit_str "a", "text";
-        deserialize_string visit_str "a", "text";
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        Err(Error::custom(
-            "only values whose types are known can be read",
-        ))
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.parts("text", 0);
+        visitor.visit_str(self.tracer.json_text.unwrap_or("a"))
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let why = "the wire format reads only values whose types are known";
+        let text = self.tracer.json_text.ok_or_else(|| Error::custom(why))?;
+        self.parts("any", 0);
+        visitor.visit_str(text)
     }
 
     /// Encoded like a list of bytes.
@@ -292,7 +316,7 @@ impl<'de> SeqAccess<'de> for Fields<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Error> {
-        let found = self.tracer.0.borrow();
+        let found = self.tracer.found.borrow();
         let entry = found.entry(self.number, self.next);
         if self.ended.is_none() && entry.optional.is_none() {
             self.ended = Some(self.next);

@@ -57,6 +57,7 @@ impl Run<'_> {
             None => format!("restarted: {name}"),
             Some(Release::Present) => format!("upgraded: {name}"),
             Some(Release::Former) => format!("back to the former release: {name}"),
+            Some(Release::Oldest) => format!("back to the oldest release: {name}"),
         });
         self.world.crash(node, Death::Killed);
         if let Some(release) = rolling.release {
@@ -70,12 +71,16 @@ impl Run<'_> {
         self.plan(at, Planned::Roll(rolling));
     }
 
-    /// Restarts processes with the other release: the former one if they run the present one, and
+    /// Restarts processes with the other release: an earlier one if they run the present one, and
     /// the other way round.
     pub(super) fn random_upgrade(&mut self, nodes: Vec<NodeIndex>, lasts: Duration) {
+        let back = match self.plan.scenario.cluster.release {
+            Release::Oldest => (Release::Oldest, "goes back to the oldest release"),
+            _ => (Release::Former, "goes back to the former release"),
+        };
         for node in &nodes {
             let (release, what) = match self.world.node(*node).format.is_present() {
-                true => (Release::Former, "goes back to the former release"),
+                true => back,
                 false => (Release::Present, "is upgraded"),
             };
             let name = self.names(&[*node]);

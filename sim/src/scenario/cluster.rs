@@ -29,6 +29,9 @@ pub enum Release {
     /// The previous release. A node of this release is built from the same code, but sends and
     /// stores only what that release had.
     Former,
+    /// The oldest release whose wire format this build can write. Unlike the former release, it
+    /// always lacks fields of the present one.
+    Oldest,
 }
 
 /// The cluster.

@@ -13,6 +13,7 @@ use tepui_core::wire::{self, Format};
 pub const NEIGHBOURS: &str = "releases.neighbours-read-each-other";
 
 static FORMER: LazyLock<Format> = LazyLock::new(Format::former);
+static OLDEST: LazyLock<Format> = LazyLock::new(Format::oldest);
 
 impl World {
     /// Sets the release that a node runs after its next start.
@@ -20,6 +21,7 @@ impl World {
         self.nodes[node.slot()].format = match release {
             Release::Present => Format::PRESENT,
             Release::Former => FORMER.clone(),
+            Release::Oldest => OLDEST.clone(),
         };
     }
 

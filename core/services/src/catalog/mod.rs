@@ -57,6 +57,14 @@ struct Revision {
     groups: Vec<(PathId, Option<GroupInfo>)>,
 }
 
+#[cfg(test)]
+pub fn trace(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<Vec<Version>>(APP);
+    tracer.trace::<Definition>(keys::DEFINITION);
+    tracer.trace::<GroupInfo>(GROUP);
+    tracer.trace::<Revision>(REVISION);
+}
+
 impl Revision {
     fn definitions(&self) -> impl Iterator<Item = (&PathId, Version)> {
         let apps = self.apps.iter();

@@ -42,6 +42,15 @@ struct Record {
     /// The versions before and after.
     apps: Vec<(PathId, Option<Version>, Option<Version>)>,
     groups_before: GroupsBefore,
+    /// Unused. Some builds have stored this, so no other field may take its place.
+    #[serde(default)]
+    is_rollback: bool,
+}
+
+#[cfg(test)]
+pub fn trace(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<Record>(DEPLOYMENT);
+    tracer.trace::<usize>(STEP);
 }
 
 impl Running {
@@ -144,6 +153,7 @@ impl Deployments {
             steps: plan.steps.clone(),
             apps: plan.apps.iter().map(versions).collect(),
             groups_before,
+            is_rollback: false,
         };
         writes.put(key(DEPLOYMENT, &plan.id), wire::encode(&record));
         self.insert(plan, record.groups_before, 0, archive);

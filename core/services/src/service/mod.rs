@@ -18,6 +18,8 @@ mod why;
 
 pub use context::{Context, Shared, Timer};
 pub use record::restore;
+#[cfg(test)]
+pub use record::trace;
 
 use crate::api::{ActionKind, Event, Failure, Task};
 use crate::definition::{Definition, PathId, Version};

@@ -46,6 +46,14 @@ struct TaskRecord<'a> {
     reservation: Option<Arc<str>>,
 }
 
+#[cfg(test)]
+pub fn trace(tracer: &mut tepui_schema::Tracer) {
+    tracer.trace::<ServiceRecord>(SERVICE);
+    tracer.trace::<TaskRecord<'static>>(TASK);
+    tracer.trace::<(PathId, super::volumes::Reservation)>(RESERVATION);
+    tracer.trace::<(PathId, AgentId)>(VACANCY);
+}
+
 pub(super) fn store_task(task: &Task, writes: &mut Writes) {
     let record = TaskRecord {
         app: task.app_id().clone(),

@@ -6,6 +6,7 @@ mod drain;
 mod groups;
 mod health;
 mod ports;
+mod stored;
 mod tasks;
 mod timeouts;
 mod upgrades;

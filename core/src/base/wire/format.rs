@@ -1,11 +1,11 @@
 use super::DecodeError;
-use super::former::Former;
+use super::former::{Former, PINNED};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The release whose schema a node uses: the present one, or the former one in tests of upgrades.
+/// The release whose schema a node uses: the present one, or an earlier one in tests of upgrades.
 ///
 /// A node of the former release writes only what that release had, and drops the rest of what it
 /// reads. Records that are opaque to the core, such as those of a scheduler's own logic, stay as
@@ -20,7 +20,18 @@ impl Format {
     /// The format of the former release. Its clones share one schema.
     #[must_use]
     pub fn former() -> Format {
-        Format(Some(Arc::new(Former::read())))
+        Format::of_schema(PINNED[PINNED.len() - 1])
+    }
+
+    /// The format of the oldest version that this build can write. Unlike [`Format::former`], it
+    /// always differs from the present one.
+    #[must_use]
+    pub fn oldest() -> Format {
+        Format::of_schema(PINNED[0])
+    }
+
+    fn of_schema(pinned: &'static str) -> Format {
+        Format(Some(Arc::new(Former::read(pinned))))
     }
 
     /// The format of the release that writes `version`; `None` if this build cannot write it.
@@ -29,7 +40,8 @@ impl Format {
         if version == super::VERSION {
             return Some(Format::PRESENT);
         }
-        Some(Format::former()).filter(|former| former.version() == version)
+        let mut earlier = PINNED.into_iter().map(Format::of_schema);
+        earlier.find(|format| format.version() == version)
     }
 
     /// Whether this is the format of the present release.

@@ -13,8 +13,13 @@ use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The schema of the former release. See [`super`] for when it is replaced.
-pub(super) const PINNED: &str = include_str!("former.txt");
+/// The schemas of earlier versions, oldest first. The last one is that of the former release.
+pub(super) const PINNED: [&str; 4] = [
+    include_str!("earlier/2.txt"),
+    include_str!("earlier/3.txt"),
+    include_str!("earlier/4.txt"),
+    include_str!("former.txt"),
+];
 
 /// The type in the pinned schema whose entries are the types of whole envelopes.
 const ALL: &str = "enum everything";
@@ -59,9 +64,9 @@ pub(super) struct Former {
 }
 
 impl Former {
-    /// Reads the pinned schema.
-    pub(super) fn read() -> Former {
-        let (first, rest) = PINNED.split_once("\n\n").expect(FITS);
+    /// Reads one of the [`PINNED`] schemas.
+    pub(super) fn read(pinned: &'static str) -> Former {
+        let (first, rest) = pinned.split_once("\n\n").expect(FITS);
         let version = first.strip_prefix("version ").expect(FITS);
         let blocks: Vec<&str> = rest.split("\n\n").collect();
         let heads = blocks.iter().map(|block| block.lines().next().expect(FITS));

@@ -12,9 +12,10 @@
 //! 1. Append fields, with `#[serde(default)]`, and append variants. Never move, remove or retype
 //!    any. To rename one in the code, keep its old name in the schema with
 //!    `#[serde(rename = "old")]`.
-//! 2. Increase [`VERSION`], and write the pinned schema anew with
-//!    `TEPUI_REWRITE=1 cargo test -p tepui-core --lib schema`. The test refuses other changes.
+//! 2. Increase [`VERSION`], also for a type of services or jobs, and write the pinned schemas anew
+//!    with `TEPUI_REWRITE=1 cargo test --workspace --lib schema`. The tests refuse other changes.
 //!    `former.txt` is the schema of the last release: copy `schema.txt` there after each release.
+//!    If that changes its version, keep the old file in `earlier`, and list it in `former.rs`.
 //! 3. A new variant is only read in the first release that has it. It is sent or stored from the
 //!    next release on. The same holds for fields of what the masters agree on, the registry and the
 //!    list of masters: they keep their defaults for one release, and these must be encoded as zeros
@@ -27,8 +28,9 @@
 //! a record of the registry, because its state would differ from that of other masters. Every node
 //! stops if its own files contain such a value.
 //!
-//! [`Format::former`] makes a node of this build write and read as one of the last release. So
-//! simulations and tests with real processes can run both together.
+//! [`Format::former`] makes a node of this build write and read as one of the last release, and
+//! [`Format::of_version`] as one of any earlier version. So simulations and tests with real
+//! processes can run them together.
 //!
 //! The encoding itself has no version. If it ever changes, the preface of connections and the mark
 //! of journal records must change with it.
@@ -122,7 +124,5 @@ fn short_name<T: ?Sized>() -> &'static str {
     name.rsplit("::").next().unwrap_or(name)
 }
 
-#[cfg(test)]
-mod schema;
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,10 @@
 //! The types of whole envelopes, which nodes send or store. Types that occur only within these are
 //! not listed.
 
-#[cfg(test)]
-use super::schema::Tracer;
 use crate::frameworks::{batch, execute, service};
 use crate::message::{agent as agents, executor, hello, replicated, scheduler as schedulers};
 use crate::registry::{Batch, snapshot};
 use crate::{agent, log, scheduler};
-#[cfg(test)]
-use alloc::vec::Vec;
 use core::any::type_name;
 
 macro_rules! roots {
@@ -22,8 +18,8 @@ macro_rules! roots {
 
         /// Finds out how all these types are encoded.
         #[cfg(test)]
-        pub(super) fn trace(tracer: &Tracer) -> Vec<(&'static str, usize)> {
-            [$(($name, tracer.trace::<$type>())),*].into()
+        pub(super) fn trace(tracer: &mut tepui_schema::Tracer) {
+            $(tracer.trace::<$type>($name);)*
         }
     };
 }

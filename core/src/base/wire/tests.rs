@@ -5,6 +5,7 @@ use serde::Deserialize;
 
 mod former;
 mod properties;
+mod schema;
 mod speed;
 
 #[test]

@@ -150,8 +150,8 @@ impl WireVersion {
 fn wire_format(text: &str) -> Result<Format, String> {
     let format = text.parse().ok().and_then(Format::of_version);
     format.ok_or_else(|| {
-        let (former, present) = (Format::former().version(), wire::VERSION);
-        format!("'{text}' must be {former} or {present}")
+        let (oldest, present) = (Format::oldest().version(), wire::VERSION);
+        format!("'{text}' must be a version from {oldest} to {present}")
     })
 }
 

@@ -1,4 +1,5 @@
-//! A cluster that is upgraded from the former release, process by process, while tasks run.
+//! A cluster that is upgraded process by process, while tasks run. It begins with the oldest wire
+//! format, because the former release may have the present one.
 
 use crate::masters::cluster::{Masters, get, has_weight};
 use crate::support::{Running, free_ports, journal_of, tepui, until};
@@ -16,7 +17,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a master in this release or, with `former`, in the one before. Waits until it votes.
+    /// Starts a master in this release or, with `former`, in an earlier one. Waits until it votes.
     fn start_master(&mut self, id: usize, former: bool) {
         self.masters.flags = flags(former);
         self.masters.start(id, &ALL);
@@ -83,7 +84,7 @@ impl Cluster {
 }
 
 fn flags(former: bool) -> Vec<String> {
-    let version = Format::former().version();
+    let version = Format::oldest().version();
     let flag = former.then(|| format!("--wire_version={version}"));
     flag.into_iter().collect()
 }
@@ -132,7 +133,7 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
             .count()
     };
     until("both tasks run", || (begun() == 2).then_some(()));
-    let former = Format::former().version();
+    let former = Format::oldest().version();
     assert_eq!(versions(&cluster.masters.work_dir(1)), [former].into());
 
     ALL.iter().for_each(|id| cluster.replace_master(*id, false));

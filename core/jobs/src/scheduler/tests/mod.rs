@@ -5,6 +5,7 @@ mod failures;
 mod parents;
 mod placement;
 mod requests;
+mod stored;
 
 use super::{Jobs, Step};
 use crate::*;

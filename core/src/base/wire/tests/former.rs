@@ -1,5 +1,4 @@
-//! What a node of the former release writes and reads. The assertions name fields of the present
-//! release that `former.txt` lacks: change them whenever that file is replaced.
+//! What a node of an earlier release writes and reads.
 
 use crate::agent::{Checkpoint, Write};
 use crate::ids::MasterId;
@@ -20,7 +19,7 @@ fn snapshot(cluster: u64) -> Write {
 
 #[test]
 fn new_fields_are_neither_written_nor_read() {
-    let former = Format::former();
+    let former = Format::oldest();
     assert!(former.version() < VERSION);
     assert_eq!(Format::of_version(former.version()), Some(former.clone()));
     let written = former.encode(&snapshot(7));
@@ -32,10 +31,36 @@ fn new_fields_are_neither_written_nor_read() {
 }
 
 #[test]
+fn every_version_from_2_on_is_written_and_read() {
+    for version in 2..=VERSION {
+        let written = Format::of_version(version).unwrap().encode(&snapshot(7));
+        assert_eq!(written[..2], version.to_le_bytes());
+        let cluster = if version < 3 { 0 } else { 7 };
+        assert_eq!(wire::decode(&written), Ok(snapshot(cluster)));
+    }
+    assert_eq!(Format::of_version(VERSION + 1), None);
+    let former = Format::former();
+    assert_eq!(former.decode(&former.encode(&snapshot(7))), Ok(snapshot(7)));
+}
+
+/// Some builds of version 3 stored the acknowledged statuses of a task as an option, not as a list.
+#[test]
+fn an_option_is_read_as_a_list() {
+    assert_eq!(
+        wire::decode(&wire::encode(&Some(7_u8))),
+        Ok(Vec::from([7_u8]))
+    );
+    assert_eq!(
+        wire::decode(&wire::encode(&None::<u8>)),
+        Ok(Vec::<u8>::new())
+    );
+}
+
+#[test]
 fn a_new_variant_is_rejected() {
     let mut unknown = wire::encode(&snapshot(0));
     unknown[2] = 0x7f;
-    let error = Format::former().decode::<Write>(&unknown).unwrap_err();
+    let error = Format::oldest().decode::<Write>(&unknown).unwrap_err();
     assert!(matches!(error, DecodeError::Newer { found: VERSION, .. }));
 }
 
@@ -55,7 +80,7 @@ fn a_master_drops_new_fields_of_the_registry_only_if_they_are_zero() {
         bytes.push(byte);
         bytes
     };
-    let former = Format::former();
+    let former = Format::oldest();
     assert_eq!(former.decode(&longer(9)), Ok(batch.clone()));
     assert_eq!(former.decode_exact(&longer(0)), Ok(batch.clone()));
     let error = former.decode_exact::<Batch>(&longer(9)).unwrap_err();

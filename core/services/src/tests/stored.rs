@@ -1,0 +1,51 @@
+//! The stored form of apps, tasks and deployments.
+
+use super::*;
+use crate::keys::{CALLBACKS, DEPLOYMENT};
+use alloc::collections::BTreeSet;
+use tepui_core::wire;
+use tepui_schema::Tracer;
+
+#[test]
+fn the_schema_only_grows() {
+    let mut tracer = Tracer::default();
+    catalog::trace(&mut tracer);
+    deployments::trace(&mut tracer);
+    service::trace(&mut tracer);
+    tracer.trace::<BTreeSet<String>>(CALLBACKS);
+    tracer.trace::<()>(keys::BALANCER);
+    let schema = tracer.schema(Some(wire::VERSION));
+    let text = schema.to_string();
+    let constants = include_str!("../keys.rs").lines();
+    for line in constants.filter(|line| line.starts_with("pub const")) {
+        let key = line.split('"').nth(1).unwrap();
+        assert!(text.contains(&format!("\n  {key} ")), "trace '{key}'");
+    }
+    schema.pin(env!("CARGO_MANIFEST_DIR"));
+}
+
+#[test]
+fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
+    for is_rollback in [&[][..], &[0], &[1]] {
+        let mut bench = Bench::new();
+        let web = app("/web", 2);
+        bench.deploy(&web);
+        bench.settle();
+        bench.deploy(&with_cmd(&web, "two"));
+        let mut entries = bench.entries.iter_mut();
+        let (_, stored) = entries
+            .find(|(key, _)| key.starts_with(DEPLOYMENT))
+            .unwrap();
+        // The record's length follows the version, and the field is its last byte.
+        let mut bytes = [&stored[..stored.len() - 1], is_rollback].concat();
+        assert_eq!(usize::from(stored[2]), stored.len() - 3);
+        bytes[2] = (bytes.len() - 3) as u8;
+        *stored = bytes.into();
+        bench.fail_over();
+        assert_eq!(bench.services.deployments().len(), 1);
+        bench.settle();
+        let is_new = |task: &Task| task.definition.app.cmd.as_deref() == Some("two");
+        assert_eq!(bench.count("/web", is_new), 2);
+        assert!(bench.services.deployments().is_empty());
+    }
+}
