@@ -135,3 +135,16 @@ pub fn target(to: &To, around: &Surroundings<'_>) -> Result<Target, Failure> {
         is_named: to.context.is_some(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Earlier releases reject unknown keys, so a new key is written only if it is set.
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json("a");
+        tracer.trace::<Contexts>("contexts");
+        tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
+    }
+}

@@ -111,3 +111,11 @@ fn amounts_are_exact() {
     assert_eq!(sample::cluster(Size::Small).frameworks_live(), 4);
     assert_eq!(FrameworkState::Ended.word(), "Ended");
 }
+
+/// Masters store these events, and copy them from each other.
+#[test]
+fn the_schema_only_grows() {
+    let mut tracer = tepui_schema::Tracer::json("2026-01-01T00:00:00Z");
+    tracer.trace::<super::Event>("timeline");
+    tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
+}

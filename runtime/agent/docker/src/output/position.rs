@@ -198,4 +198,11 @@ mod tests {
         position.unwritten(&[b'a'; 20_000], None);
         assert_eq!(position.covered(), None);
     }
+
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json("a");
+        tracer.trace::<Mark>("output-position");
+        tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
+    }
 }

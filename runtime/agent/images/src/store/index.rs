@@ -98,3 +98,18 @@ pub(crate) fn without_repetition<T>(layers: Vec<T>, key: impl Fn(&T) -> Digest) 
     kept.reverse();
     kept
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json(format!("sha256:{:064}", 0).leak());
+        tracer.trace::<ImageRecord>("image");
+        tracer.trace::<ReferenceRecord>("reference");
+        tracer.trace::<LayerRecord>("layer");
+        tracer.trace::<LeaseRecord>("lease");
+        tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
+    }
+}

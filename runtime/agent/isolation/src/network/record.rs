@@ -45,3 +45,16 @@ impl Record {
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The types in `spec` are not pinned: only processes of one binary exchange them.
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json("a");
+        tracer.trace::<Record>("networks");
+        tracer.schema(None).pin(env!("CARGO_MANIFEST_DIR"));
+    }
+}
