@@ -9,8 +9,13 @@ use super::{Host, is_root, little};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::sync::{Arc, RwLock};
+use std::thread;
 use tepui_testkit::docker::Engine;
 
 pub fn docker(image: &str) -> Value {
@@ -200,4 +205,60 @@ fn docker_tasks_run_without_an_engine() {
     let failed = framework.until("none", "TASK_FAILED");
     let why = failed["message"].as_str().unwrap();
     assert!(why.contains("container.docker.network: "), "{why}");
+}
+
+/// Forwards connections from `socket` to the engine. Removals wait while the result is locked.
+fn forward(socket: &Path, engine: String) -> Arc<RwLock<()>> {
+    let (listener, gate) = (UnixListener::bind(socket).unwrap(), Arc::default());
+    let shared: Arc<RwLock<()>> = Arc::clone(&gate);
+    let serve = move |mut agent: UnixStream| {
+        let mut engine = UnixStream::connect(&engine)?;
+        let (mut from, mut to) = (engine.try_clone()?, agent.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));
+        let (gate, mut bytes) = (Arc::clone(&shared), [0; 4096]);
+        thread::spawn(move || {
+            while let Ok(count @ 1..) = agent.read(&mut bytes) {
+                let _open = bytes.starts_with(b"DELETE ").then(|| gate.read());
+                engine.write_all(&bytes[..count])?;
+            }
+            engine.shutdown(Shutdown::Both)
+        });
+        io::Result::Ok(())
+    };
+    thread::spawn(move || listener.incoming().flatten().try_for_each(serve));
+    gate
+}
+
+#[test]
+fn an_agent_that_exits_waits_a_limited_time_for_the_removal_of_its_containers() {
+    if !is_root() || !available(&["dockerd", "docker-registry", "umoci", "skopeo", "curl"]) {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let engine = Engine::start(false).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("socket");
+    let gate = forward(&socket, engine.socket());
+    let flag = format!("--docker_socket={}", socket.display());
+    for is_answered in [true, false] {
+        let mut host = Host::start(&[&flag, "--task_users=ordinary"]);
+        let mut framework = host.framework(true);
+        let mut last = task("t", "exec sleep 1000", &little());
+        last["container"] = docker(&image);
+        last["kill_policy"] = json!({ "grace_period": { "nanoseconds": 0 } });
+        framework.launch(&[last]);
+        framework.until("t", "TASK_RUNNING");
+        let mut closed = Some(gate.write().unwrap());
+        let agent = &mut host.pair.agent_runs;
+        agent.signal(Signal::SIGUSR1);
+        until("the agent waits", || {
+            let log = agent.log_text();
+            log.contains("waiting for Docker Engine").then_some(())
+        });
+        closed.take_if(|_| is_answered);
+        assert_eq!(agent.wait(), 0);
+        assert_eq!(engine.containers(), Some(usize::from(!is_answered)));
+        assert_eq!(agent.log_text().contains("has not removed"), !is_answered);
+    }
 }

@@ -463,6 +463,7 @@ async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
     if flags.kill_on_exit {
         containers.destroy_all().await;
     }
+    containers.finish_docker_removals().await;
     if containers.count() == 0 {
         containers.settings().run_dir.remove();
     }

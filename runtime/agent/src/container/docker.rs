@@ -32,6 +32,7 @@ use tepui_docker::{
 };
 use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 
 /// How often and how long a restarted agent tries to reach the engine for each container.
 const RESUME_TRIES: u32 = 60;
@@ -56,6 +57,8 @@ pub struct Docker {
     /// The containers that this agent has requested from the engine. After a request has failed,
     /// the engine may have the container nevertheless.
     requested: Mutex<BTreeSet<String>>,
+    /// The removals that are in progress, and some that have ended.
+    removals: Mutex<JoinSet<()>>,
     /// Requests a search for containers that belong to no task.
     search: Notify,
 }
@@ -85,6 +88,7 @@ impl Docker {
             records,
             running: Mutex::default(),
             requested: Mutex::default(),
+            removals: Mutex::default(),
             search: Notify::new(),
         }
     }

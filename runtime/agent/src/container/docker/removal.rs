@@ -4,10 +4,14 @@ use super::{Docker, RESUME_PAUSE};
 use crate::container::launch::Containers;
 use std::collections::BTreeSet;
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often containers are removed that belong to no task.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
+
+/// How long an agent that exits waits for the engine to remove the containers of ended tasks.
+const EXIT_PATIENCE: Duration = Duration::from_secs(10);
 
 impl Containers {
     /// Removes a task's container from the engine, in the background. It ends if it still runs.
@@ -16,6 +20,8 @@ impl Containers {
             return;
         };
         let was_requested = docker.requested.lock().remove(id);
+        // Lock this first, so that an agent that exits finds the container in one of the two.
+        let mut removals = docker.removals.lock();
         let running = docker.running.lock().remove(id);
         let Some(running) = running else {
             if was_requested || docker.may_have_started(id) {
@@ -23,12 +29,45 @@ impl Containers {
             }
             return;
         };
-        tokio::spawn(async move {
+        while removals.try_join_next().is_some() {}
+        let docker = Arc::clone(&docker);
+        removals.spawn(async move {
             if let Err(error) = running.remove().await {
                 tracing::warn!("a container of Docker Engine is left for later: {error}");
                 docker.search.notify_one();
             }
         });
+    }
+
+    /// Waits until the engine has removed the containers of ended tasks, for at most ten seconds.
+    /// Call this before the agent exits.
+    pub async fn finish_docker_removals(&self) {
+        let Some(docker) = self.settings().docker.clone() else {
+            return;
+        };
+        // The end of a task is reported before its removal begins, and may have ended the agent.
+        let mut ended: BTreeSet<String> = docker.running.lock().keys().cloned().collect();
+        for id in self.table().ids() {
+            ended.remove(id.as_str());
+        }
+        ended.iter().for_each(|id| self.remove_docker(id));
+        let mut removals = std::mem::take(&mut *docker.removals.lock());
+        while removals.try_join_next().is_some() {}
+        if removals.is_empty() {
+            return;
+        }
+        tracing::info!(
+            containers = removals.len(),
+            "waiting for Docker Engine to remove containers"
+        );
+        let all = async { while removals.join_next().await.is_some() {} };
+        if tokio::time::timeout(EXIT_PATIENCE, all).await.is_err() {
+            tracing::warn!(
+                containers = removals.len(),
+                "Docker Engine has not removed all ended containers within {EXIT_PATIENCE:?}: the \
+                 next agent with this --work_dir removes them"
+            );
+        }
     }
 
     /// Removes containers from the engine that belong to no task: those of former agents, and
