@@ -210,3 +210,40 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
         (agent["resources"]["cpus"] == 2.0).then_some(())
     });
 }
+
+#[test]
+fn a_container_with_an_unreadable_record_is_kept_and_reported() {
+    let mut host = Host::start(&[]);
+    let (mut kept, go) = (host.framework(true), host.path("go"));
+    let line = format!("until [ -e {} ]; do sleep 0.01; done; exit 3", go.display());
+    let executor = json!({
+        "type": "DEFAULT",
+        "executor_id": { "value": "group" },
+        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
+    });
+    kept.launch_group(&executor, &[task("kept", &line, &little())]);
+    kept.until("kept", "TASK_RUNNING");
+    let run = host.path("agent/meta/run");
+    let read = |path: &std::path::Path| serde_json::from_slice(&fs::read(path).ok()?).ok();
+    let mut files = fs::read_dir(run.join("containers")).unwrap().flatten();
+    let found = files.find_map(|file| Some((file.path(), read(&file.path())?)));
+    let (path, record): (_, serde_json::Value) = found.unwrap();
+    assert_eq!(record["version"], 1);
+    let of_keeper = until("the keeper has its record", || read(&run.join("networks")));
+    assert_eq!(of_keeper["version"], 1);
+
+    fs::write(&path, r#"{"version":9}"#).unwrap();
+    replace(&mut host, &["--resources=cpus:8;mem:4096;disk:4096"]);
+    assert_eq!(host.pair.agent_runs.wait(), 1);
+    for log in ["agent.log", "agent/meta/keeper.log"] {
+        until(&format!("{log} names the container"), || {
+            let text = fs::read_to_string(host.path(log)).ok()?;
+            (text.contains("has version 9") && text.contains("is kept")).then_some(())
+        });
+    }
+    fs::write(&path, record.to_string()).unwrap();
+    restart(&mut host, "--gc_delay=1weeks");
+    fs::write(&go, "").unwrap();
+    let failed = kept.until("kept", "TASK_FAILED");
+    assert_eq!(failed["message"], "Command exited with status 3");
+}

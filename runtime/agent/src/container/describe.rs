@@ -70,6 +70,7 @@ impl Containers {
                 has_terminal: spec.terminal.is_some(),
                 ..common
             },
+            ..Fields::default()
         };
         spec.pid_file = Some(PidFile::new(settings.run_dir.pid_file(order.id), &fields)?);
         spec.status_file = Some(settings.run_dir.status_file(order.id));

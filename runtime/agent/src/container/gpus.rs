@@ -23,14 +23,16 @@ pub struct Gpus {
 }
 
 /// The numbers of the GPUs of each container, by the container's id.
-type Allocated = BTreeMap<String, BTreeSet<u32>>;
+pub(super) type Allocated = BTreeMap<String, BTreeSet<u32>>;
 
 impl Gpus {
     /// These GPUs, of which some are allocated already, as stored in `file`.
     #[must_use]
     pub fn open(numbers: &[u32], file: PathBuf) -> Gpus {
-        let stored = fs::read(&file).ok();
-        let stored = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let stored = super::record::read(&file).unwrap_or_else(|error| {
+            tracing::error!("{error}: new tasks may get the GPUs of tasks that still run");
+            None
+        });
         Gpus {
             numbers: numbers.iter().copied().collect(),
             file,

@@ -12,7 +12,8 @@
 use super::Containers;
 use super::proc_fs::Process;
 use super::reaper::{Child, Reaper};
-use super::run_dir::RunDir;
+use super::record::{self, RecordVersion};
+use super::run_dir::{ContainerFiles, RunDir};
 use super::sandbox::touch;
 use super::settings::Settings;
 use super::tree::adopters;
@@ -68,16 +69,17 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         .and_then(|text| text.to_str()?.parse().ok());
     let patience = Duration::from_millis(millis.ok_or(io::ErrorKind::InvalidInput)?);
     // An agent that ended very early has not written this file, and had no containers.
-    let networks = fs::read(NETWORKS).ok();
-    let networks = networks.map(|bytes| serde_json::from_slice(&bytes));
-    let networks = networks.transpose()?;
+    let networks = record::read(Path::new(NETWORKS)).unwrap_or_else(|error| {
+        eprintln!("{error}: ended containers stay attached to networks until an agent starts");
+        None
+    });
     let networks = networks.map(|settings| Networks::new(settings, Arc::new(OwnChildren)));
     let run_dir = RunDir::at(std::env::current_dir()?);
     let work_dir = run_dir.work_dir()?;
     // Start a session, so that this process does not end with the agent's terminal.
     let _ = setsid();
     let me = identity(std::process::id());
-    let mut away_since = None;
+    let (mut away_since, mut reported) = (None, Vec::new());
     loop {
         let lock = match run_dir.lock() {
             // The agent ended in order, and had no containers.
@@ -92,7 +94,12 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         fs::write(IN_CHARGE, &me)?;
         let away = away_since.get_or_insert_with(Instant::now).elapsed();
         let overdue = away >= patience || !work_dir.join(META).exists();
-        let left = end_containers(&run_dir, networks.as_ref(), overdue)?;
+        let files = run_dir.all()?;
+        if files.unreadable != reported {
+            eprintln!("{}", files.unreadable.join("\n"));
+            reported.clone_from(&files.unreadable);
+        }
+        let left = end_containers(&run_dir, files, networks.as_ref(), overdue)?;
         if overdue {
             eprintln!("no agent came back within {patience:?}: all containers ended but {left}");
         }
@@ -110,10 +117,15 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
 
 /// Ends the containers that may not go on without an agent: all of them, if no agent comes back.
 /// Returns how many are left.
-fn end_containers(run_dir: &RunDir, networks: Option<&Networks>, all: bool) -> io::Result<usize> {
+fn end_containers(
+    run_dir: &RunDir,
+    files: ContainerFiles,
+    networks: Option<&Networks>,
+    all: bool,
+) -> io::Result<usize> {
     let adopters = adopters(std::process::id());
-    let (mut left, mut was_nested) = (0, false);
-    for (id, file) in run_dir.all()? {
+    let (mut left, mut was_nested) = (files.unreadable.len(), false);
+    for (id, file) in files.found {
         let tree = file.tree(&id);
         let is_kept = file.fields.outlives_agent && !all && file.is_of_this_boot();
         if is_kept && file.process().is_some() {
@@ -197,8 +209,9 @@ pub async fn keep(containers: Containers, patience: Duration, node: Handle<Agent
 }
 
 fn write_networks(settings: &Settings) -> io::Result<()> {
-    let networks = serde_json::to_vec(settings.networks.settings())?;
-    fs::write(settings.run_dir.root().join(NETWORKS), networks)
+    let mut record = serde_json::to_value(settings.networks.settings())?;
+    record["version"] = serde_json::to_value(RecordVersion::default())?;
+    fs::write(settings.run_dir.root().join(NETWORKS), record.to_string())
 }
 
 /// Starts a keeper for the containers in `run_dir`.

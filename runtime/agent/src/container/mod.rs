@@ -41,6 +41,7 @@ mod privileges;
 pub mod proc_fs;
 pub mod reaper;
 mod recipe;
+mod record;
 pub mod recover;
 pub mod registry;
 pub mod roots;

@@ -7,6 +7,8 @@
 use super::common::Common;
 use super::environment::mark;
 use super::proc_fs::{self, Process};
+use super::record::{self, RecordVersion};
+use super::run_dir::ANNOUNCED;
 use super::tree::Tree;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -31,6 +33,9 @@ pub struct Fields {
     /// What programs need that enter it later.
     #[serde(default)]
     pub common: Common,
+    /// The version of the file.
+    #[serde(default = "RecordVersion::first")]
+    pub version: RecordVersion,
 }
 
 /// What is in the file.
@@ -48,10 +53,16 @@ pub struct PidFile {
 }
 
 impl PidFile {
-    /// Reads the file; `None` if it is missing or invalid.
-    #[must_use]
-    pub fn read(path: &Path) -> Option<PidFile> {
-        serde_json::from_slice(&fs::read(path).ok()?).ok()
+    /// Reads the file; `None` if it is missing, or only announces the container.
+    ///
+    /// # Errors
+    /// When the file cannot be read. Its container may run.
+    pub fn read(path: &Path) -> Result<Option<PidFile>, String> {
+        // An announcement is empty while it is written.
+        let is_record =
+            |bytes: &Vec<u8>| !bytes.is_empty() && !bytes.starts_with(ANNOUNCED.as_bytes());
+        let bytes = record::bytes(path)?.filter(is_record);
+        bytes.map(|bytes| record::decode(path, &bytes)).transpose()
     }
 
     /// Writes the file, for a container that has no supervisor.
@@ -106,6 +117,7 @@ mod tests {
             outlives_agent: true,
             sandbox: PathBuf::from("/s"),
             common: Common::default(),
+            version: RecordVersion::default(),
         };
         let mut json = serde_json::to_value(&fields).unwrap();
         json["pid"] = me.pid.into();
@@ -114,7 +126,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("c1");
         fs::write(&path, json.to_string()).unwrap();
-        let read = PidFile::read(&path).unwrap();
+        let read = PidFile::read(&path).unwrap().unwrap();
         assert_eq!((&read.fields, read.process()), (&fields, Some(me)));
         let reused = PidFile {
             start_ticks: me.start_ticks - 1,
@@ -125,7 +137,30 @@ mod tests {
             ..read
         };
         assert!(reused.process().is_none() && rebooted.process().is_none());
-        fs::write(&path, "{").unwrap();
-        assert_eq!(PidFile::read(&path), None);
+    }
+
+    #[test]
+    fn files_of_other_releases_are_read_and_an_unreadable_one_is_not_missing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("c1");
+        assert_eq!(PidFile::read(&path), Ok(None));
+        let read = |text: &str| {
+            fs::write(&path, text).unwrap();
+            PidFile::read(&path)
+        };
+        let with = |more: &str| {
+            let first = r#""pid":7,"start_ticks":8,"boot_id":"b","name":["c1"],"group":null,
+                "outer":null,"outlives_agent":true,"sandbox":"/s""#;
+            read(&format!("{{{first}{more}}}")).unwrap().unwrap()
+        };
+        assert_eq!(with("").fields.version, RecordVersion::first());
+        assert_eq!(with(r#","version":9,"later":[1]"#).pid, 7);
+        let plain = r#","common":{"has_root":false,"user":"Unchanged","has_terminal":false,
+            "environment":[["A","b"]]}"#;
+        let variables = [(String::from("A"), String::from("b"))];
+        assert_eq!(with(plain).fields.common.environment, variables);
+        assert!(read("{").unwrap_err().contains("c1 is damaged"));
+        let later = read(r#"{"version":9}"#).unwrap_err();
+        assert!(later.contains("c1 has version 9"), "{later}");
     }
 }

@@ -30,7 +30,13 @@ impl Containers {
     /// When the files of containers cannot be read.
     pub async fn find_former(&self) -> io::Result<BTreeMap<Name, FormerContainer>> {
         let mut found = BTreeMap::new();
-        for (id, file) in self.settings().run_dir.all()? {
+        let files = self.settings().run_dir.all()?;
+        if !files.unreadable.is_empty() {
+            // Without the file, the agent would report a running task as ended, offer its
+            // resources again, and remove its image and its network.
+            return Err(io::Error::other(files.unreadable.join("\n")));
+        }
+        for (id, file) in files.found {
             let former = FormerContainer { id, file };
             match former.file.fields.outlives_agent && former.file.is_of_this_boot() {
                 true => drop(found.insert(former.file.fields.name.clone(), former)),

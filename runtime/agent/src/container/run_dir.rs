@@ -36,7 +36,7 @@ const KEY: &str = "key";
 const GPUS: &str = "gpus";
 
 /// What the file of a container begins with that is being started.
-const ANNOUNCED: &str = "starting in ";
+pub(super) const ANNOUNCED: &str = "starting in ";
 
 /// The ending of files with exit statuses. The ids of containers have no dots.
 const STATUS: &str = "status";
@@ -54,6 +54,15 @@ const CLAIM_POLL: Duration = Duration::from_millis(2);
 
 /// How long the processes of a container may take to end that was being started.
 const UNDO_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The files of the containers in a folder.
+#[derive(Debug, Default)]
+pub struct ContainerFiles {
+    /// By the containers' ids.
+    pub found: Vec<(String, PidFile)>,
+    /// A message for each file that cannot be read. Its container may run, and is left alone.
+    pub unreadable: Vec<String>,
+}
 
 /// The folder of one agent.
 #[derive(Clone, Debug)]
@@ -238,22 +247,13 @@ impl RunDir {
 
     /// Removes what is left of a container that was being started when its agent ended. The caller
     /// has locked its announcement.
-    ///
-    /// # Errors
-    /// When the file says something else: the container may run.
     fn undo_start(&self, id: &str) -> io::Result<()> {
-        let path = self.pid_file(id);
-        let text = fs::read_to_string(&path)?;
-        if text.is_empty() {
+        let text = fs::read_to_string(self.pid_file(id))?;
+        let Some(cgroups_root) = text.strip_prefix(ANNOUNCED) else {
             // The agent ended while it wrote the announcement, so nothing else was made.
             self.forget(id);
             return Ok(());
-        }
-        let cgroups_root = text.strip_prefix(ANNOUNCED).ok_or_else(|| {
-            let why = "is damaged, or of a newer release. Its container may run: end it, and \
-                       delete the file";
-            io::Error::other(format!("{} {why}", path.display()))
-        })?;
+        };
         // A nested container has its group within that of another one, and ends with it.
         if let Some(group) = Groups::find(cgroups_root).all().get(id) {
             let ended = group.end(UNDO_PATIENCE).and_then(|()| group.remove());
@@ -278,10 +278,10 @@ impl RunDir {
     ///
     /// # Errors
     /// When the folder cannot be listed.
-    pub fn all(&self) -> io::Result<Vec<(String, PidFile)>> {
-        let (mut found, mut announced) = (Vec::new(), BTreeSet::new());
+    pub fn all(&self) -> io::Result<ContainerFiles> {
+        let (mut files, mut others) = (ContainerFiles::default(), BTreeSet::new());
         let entries = match fs::read_dir(self.root.join(CONTAINERS)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
             entries => entries?,
         };
         for entry in entries {
@@ -296,26 +296,34 @@ impl RunDir {
                     let _ = fs::remove_file(&path);
                 }
                 (Some(_), _) => {}
-                (None, Some(file)) => found.push((name.to_owned(), file)),
-                (None, None) => announced.extend([name.to_owned()]),
+                (None, Ok(Some(file))) => files.found.push((name.to_owned(), file)),
+                (None, _) => others.extend([name.to_owned()]),
             }
         }
         let mut unstarted = Vec::new();
-        for id in announced {
+        for id in others {
             let lock = match self.lock_announcement(&id) {
                 // The container has ended since the folder was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 lock => lock?,
             };
             match PidFile::read(&self.pid_file(&id)) {
-                Some(file) => found.push((id, file)),
-                None => unstarted.push((id, lock)),
+                Ok(Some(file)) => files.found.push((id, file)),
+                Ok(None) => unstarted.push((id, lock)),
+                Err(why) => files.unreadable.push(format!(
+                    "{why}. The container {id} is kept and may still run. To give it up, end its \
+                     processes and delete the file"
+                )),
             }
         }
         // A file that was replaced while the folder was listed may have been listed twice.
-        found.sort_by(|(one, _), (other, _)| one.cmp(other));
-        found.dedup_by(|(one, _), (other, _)| one == other);
-        let around = found.iter().filter_map(|(_, file)| {
+        files.found.sort_by(|(one, _), (other, _)| one.cmp(other));
+        files.found.dedup_by(|(one, _), (other, _)| one == other);
+        if !files.unreadable.is_empty() {
+            // Such a container may be a task in the group of an executor that is only announced.
+            return Ok(files);
+        }
+        let around = files.found.iter().filter_map(|(_, file)| {
             let (outermost, nested) = file.fields.name.split_first()?;
             (!nested.is_empty()).then_some(outermost)
         });
@@ -323,7 +331,7 @@ impl RunDir {
         for (id, _lock) in unstarted.iter().filter(|(id, _)| !around.contains(id)) {
             self.undo_start(id)?;
         }
-        Ok(found)
+        Ok(files)
     }
 
     /// Deletes the files of a container.
@@ -413,7 +421,7 @@ mod tests {
         fs::write(run_dir.pid_file("half-announced"), "").unwrap();
         let claim = run_dir.lock_announcement("claimed").unwrap();
         let recovering = run_dir.clone();
-        let recovery = std::thread::spawn(move || recovering.all().unwrap());
+        let recovery = std::thread::spawn(move || recovering.all().unwrap().found);
         let opened = || {
             let files = fs::read_dir("/proc/self/fd").unwrap().flatten();
             let paths = files.filter_map(|file| fs::read_link(file.path()).ok());
@@ -437,8 +445,11 @@ mod tests {
         assert!(!run_dir.pid_file("unclaimed").exists());
         assert!(!run_dir.pid_file("half-announced").exists());
         assert!(run_dir.pid_file("executor").exists());
+        fs::write(run_dir.pid_file("claimed"), "{").unwrap();
+        assert_eq!(run_dir.all().unwrap().unreadable.len(), 1);
+        assert!(run_dir.pid_file("executor").exists());
         run_dir.forget("claimed");
-        assert_eq!(run_dir.all().unwrap(), []);
+        assert_eq!(run_dir.all().unwrap().found, []);
         assert!(!run_dir.pid_file("executor").exists());
     }
 
@@ -462,7 +473,7 @@ mod tests {
         let again = RunDir::create(&work_dir, Some(&all)).unwrap();
         assert_eq!(again.root(), run_dir.root());
         assert!(
-            again.all().unwrap().is_empty(),
+            again.all().unwrap().found.is_empty(),
             "the container was not started"
         );
         assert!(groups.all().is_empty());

@@ -287,7 +287,11 @@ pub mod encrypted {
     /// # Errors
     /// When they were not stored by [`serialize`].
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Variables, D::Error> {
-        let text = String::deserialize(deserializer)?;
+        let text = match serde_json::Value::deserialize(deserializer)? {
+            serde_json::Value::String(text) => text,
+            // The first records of containers had a plain list.
+            plain => return serde_json::from_value(plain).map_err(Error::custom),
+        };
         let bytes = STANDARD.decode(text).map_err(Error::custom)?;
         let opened = match VAULT.get() {
             Some(vault) => vault.open(&bytes),

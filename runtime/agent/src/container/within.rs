@@ -47,7 +47,7 @@ impl Containers {
         let stop = Stop::default();
         let starting = stop.clone();
         let start = move || {
-            let file = PidFile::read(&path).ok_or("the container has ended")?;
+            let file = PidFile::read(&path)?.ok_or("the container has ended")?;
             let mut spec = containers.describe_visit(&file, &command)?;
             let id = token();
             let marker = format!("{MARK}={id}");
@@ -116,6 +116,7 @@ impl Containers {
     pub async fn network_within(&self, container: &TaskContainer) -> Option<PathBuf> {
         let path = self.settings().run_dir.pid_file(&container.id);
         let read = tokio::task::spawn_blocking(move || PidFile::read(&path)).await;
+        let read = read.ok()?.inspect_err(|error| tracing::error!("{error}"));
         read.ok()??.fields.common.network
     }
 }

@@ -48,11 +48,13 @@ impl Nested {
 
     /// The files of the container around the container `name`. `None` for a standalone container,
     /// and in an executor without processes.
-    fn around(&self, name: &[String]) -> Option<PidFile> {
-        let (_, around) = name.split_last()?;
-        let id = match self.entry(around) {
-            Ok(entry) => entry.id,
-            Err(_) => around.first()?.clone(),
+    fn around(&self, name: &[String]) -> Result<Option<PidFile>, String> {
+        let [around @ .., _] = name else {
+            return Ok(None);
+        };
+        let id = self.entry(around).ok().map(|entry| entry.id);
+        let Some(id) = id.or_else(|| around.first().cloned()) else {
+            return Ok(None);
         };
         PidFile::read(&self.containers.settings().run_dir.pid_file(&id))
     }
@@ -90,7 +92,7 @@ impl Nested {
         let container = wanted.container.as_ref();
         claims::check(&settings.missing, container, Some(&wanted.command))?;
         let info = command_to_core(&wanted.command);
-        let outer = self.around(&wanted.name);
+        let outer = self.around(&wanted.name)?;
         let in_docker = outer
             .as_ref()
             .is_some_and(|file| file.fields.common.is_docker);

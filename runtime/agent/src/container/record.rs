@@ -1,0 +1,76 @@
+//! The version of the JSON files that an agent leaves to its keeper and to the next agent.
+//!
+//! Readers ignore unknown fields, and new fields have defaults. So the files of any release are
+//! read, and the version only explains a file that cannot be read.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The version that this build writes.
+const VERSION: u16 = 1;
+
+/// The version of a file. The default is the one that this build writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordVersion(u16);
+
+impl RecordVersion {
+    /// The version of the files that name none.
+    pub(super) const fn first() -> RecordVersion {
+        RecordVersion(1)
+    }
+}
+
+impl Default for RecordVersion {
+    fn default() -> RecordVersion {
+        RecordVersion(VERSION)
+    }
+}
+
+/// The bytes of a file; `None` only if it is missing.
+pub(super) fn bytes(path: &Path) -> Result<Option<Vec<u8>>, String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    }
+}
+
+/// Reads a file; `None` only if it is missing.
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
+    bytes(path)?.map(|bytes| decode(path, &bytes)).transpose()
+}
+
+/// Decodes the bytes of the file at `path`.
+pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(bytes).map_err(|error| {
+        let json: Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let path = path.display();
+        match json["version"].as_u64() {
+            Some(found) if found > u64::from(VERSION) => format!(
+                "{path} has version {found}, and this release has {VERSION} ({error}): start the \
+                 release that wrote it"
+            ),
+            _ => format!("{path} is damaged ({error})"),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::container::{gpus, pid_file};
+
+    #[test]
+    fn the_schema_only_grows() {
+        // The text is an empty list of variables, in Base64.
+        let mut tracer = tepui_schema::Tracer::json("W10=");
+        tracer.trace::<pid_file::Fields>("container");
+        tracer.trace::<tepui_isolation::network::Settings>("keeper");
+        tracer.trace::<gpus::Allocated>("gpus");
+        tracer.schema(Some(VERSION)).pin(env!("CARGO_MANIFEST_DIR"));
+    }
+}
