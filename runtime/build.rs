@@ -1,4 +1,9 @@
-//! How the program `tepui` is linked.
+//! How the program `tepui` is linked, and the commit that it is built from.
+//!
+//! Only this package has the commit, so that a new commit compiles no other one again.
+
+use std::path::Path;
+use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
@@ -7,4 +12,32 @@ fn main() {
     // of them: 3 MB of memory and 4 ms for each container. The price is that attackers know where
     // the program's code is, as with most programs written in Go.
     println!("cargo::rustc-link-arg-bins=-no-pie");
+    println!("cargo::rerun-if-env-changed=TEPUI_COMMIT");
+    let commit = std::env::var("TEPUI_COMMIT").ok().or_else(commit);
+    println!(
+        "cargo::rustc-env=TEPUI_COMMIT={}",
+        commit.unwrap_or_default()
+    );
+}
+
+/// `None` without git, and outside of a clone.
+fn commit() -> Option<String> {
+    // An unpacked archive may lie within the clone of another project.
+    git(&["ls-files", "--error-unmatch", "build.rs"])?;
+    let branch = git(&["symbolic-ref", "HEAD"]);
+    // A branch has no file of its own while it is packed. Then the log of HEAD shows a new commit.
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        let path = git(&["rev-parse", "--git-path", name])?;
+        // For a missing file, cargo would run this script at every build.
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["rev-parse", "HEAD"])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
 }

@@ -18,10 +18,19 @@ use tepui_schedulers::cli as schedulers;
 
 /// A cluster kernel for Linux hosts: Mesos' two-level scheduling around one pure, simulated core.
 #[derive(Debug, Parser)]
-#[command(name = "tepui", version, max_term_width = 100)]
+#[command(name = "tepui", version = version(), max_term_width = 100)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+}
+
+/// The text of `--version`.
+fn version() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    match env!("TEPUI_COMMIT") {
+        "" => version.to_owned(),
+        commit => format!("{version} ({commit})"),
+    }
 }
 
 #[derive(Debug, Subcommand)]

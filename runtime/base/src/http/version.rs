@@ -6,11 +6,21 @@ use std::time::UNIX_EPOCH;
 use tepui_mesos::convert::agent::MESOS_VERSION;
 use tepui_mesos::v1;
 
-/// The commit from which the program was built, if `TEPUI_COMMIT` was set during the build.
-const COMMIT: &str = match option_env!("TEPUI_COMMIT") {
-    Some(commit) => commit,
-    None => "",
-};
+/// What precedes the version of Tepui in `git_branch`.
+pub const BRANCH_PREFIX: &str = "tepui-";
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Stores the commit from which the program was built. The first call counts.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// The commit from which the program was built; empty if it is unknown.
+#[must_use]
+pub fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or_default()
+}
 
 /// When the program was built, in seconds since the Unix epoch. This is when its file was last
 /// modified.
@@ -32,8 +42,8 @@ pub fn info() -> v1::VersionInfo {
         build_date: Some(date(built_at() as i64)),
         build_time: Some(built_at()),
         build_user: Some(String::new()),
-        git_sha: Some(COMMIT.to_owned()),
-        git_branch: Some(format!("tepui-{}", env!("CARGO_PKG_VERSION"))),
+        git_sha: Some(commit().to_owned()),
+        git_branch: Some(format!("{BRANCH_PREFIX}{}", env!("CARGO_PKG_VERSION"))),
         git_tag: None,
     }
 }

@@ -60,6 +60,7 @@ const COLUMNS: &[Column<AgentRow>] = &[
     })),
     number("TASKS", |agent, _| agent.tasks.to_string().into()),
     number("FOR", |agent, now| age(now.since(agent.since)).into()),
+    text("RELEASE", |agent, _| super::release(agent.release.as_ref())),
     text("WHERE", |agent, _| place(agent).into()),
 ];
 
@@ -138,6 +139,7 @@ pub fn show(session: &mut Session<'_, '_>, agent: &AgentRow, is_json: bool) -> R
     let mut facts = Facts::new(format!("{}: {word} for {since}", short(&row.hostname)));
     facts.add("id", &*row.agent_id);
     facts.add("address", &*detail.address);
+    facts.add("release", super::release(row.release.as_ref()).text);
     facts.add("where", place(row));
     facts.add("total", resources(&row.total));
     facts.add("given", resources(&row.given));

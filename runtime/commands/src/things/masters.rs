@@ -40,6 +40,7 @@ const COLUMNS: &[Column<MasterRow>] = &[
     })),
     wide(text("HOST", |row, _| (&*row.master.hostname).into())),
     text("ADDRESS", |row, _| (&*row.master.address).into()),
+    text("RELEASE", |row, _| super::release(row.release.as_ref())),
 ];
 
 const KIND: &Kind<MasterRow> = &Kind {

@@ -175,3 +175,8 @@ pub fn agent_state(state: AgentState) -> Cell {
     };
     Cell::new(state.names()[0], tone)
 }
+
+/// The build that a master or an agent runs.
+fn release(release: Option<&tepui_page::model::Release>) -> Cell {
+    release.map_or("-".to_owned(), ToString::to_string).into()
+}

@@ -105,6 +105,8 @@ pub struct Agent {
     /// Since when the agent is in this state.
     pub since: Moment,
     pub registered_at: Moment,
+    /// When the agent last registered again, for example after its upgrade.
+    pub reregistered_at: Option<Moment>,
     pub total: Amounts,
     /// Neither in use nor offered.
     pub free: Amounts,

@@ -1,6 +1,6 @@
 use super::{
-    Agent, AgentState, Amounts, Event, Framework, FrameworkState, Master, Measured, Offer, Role,
-    Tally, Task, Tasks, Window,
+    Agent, AgentState, Amounts, Event, Framework, FrameworkState, Master, Measured, Offer, Release,
+    Role, Tally, Task, Tasks, Window,
 };
 use crate::time::Moment;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -84,6 +84,8 @@ pub struct Cluster {
     pub maintenance: Vec<Window>,
     /// The names under which the masters store states of schedulers, as in `service/marathon`.
     pub schedulers: Vec<String>,
+    /// What masters and agents run, by their addresses. Those that never answered are missing.
+    pub releases: HashMap<Arc<str>, Release>,
     pub(super) agents: BTreeMap<Arc<str>, Agent>,
     /// Each agent's host. Lists of tasks need it for each task.
     pub(super) hosts: HashMap<Arc<str>, Arc<str>>,

@@ -17,7 +17,7 @@ pub use amounts::{Amounts, milli};
 pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};
 pub use framework::{Framework, FrameworkState, OfferHistory, PastOffer};
-pub use others::{Event, EventKind, Limit, Machine, Master, Offer, Role, Window};
+pub use others::{Event, EventKind, Limit, Machine, Master, Offer, Release, Role, Window};
 pub use task::{Describe, Family, Port, Status, Task, TaskState};
 pub use tasks::{Tally, Tasks};
 

@@ -142,3 +142,21 @@ impl EventKind {
         }
     }
 }
+
+/// The build of Tepui that a master or an agent runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// As in `0.2.0`.
+    pub version: Arc<str>,
+    /// Empty if the build has not recorded it.
+    pub commit: Arc<str>,
+}
+
+impl std::fmt::Display for Release {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &*self.commit {
+            "" => f.write_str(&self.version),
+            commit => write!(f, "{} ({commit:.8})", self.version),
+        }
+    }
+}

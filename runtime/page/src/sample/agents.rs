@@ -52,6 +52,7 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
             state,
             since,
             registered_at: ago(8 * DAY),
+            reregistered_at: None,
             total,
             free: total,
             reserved: Arc::default(),

@@ -58,7 +58,7 @@ pub fn cluster(size: Size) -> Cluster {
     cluster.about = About {
         name: Arc::from(if size == Size::Full { "prod-eu" } else { "" }),
         colour: Arc::from(if size == Size::Full { "#9b0808" } else { "" }),
-        version: Arc::from("0.1.0"),
+        version: Arc::from("0.2.0"),
         here: Arc::from("2"),
         address: Arc::from("10.0.0.2:5050"),
         leader: Some(Arc::from("2")),

@@ -2,7 +2,7 @@
 
 use super::{NOW, Size, ago};
 use crate::model::{
-    Amounts, Cluster, Event, EventKind, Limit, Machine, Master, Offer, Role, Window,
+    Amounts, Cluster, Event, EventKind, Limit, Machine, Master, Offer, Release, Role, Window,
 };
 use crate::time::{DAY, HOUR, MINUTE, Moment, SECOND};
 use std::sync::Arc;
@@ -37,6 +37,24 @@ pub fn add_masters(cluster: &mut Cluster, size: Size) {
             disk_used: Some(0.41),
         });
     }
+    // The masters are upgraded, and the agents are not.
+    let release = |version: &str, commit: &str| Release {
+        version: version.into(),
+        commit: commit.into(),
+    };
+    let (old, new) = (
+        release("0.1.0", ""),
+        release("0.2.0", "5d1c0a9e47b2f3860c1de5a4b7f9023c6e8a1b4d"),
+    );
+    let masters = cluster
+        .masters
+        .iter()
+        .map(|one| (one.address.clone(), new.clone()));
+    let agents = cluster
+        .agents()
+        .values()
+        .map(|one| (one.address.clone(), old.clone()));
+    cluster.releases = masters.chain(agents).collect();
 }
 
 pub fn add(cluster: &mut Cluster, has_trouble: bool) {

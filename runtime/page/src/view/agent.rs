@@ -1,5 +1,5 @@
 use super::{List, Pairs, TaskRow, list};
-use crate::model::{Agent, AgentState, Amounts, Cluster, Event, Executor, Volume};
+use crate::model::{Agent, AgentState, Amounts, Cluster, Event, Executor, Release, Volume};
 use crate::query::{Asked, Field, Kind, Problem, Row, Value};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,8 @@ pub struct AgentRow {
     pub zone: Arc<str>,
     /// Tasks that may still run there.
     pub tasks: u32,
+    /// `None` until the agent has answered the leader's request for it.
+    pub release: Option<Release>,
 }
 
 /// Everything about one agent.
@@ -121,6 +123,7 @@ impl AgentRow {
             region: agent.region.clone(),
             zone: agent.zone.clone(),
             tasks: cluster.tasks().tally_of_agent(&agent.id).live(),
+            release: cluster.releases.get(&agent.address).cloned(),
         }
     }
 }

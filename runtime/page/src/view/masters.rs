@@ -1,5 +1,5 @@
 use super::List;
-use crate::model::{Cluster, Master, Window};
+use crate::model::{Cluster, Master, Release, Window};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ pub struct MasterRow {
     pub master: Master,
     /// How many positions of the log it has not read.
     pub behind: u64,
+    /// `None` until the master has answered the leader's request for it.
+    pub release: Option<Release>,
 }
 
 #[must_use]
@@ -39,6 +41,7 @@ pub fn masters(cluster: &Cluster) -> Masters {
         items: rows
             .map(|master| MasterRow {
                 behind: newest - master.position,
+                release: cluster.releases.get(&master.address).cloned(),
                 master,
             })
             .collect(),

@@ -85,6 +85,31 @@ fn any_master_shows_the_cluster_and_steers_it() {
     history_survives(&mut cluster);
 }
 
+#[test]
+fn the_lists_show_the_release_of_every_node() {
+    let cluster = Cluster::start();
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TEPUI_COMMIT"));
+    let own = crate::support::tepui().arg("--version").output().unwrap();
+    let own = String::from_utf8(own.stdout).unwrap();
+    assert!(own.starts_with(&format!("tepui {version}")) && own.contains(commit));
+    let page = cluster.get(0, "/version").unwrap();
+    assert_eq!(page["git_branch"], format!("tepui-{version}"));
+    assert_eq!(page["git_sha"], commit);
+    assert_ne!(page["version"], version);
+    let release = json!({ "version": version, "commit": commit });
+    for (list, count) in [("masters", 3), ("agents", 1)] {
+        until(&format!("all {list} have answered"), || {
+            let rows = cluster.says(0, &[list, "--json"]);
+            let rows = rows.lines().map(|row| serde_json::from_str(row).unwrap());
+            let known = rows.filter(|row: &Value| row["release"] == release);
+            (known.count() == count).then_some(())
+        });
+        let (table, short) = (cluster.says(0, &[list]), format!("{commit:.8}"));
+        let is_shown = |row: &&str| row.contains(version) && row.contains(&short);
+        assert_eq!(table.lines().filter(is_shown).count(), count, "{table}");
+    }
+}
+
 /// The page survives its leader, and so does what happened: all masters copy it.
 fn history_survives(cluster: &mut Cluster) {
     let leader = cluster.leader();

@@ -13,6 +13,7 @@ mod files;
 mod forward;
 mod mirror;
 mod questions;
+mod releases;
 mod schedulers;
 mod stream;
 pub mod timeline;

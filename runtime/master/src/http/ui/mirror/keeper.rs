@@ -2,11 +2,12 @@
 
 use super::copy::{self, Texts, moment};
 use super::facts::{AgentFact, Everything, Facts, FrameworkFact, Settings, is_down, offers};
-use super::roles::roles;
+use super::settled::Settled;
 use super::{Mirror, Update};
 use crate::http::master::MasterHttp;
 use crate::http::ui::disks::Disks;
 use crate::http::ui::now;
+use crate::http::ui::releases::Releases;
 use crate::http::ui::usage::Usage;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub struct Keeper {
     awaiting: BTreeSet<(FrameworkId, TaskId)>,
     disks: Disks,
     usage: Usage,
+    releases: Releases,
 }
 
 impl Keeper {
@@ -69,6 +71,7 @@ impl Keeper {
             awaiting: BTreeSet::new(),
             disks: Disks::default(),
             usage: Usage::default(),
+            releases: Releases::default(),
         }
     }
 
@@ -135,6 +138,10 @@ impl Keeper {
         let mut cluster = Cluster::default();
         cluster.about = self.about(&everything);
         self.copy_all(everything, &mut cluster);
+        self.releases = Releases::default();
+        self.releases.ask(&cluster);
+        self.releases.wait().await;
+        self.releases.store(&mut cluster);
         self.seen = self.mirror.0.timeline.copy(0, &mut cluster);
         self.update.others += 1;
         self.publish(&mut cluster);
@@ -275,8 +282,13 @@ impl Keeper {
             Some(settings) => Some(Settled::of(settings, shared.cluster.read().as_ref()?)),
             None => None,
         };
+        self.releases.ask(shared.cluster.read().as_ref()?);
+        self.releases.wait().await;
         let mut lock = shared.cluster.write();
         let cluster = lock.as_mut()?;
+        let changes = self.releases.store(cluster);
+        self.update.agents += changes;
+        self.update.others += changes;
         if let Some(settled) = settled {
             self.settle(settled, cluster);
         }
@@ -467,31 +479,5 @@ impl Keeper {
         }
         self.update.others += u64::from(is_new || are_new);
         self.update.frameworks += forgotten.len() as u64;
-    }
-}
-
-/// What changes seldom, as pages show it.
-struct Settled {
-    masters: Vec<model::Master>,
-    maintenance: Vec<model::Window>,
-    roles: Vec<model::Role>,
-    /// Ended frameworks that the leader no longer keeps.
-    forgotten: Vec<Arc<str>>,
-    schedulers: Vec<String>,
-}
-
-impl Settled {
-    fn of(settings: &Settings, cluster: &Cluster) -> Settled {
-        let ended = cluster.frameworks().values();
-        let ended = ended.filter(|framework| framework.state == FrameworkState::Ended);
-        let is_kept = |id: &str| FrameworkId::new(id).is_ok_and(|id| settings.ended.contains(&id));
-        let forgotten = ended.filter(|framework| !is_kept(&framework.id));
-        Settled {
-            masters: copy::masters(&settings.masters, &settings.positions),
-            maintenance: copy::maintenance(settings, cluster),
-            roles: roles(cluster, &settings.operator),
-            forgotten: forgotten.map(|framework| framework.id.clone()).collect(),
-            schedulers: settings.schedulers.values().cloned().collect(),
-        }
     }
 }

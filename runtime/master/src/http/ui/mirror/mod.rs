@@ -8,6 +8,7 @@ pub mod copy;
 mod facts;
 mod keeper;
 mod roles;
+mod settled;
 
 use super::timeline::Timeline;
 use crate::http::master::MasterHttp;

@@ -3,7 +3,7 @@
 use super::host_alone;
 use crate::http::masters::Masters;
 use crate::http::ui::mirror::facts::{Settings, positions};
-use crate::http::ui::now;
+use crate::http::ui::{now, releases};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tepui_core::master::MasterNode;
@@ -93,6 +93,7 @@ pub fn without_leader(node: &MasterNode) -> Cluster {
         is_replicated: true,
         ..model::About::default()
     };
+    cluster.releases = [(cluster.about.address.clone(), releases::own())].into();
     cluster.as_of = now();
     cluster.masters = masters(&known, &positions(node, &known));
     // Only a leader asks the others whether they answer.

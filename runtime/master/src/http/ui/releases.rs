@@ -1,0 +1,170 @@
+//! Which release each master and agent runs. While pages are read, the leader requests `/version`
+//! from them, which the nodes of all releases serve.
+
+use serde_json::Value;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tepui_base::http::{client, version};
+use tepui_page::model::{Cluster, Release};
+use tepui_page::time::Moment;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// How many requests may be open.
+const REQUESTS_MAX: usize = 128;
+
+/// How long a node may take to answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long readers wait for nodes that are asked for the first time.
+const FIRST_PATIENCE: Duration = Duration::from_millis(200);
+
+/// How often masters are asked, whose restart the leader may not notice.
+const MASTER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// After how long an agent is asked again that has not answered.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+const ANSWER_BYTES_MAX: usize = 4 << 10;
+
+/// The longest version or commit that is shown.
+const TEXT_CHARS_MAX: usize = 64;
+
+/// The release of this process.
+pub fn own() -> Release {
+    Release {
+        version: Arc::from(env!("CARGO_PKG_VERSION")),
+        commit: Arc::from(version::commit()),
+    }
+}
+
+/// The latest request to a node.
+#[derive(Debug)]
+struct Asked {
+    /// When the agent had registered last. `None` for a master.
+    registration: Option<Moment>,
+    /// When to ask again; `None` if the answer is valid until the next registration.
+    again: Option<Instant>,
+}
+
+/// Asks the nodes, and collects their answers. Nodes are identified by their addresses.
+#[derive(Debug, Default)]
+pub struct Releases {
+    asked: HashMap<Arc<str>, Asked>,
+    requests: JoinSet<(Arc<str>, Option<Release>)>,
+    answers: Vec<(Arc<str>, Option<Release>)>,
+    /// Whether a node was asked for the first time since the last wait.
+    has_new: bool,
+}
+
+impl Releases {
+    /// Asks the nodes that are new, have registered again, or are due.
+    pub fn ask(&mut self, cluster: &Cluster) {
+        let masters = cluster.masters.iter().filter(|master| master.answers);
+        let masters = masters.map(|master| (&master.address, None, MASTER_INTERVAL));
+        let agents = cluster.agents().values();
+        let agents = agents.filter(|agent| !agent.state.is_away() && agent.registered_at.0 > 0);
+        let agents = agents.map(|agent| {
+            let at = agent.reregistered_at.unwrap_or(agent.registered_at);
+            (&agent.address, Some(at), RETRY_INTERVAL)
+        });
+        let now = Instant::now();
+        for (address, registration, interval) in masters.chain(agents) {
+            if self.requests.len() >= REQUESTS_MAX {
+                break;
+            }
+            let asked = self.asked.get(address);
+            // An agent that has replaced another one at its address has the later registration.
+            match asked.filter(|asked| asked.registration >= registration) {
+                Some(asked) if asked.again.is_none_or(|again| now < again) => continue,
+                Some(_) => {}
+                None => self.has_new = true,
+            }
+            let (address, again) = (Arc::clone(address), Some(now + interval));
+            self.asked.insert(
+                Arc::clone(&address),
+                Asked {
+                    registration,
+                    again,
+                },
+            );
+            self.requests.spawn(async move {
+                let release = timeout(PATIENCE, request(&address)).await;
+                (address, release.ok().flatten())
+            });
+        }
+    }
+
+    /// Waits shortly for new nodes, so that the first list with a node also has its release.
+    pub async fn wait(&mut self) {
+        if std::mem::take(&mut self.has_new) {
+            let all = async {
+                while let Some(answer) = self.requests.join_next().await {
+                    self.answers.extend(answer);
+                }
+            };
+            // Later answers are stored in a later turn.
+            let _ = timeout(FIRST_PATIENCE, all).await;
+        }
+    }
+
+    /// Stores the answers that have arrived. Returns how many releases have changed.
+    pub fn store(&mut self, cluster: &mut Cluster) -> u64 {
+        while let Some(answer) = self.requests.try_join_next() {
+            self.answers.extend(answer);
+        }
+        let mut changes = 0;
+        for (address, release) in self.answers.drain(..) {
+            let asked = self.asked.get_mut(&address);
+            // A node that does not answer keeps the release that it had.
+            let Some((asked, release)) = asked.zip(release) else {
+                continue;
+            };
+            asked.again.take_if(|_| asked.registration.is_some());
+            changes += u64::from(cluster.releases.get(&address) != Some(&release));
+            cluster.releases.insert(address, release);
+        }
+        if self.asked.len() > 2 * (cluster.masters.len() + cluster.agents().len()) {
+            // Most addresses are those of nodes that have left.
+            self.asked.clear();
+            cluster.releases.clear();
+        }
+        changes
+    }
+}
+
+async fn request(address: &str) -> Option<Release> {
+    let answer = client::get_start(address, "/version", ANSWER_BYTES_MAX).await;
+    parse(&answer.ok()?.body)
+}
+
+fn parse(body: &[u8]) -> Option<Release> {
+    let page: Value = serde_json::from_slice(body).ok()?;
+    // A node's texts are not trusted.
+    let shown = |text: &str| {
+        let plain = text.chars().filter(char::is_ascii_graphic);
+        Arc::from(plain.take(TEXT_CHARS_MAX).collect::<String>())
+    };
+    let branch = page["git_branch"].as_str()?;
+    Some(Release {
+        version: shown(branch.strip_prefix(version::BRANCH_PREFIX)?),
+        commit: shown(page["git_sha"].as_str().unwrap_or_default()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_of_this_and_of_earlier_releases_are_read() {
+        assert_eq!(parse(version::page().to_string().as_bytes()), Some(own()));
+        let shown = |body: &str| parse(body.as_bytes()).map(|release| release.to_string());
+        let first = r#"{"git_branch":"tepui-0.1.0","git_sha":"","version":"1.11.0"}"#;
+        assert_eq!(shown(first).unwrap(), "0.1.0");
+        let hostile = r#"{"git_branch":"tepui-1\n2","git_sha":"0123456789"}"#;
+        assert_eq!(shown(hostile).unwrap(), "12 (01234567)");
+        assert_eq!(shown(r#"{"git_branch":"master"}"#), None);
+    }
+}
