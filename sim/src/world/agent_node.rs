@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::agent::{ContainerLaunch, Effect, Input};
 use tepui_core::executor::{CommandExecutor, Identity, Mode};
-use tepui_core::ids::{ContainerId, Peer};
+use tepui_core::ids::ContainerId;
 use tepui_core::machine::Machine as _;
 use tepui_core::message::agent::ToMaster;
 use tepui_core::resources::Resources;
@@ -310,11 +310,5 @@ impl World {
         // The next executor in this node increments `run`, so that events for this one are ignored.
         self.executors_free.push(executor);
         Some((machine.agent, container_id))
-    }
-
-    /// Whether an agent opened this connection itself. Then it leads to a master.
-    #[must_use]
-    pub fn is_outbound(peer: Peer) -> bool {
-        matches!(peer, Peer::Outbound(_))
     }
 }
