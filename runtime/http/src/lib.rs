@@ -21,4 +21,4 @@ pub use proxy::Proxies;
 pub use timeouts::Timeouts;
 pub use tls::{TlsError, connector};
 pub use tokio_rustls::TlsConnector;
-pub use url::{Url, split_login};
+pub use url::{Url, encoded, split_login};

@@ -3,6 +3,7 @@
 use crate::failure::excerpt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -167,22 +168,21 @@ pub fn split_login(address: &str) -> (String, Option<String>) {
     let Some((login, host)) = rest[..end].rsplit_once('@') else {
         return (address.to_owned(), None);
     };
-    let value = format!("Basic {}", STANDARD.encode(decoded(login)));
+    let login: Vec<u8> = percent_decode_str(login).collect();
+    let value = format!("Basic {}", STANDARD.encode(login));
     let without = format!("{scheme}://{host}{}", &rest[end..]);
     (without, Some(value))
 }
 
-/// Replaces `%40` and the like by the bytes they stand for.
-fn decoded(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let [first, others @ ..] = rest {
-        let code = others.get(..2).filter(|_| *first == b'%');
-        let code = code.and_then(|code| u8::from_str_radix(str::from_utf8(code).ok()?, 16).ok());
-        rest = &others[if code.is_some() { 2 } else { 0 }..];
-        bytes.push(code.unwrap_or(*first));
-    }
-    bytes
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+#[must_use]
+pub fn encoded(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -1,23 +1,22 @@
 //! Percent-encoding.
 
-use std::fmt::Write;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b':');
 
 /// Encodes a text for one part of a path, or for a value in a query.
 #[must_use]
 pub fn encoded(text: &str) -> String {
-    // A part of dots alone would mean the folder above.
-    let is_dots = matches!(text, "." | "..");
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'~' | b':' => {
-                out.push(char::from(byte));
-            }
-            b'.' if !is_dots => out.push('.'),
-            _ => write!(out, "%{byte:02X}").unwrap_or_default(),
-        }
+    match text {
+        // A part of dots alone would mean the folder above.
+        "." | ".." => text.replace('.', "%2E"),
+        _ => utf8_percent_encode(text, RESERVED).to_string(),
     }
-    out
 }
 
 #[test]

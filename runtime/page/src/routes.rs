@@ -5,6 +5,7 @@ use crate::answer::{Answer, Context, Refusal};
 use crate::pages::schedulers::{apps, change, define, jobs};
 use crate::pages::{act, agents, files, frameworks, map, others, overview, roles, tasks, why};
 use crate::rights::{Object, Verb};
+use percent_encoding::percent_decode_str;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
@@ -192,7 +193,9 @@ fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
     let mut names = Vec::new();
     for (wanted, part) in wanted.zip(parts) {
         match wanted {
-            "*" if !part.is_empty() => names.push(crate::answer::decoded(part, false)),
+            "*" if !part.is_empty() => {
+                names.push(percent_decode_str(part).decode_utf8_lossy().into_owned());
+            }
             wanted if wanted == *part => {}
             _ => return None,
         }

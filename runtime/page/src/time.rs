@@ -1,5 +1,7 @@
 //! Points in time, as they are written in JSON and on pages.
 
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, date};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 
@@ -11,24 +13,11 @@ pub const DAY: u64 = 24 * HOUR;
 /// The last moment of the year 9999, in milliseconds. Later ones are shown as this one.
 const LAST: u64 = 253_402_300_799_999;
 
-const MONTHS: [&str; 12] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-];
+const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
 /// Milliseconds since 1970 in UTC. Written as RFC 3339, as in `2026-12-17T14:06:41.052Z`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(pub u64);
-
-/// A moment as people write it.
-struct Parts {
-    year: u64,
-    month: u64,
-    day: u64,
-    hour: u64,
-    minute: u64,
-    second: u64,
-    millis: u64,
-}
 
 impl Moment {
     /// The time from `earlier` to this moment, in milliseconds; zero if `earlier` is later.
@@ -37,56 +26,26 @@ impl Moment {
         self.0.saturating_sub(earlier.0)
     }
 
-    fn parts(self) -> Parts {
-        let millis = self.0.min(LAST);
-        // Howard Hinnant's algorithm: years begin in March, so that a leap day is the last day.
-        let days = millis / DAY + 719_468;
-        let era = days / 146_097;
-        let of_era = days % 146_097;
-        let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-        let of_year = of_era - (365 * year + year / 4 - year / 100);
-        let shifted = (5 * of_year + 2) / 153;
-        let month = if shifted < 10 {
-            shifted + 3
-        } else {
-            shifted - 9
-        };
-        Parts {
-            year: year + era * 400 + u64::from(month <= 2),
-            month,
-            day: of_year - (153 * shifted + 2) / 5 + 1,
-            hour: millis / HOUR % 24,
-            minute: millis / MINUTE % 60,
-            second: millis / SECOND % 60,
-            millis: millis % SECOND,
-        }
+    fn civil(self) -> DateTime {
+        EPOCH + SignedDuration::from_millis(self.0.min(LAST) as i64)
     }
 
     /// As in `14:06:41`.
     #[must_use]
     pub fn clock(self) -> String {
-        let Parts {
-            hour,
-            minute,
-            second,
-            ..
-        } = self.parts();
-        format!("{hour:02}:{minute:02}:{second:02}")
+        format!("{:.0}", self.civil().time())
     }
 
     /// As in `17 Dec 14:06`, without what the reader can guess: today's date, this year.
     #[must_use]
     pub fn near(self, now: Moment) -> String {
-        let (at, today) = (self.parts(), now.parts());
-        let (hour, minute, day) = (at.hour, at.minute, at.day);
-        if (at.year, at.month, at.day) == (today.year, today.month, today.day) {
-            return format!("{hour:02}:{minute:02}");
-        }
-        let month = MONTHS[at.month as usize - 1];
-        if at.year == today.year {
-            return format!("{day} {month} {hour:02}:{minute:02}");
-        }
-        format!("{day} {month} {}", at.year)
+        let (at, today) = (self.civil(), now.civil());
+        let format = match at.year() == today.year() {
+            true if at.date() == today.date() => "%H:%M",
+            true => "%-d %b %H:%M",
+            false => "%-d %b %Y",
+        };
+        at.strftime(format).to_string()
     }
 
     /// Reads RFC 3339 in UTC, also without seconds, `2026-12-17T14:06Z`, or a date alone.
@@ -100,13 +59,10 @@ impl Moment {
         {
             return None;
         }
-        let shifted = if month > 2 { month - 3 } else { month + 9 };
-        let year = year - u64::from(month <= 2);
-        let of_year = (153 * shifted + 2) / 5 + day - 1;
-        let days = year * 365 + year / 4 - year / 100 + year / 400 + of_year;
-        Some(Moment(
-            days.checked_sub(719_468)? * DAY + clock_millis(clock)?,
-        ))
+        // A day after the end of its month is one of the next month.
+        let first = Date::new(year as i16, month as i8, 1).ok()?;
+        let first = first.duration_since(EPOCH.date()).as_millis() as u64;
+        Some(Moment(first + (day - 1) * DAY + clock_millis(clock)?))
     }
 }
 
@@ -123,23 +79,9 @@ pub fn clock_millis(text: &str) -> Option<u64> {
 
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Parts {
-            year,
-            month,
-            day,
-            hour,
-            minute,
-            second,
-            millis,
-        } = self.parts();
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
-        )?;
-        if millis > 0 {
-            write!(f, ".{millis:03}")?;
-        }
-        f.write_str("Z")
+        let at = self.civil();
+        let digits = if at.millisecond() > 0 { 3 } else { 0 };
+        write!(f, "{at:.digits$}Z")
     }
 }
 

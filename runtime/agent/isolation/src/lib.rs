@@ -7,5 +7,6 @@
 
 pub mod cgroup;
 pub mod launch;
+mod mountinfo;
 pub mod network;
 pub mod spec;

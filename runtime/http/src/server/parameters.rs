@@ -1,5 +1,6 @@
 //! The parameters of queries and forms.
 
+use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 
 /// The parameters of a query or of a form.
@@ -16,13 +17,9 @@ impl Parameters {
     /// Parses text such as `a=1&b=2`.
     #[must_use]
     pub fn read(text: &str) -> Parameters {
-        let pairs = text.split('&').filter(|pair| !pair.is_empty());
         Parameters(
-            pairs
-                .map(|pair| {
-                    let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-                    (unescaped(name), unescaped(value))
-                })
+            form_urlencoded::parse(text.as_bytes())
+                .into_owned()
                 .collect(),
         )
     }
@@ -43,21 +40,8 @@ impl Parameters {
 /// Decodes the escapes in a part of a query: `%2F` and the like, and `+` for a space.
 #[must_use]
 pub fn unescaped(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, others)) = rest.split_first() {
-        rest = others;
-        let hex = |bytes: &[u8]| u8::from_str_radix(std::str::from_utf8(bytes).ok()?, 16).ok();
-        match (first, others.get(..2).and_then(hex)) {
-            (b'%', Some(byte)) => {
-                bytes.push(byte);
-                rest = &others[2..];
-            }
-            (b'+', _) => bytes.push(b' '),
-            (byte, _) => bytes.push(*byte),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    let text = text.replace('+', " ");
+    percent_decode_str(&text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

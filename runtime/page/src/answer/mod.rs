@@ -7,7 +7,7 @@ mod response;
 
 pub use context::{Context, Refusal, html, json};
 pub use need::{Entry, Given, Need, Part, Place, Text};
-pub use parameters::{Parameters, decoded};
+pub use parameters::Parameters;
 pub use response::{POLICY, Response};
 
 use crate::assets;

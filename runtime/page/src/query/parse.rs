@@ -1,4 +1,4 @@
-use super::text::{contains, distance};
+use super::text::contains;
 use super::value::{Field, Kind, Row, Value};
 use crate::time::{DAY, Moment, clock_millis, parse_span};
 use serde::{Deserialize, Serialize};
@@ -204,7 +204,7 @@ fn choices(value: &str) -> Vec<String> {
 pub(super) fn unknown(name: &str, fields: &[Field]) -> String {
     let near = fields
         .iter()
-        .map(|field| (distance(name, field.name), field.name));
+        .map(|field| (strsim::levenshtein(name, field.name), field.name));
     match near.min() {
         Some((distance, near)) if distance <= 2 => {
             format!("there is no field `{name}`; did you mean `{near}`?")

@@ -96,7 +96,7 @@ fn amount(text: &str) -> Result<f64, String> {
 impl Flags {
     fn receivers(&self) -> Result<Vec<Receiver>, Failure> {
         let with_login = |url: &String| match &self.http_notification_credentials {
-            Some(login) => url.replacen("://", &format!("://{}@", escaped(login)), 1),
+            Some(login) => url.replacen("://", &format!("://{}@", tepui_http::encoded(login)), 1),
             None => url.clone(),
         };
         let http = self.http_notification_url.as_ref().map(with_login);
@@ -111,15 +111,6 @@ impl Flags {
         });
         receivers.collect()
     }
-}
-
-/// Escapes `USER:PASSWORD` for use in a URL.
-fn escaped(login: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b':' => String::from(":"),
-        _ => format!("%{byte:02X}"),
-    };
-    login.bytes().map(escape).collect()
 }
 
 /// Runs the instance until a signal stops it.

@@ -109,22 +109,7 @@ pub(super) fn split_entry(entry: &[u8]) -> (Option<i64>, &[u8]) {
 
 /// A time of the engine in milliseconds since 1970.
 pub(crate) fn parse_time(text: &str) -> Option<i64> {
-    let number = |from, to| text.get(from..to)?.parse::<i64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-    if !text.ends_with('Z') || !(1..=12).contains(&month) {
-        return None;
-    }
-    // Years start in March here, so that a leap day is their last one.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let leap_days = year / 4 - year / 100 + year / 400;
-    let days = 365 * year + leap_days + (153 * month + 2) / 5 + day - 1 - 719_468;
-    let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second;
-    Some(seconds * 1_000 + number(20, 23).unwrap_or(0))
+    text.parse().ok().map(jiff::Timestamp::as_millisecond)
 }
 
 #[cfg(test)]

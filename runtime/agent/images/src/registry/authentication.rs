@@ -10,7 +10,7 @@ use hyper::header::{
 };
 use serde::Deserialize;
 use std::fmt::Write as _;
-use tepui_http::{Http, Request, Url};
+use tepui_http::{Http, Request, Url, encoded};
 
 const TOKEN_ANSWER_MAX: usize = 64 * 1024;
 const CHALLENGES_MAX: usize = 16;
@@ -148,8 +148,8 @@ impl Token<'_> {
     fn request(&self, login: Option<&Login>) -> Result<(Url, Request), Failure> {
         let mut form = format!(
             "service={}&scope={}",
-            encode(self.service),
-            encode(self.scope)
+            encoded(self.service),
+            encoded(self.scope)
         );
         let mut headers = HeaderMap::new();
         let mut insert = |name: HeaderName, value: &str| {
@@ -163,7 +163,7 @@ impl Token<'_> {
                 form,
                 "&grant_type=refresh_token&client_id=tepui&refresh_token="
             );
-            form.push_str(&encode(token));
+            form.push_str(&encoded(token));
             insert(CONTENT_TYPE, "application/x-www-form-urlencoded")?;
             let request = Request {
                 method: Method::POST,
@@ -192,25 +192,9 @@ impl Token<'_> {
     }
 }
 
-/// Percent-encodes a value for a query or a form.
-fn encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                encoded.push(char::from(byte));
-            }
-            _ => {
-                let _ = write!(encoded, "%{byte:02X}");
-            }
-        }
-    }
-    encoded
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{challenges, encode};
+    use super::{challenges, encoded};
     use hyper::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 
     fn parse(values: &[&str]) -> Vec<(String, Vec<(String, String)>)> {
@@ -265,6 +249,6 @@ mod tests {
 
     #[test]
     fn queries_are_encoded() {
-        assert_eq!(encode("a/b:pull&x=ü"), "a%2Fb%3Apull%26x%3D%C3%BC");
+        assert_eq!(encoded("a/b:pull&x=ü"), "a%2Fb%3Apull%26x%3D%C3%BC");
     }
 }

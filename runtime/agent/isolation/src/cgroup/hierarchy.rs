@@ -1,5 +1,6 @@
 //! Where the host's hierarchies of control groups are mounted, and what each of them controls.
 
+use crate::mountinfo::unescape;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -124,10 +125,10 @@ fn parse(line: &str, own: &str) -> Option<Hierarchy> {
         return None;
     }
     let mut hierarchy = Hierarchy {
-        mount_point: PathBuf::from(mount_point),
+        mount_point,
         version,
         controllers,
-        root: PathBuf::from(root),
+        root,
         own: None,
         options,
     };
@@ -159,28 +160,6 @@ fn own_group(own: &str, controller: Option<Controller>) -> Option<&str> {
         };
         matches.then_some(path)
     })
-}
-
-/// Replaces the octal codes (`\040` for a space) that `mountinfo` uses in paths.
-fn unescape(path: &str) -> String {
-    let mut parts = path.split('\\');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let code = part
-            .get(..3)
-            .and_then(|code| u8::from_str_radix(code, 8).ok());
-        match code {
-            Some(code) if code.is_ascii() => {
-                plain.push(char::from(code));
-                plain.push_str(&part[3..]);
-            }
-            _ => {
-                plain.push('\\');
-                plain.push_str(part);
-            }
-        }
-    }
-    plain
 }
 
 #[cfg(test)]
@@ -232,7 +211,7 @@ mod tests {
             hierarchies("\n1 2 - cgroup\nx - cgroup2 cgroup2 rw\n", ""),
             []
         );
-        assert_eq!(unescape("\\04"), "\\04");
-        assert_eq!(unescape("a\\134b"), "a\\b");
+        assert_eq!(unescape("\\04"), Path::new("\\04"));
+        assert_eq!(unescape("a\\134b"), Path::new("a\\b"));
     }
 }

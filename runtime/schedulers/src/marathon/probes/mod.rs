@@ -4,6 +4,7 @@ mod tls;
 
 use crate::instance::{Instance, Subscription, Update};
 use axum::http::{HeaderMap, HeaderValue, header};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,7 +132,9 @@ impl Prober {
             port: target.port,
             target: String::new(),
         };
-        let url = url.with_target(&escaped(target.path))?;
+        // A request line cannot contain spaces, control characters or other than ASCII.
+        const INVALID: &AsciiSet = &CONTROLS.add(b' ');
+        let url = url.with_target(&utf8_percent_encode(target.path, INVALID).to_string())?;
         let stream: Box<dyn Stream> = match url.secure {
             false => Box::new(stream),
             true => Box::new(tls::connect(&self.tls, &url.host, stream).await?),
@@ -166,15 +169,6 @@ fn is_local(error: &io::Error) -> bool {
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
         || matches!(error.kind(), OutOfMemory | AddrNotAvailable)
-}
-
-/// Encodes spaces and other bytes that a request line cannot contain.
-fn escaped(path: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_graphic() {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    path.bytes().map(escape).collect()
 }
 
 #[cfg(test)]

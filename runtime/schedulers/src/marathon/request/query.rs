@@ -1,6 +1,5 @@
 //! The parameters of a request.
 
-use crate::instance::unescaped;
 use crate::marathon::error::Error;
 
 /// Parameters in the order of the URL. A name may occur several times.
@@ -9,12 +8,8 @@ pub struct Query(Vec<(String, String)>);
 
 impl Query {
     pub fn of(query: Option<&str>) -> Query {
-        let pairs = query.unwrap_or_default().split('&');
-        let pairs = pairs.filter(|pair| !pair.is_empty()).map(|pair| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (unescaped(name), unescaped(value))
-        });
-        Query(pairs.collect())
+        let pairs = form_urlencoded::parse(query.unwrap_or_default().as_bytes());
+        Query(pairs.into_owned().collect())
     }
 
     /// All values of a parameter.

@@ -1,16 +1,15 @@
 //! Restricts mounts: makes them read-only, or disables the links in them.
 
 use super::super::Explain;
+use crate::mountinfo::unescape;
 use rustix::fs::{
     AtFlags, Mode, OFlags, ResolveFlags, StatVfsMountFlags, StatxFlags, fstatvfs, openat2, statx,
 };
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount_remount};
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
 /// Makes one attached mount read-only. `mount` is its root.
@@ -89,27 +88,6 @@ impl Entry {
             path: unescape(fields.nth(2)?),
         })
     }
-}
-
-/// Decodes blanks and backslashes, which are written as `\` and three octal digits.
-fn unescape(text: &str) -> PathBuf {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, after @ ..] = rest {
-        let digits = after.first_chunk::<3>().filter(|_| *first == b'\\');
-        let code = digits.and_then(|digits| str::from_utf8(digits).ok());
-        match code.and_then(|code| u8::from_str_radix(code, 8).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &after[3..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = after;
-            }
-        }
-    }
-    OsString::from_vec(bytes).into()
 }
 
 #[cfg(test)]

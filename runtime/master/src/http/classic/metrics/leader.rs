@@ -8,6 +8,7 @@ use crate::http::master::MasterHttp;
 use std::collections::BTreeMap;
 use tepui_core::model::OperationState;
 use tepui_core::resources::Quantities;
+use tepui_http::encoded;
 
 /// Adds all metrics of this module.
 pub(super) fn tell(master: &MasterHttp, seen: &Seen, add: &mut impl FnMut(&str, f64)) {
@@ -169,20 +170,6 @@ fn of_frameworks(statistics: &LeaderStatistics, seen: &Seen, add: &mut impl FnMu
             counts.tell(&prefix, add);
         }
     }
-}
-
-/// Percent-encodes a name, to use it as a part of a metric's name.
-fn encoded(name: &str) -> String {
-    let mut out = String::new();
-    for byte in name.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                out.push(char::from(byte));
-            }
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    out
 }
 
 #[cfg(test)]
