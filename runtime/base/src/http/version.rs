@@ -73,23 +73,10 @@ pub fn page() -> Value {
     )
 }
 
-/// Formats a time in UTC, e.g. `2026-11-20 03:54:12`. The calculation uses eras of 400 years that
-/// begin in March (Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Formats a time in UTC, e.g. `2026-11-20 03:54:12`.
 fn date(seconds: i64) -> String {
-    const DAY_SECS: i64 = 86_400;
-    let (days, rest) = (seconds.div_euclid(DAY_SECS), seconds.rem_euclid(DAY_SECS));
-    let from_march_of_0 = days + 719_468;
-    let era = from_march_of_0.div_euclid(146_097);
-    let day_of_era = from_march_of_0.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = month_from_march % 12 + 3 - if month_from_march >= 10 { 12 } else { 0 };
-    let year = era * 400 + year_of_era + i64::from(month <= 2);
-    let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}")
+    let time = jiff::Timestamp::from_second(seconds).unwrap_or_default();
+    time.strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 #[cfg(test)]
