@@ -36,6 +36,7 @@ pub mod rights;
 pub mod routes;
 pub mod sample;
 pub mod schedulers;
+pub mod text;
 pub mod time;
 pub mod view;
 

@@ -4,34 +4,17 @@
 mod amounts;
 mod time;
 
-pub use amounts::{bytes, count, counted, cpus, mib, percent, resources};
+pub use amounts::{bytes, count, counted, mib, resources};
+pub use tepui_page::text::{cpus, percent};
 pub use time::{age, clock, day_clock};
 
 use std::borrow::Cow;
 use std::fmt::Write;
+use tepui_page::text::symbol;
 use unicode_width::UnicodeWidthChar;
 
 /// The sign at the end of a text that was cut.
 const CUT: char = '\u{2026}';
-
-/// The symbol for a character that acts on a terminal, has no width, or changes the direction of
-/// text.
-fn symbol(c: char) -> Option<char> {
-    match c {
-        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)),
-        '\x7f' => Some('\u{2421}'),
-        '\u{80}'..='\u{9f}'
-        | '\u{ad}'
-        | '\u{61c}'
-        | '\u{200b}'..='\u{200f}'
-        | '\u{2028}'..='\u{202e}'
-        | '\u{2060}'..='\u{206f}'
-        | '\u{feff}'
-        | '\u{fff9}'..='\u{fffb}'
-        | '\u{e0000}'..='\u{e007f}' => Some('\u{fffd}'),
-        _ => None,
-    }
-}
 
 /// Whether a text has no character that needs a symbol. Nearly all texts are plain ASCII.
 fn is_plain(text: &str) -> bool {
@@ -50,18 +33,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 /// A `tepui` command that can be pasted into a shell. All commands in texts are made here: names
 /// come from frameworks, and without quotes a hostile one would run as a command of its own.
 pub fn command(words: &[impl AsRef<str>]) -> String {
-    let mut line = String::from("tepui");
-    for word in words {
-        let word = plain(word.as_ref());
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
-        line.push(' ');
-        if !word.is_empty() && word.chars().all(is_plain) {
-            line.push_str(&word);
-        } else {
-            line.push_str(&format!("'{}'", word.replace('\'', r"'\''")));
-        }
-    }
-    line
+    tepui_page::text::command(words.iter().map(|word| plain(word.as_ref())))
 }
 
 /// Like [`plain`] for the output of a task, where tabs are harmless and common.

@@ -1,5 +1,6 @@
 use super::Plain;
 use crate::model::{AgentState, Amounts, milli};
+use crate::text::{self, separated};
 use askama::filters::Safe;
 use std::fmt;
 
@@ -13,65 +14,28 @@ pub fn count(number: impl ToString) -> Safe<String> {
     Safe(separated(&number.to_string()))
 }
 
-fn separated(digits: &str) -> String {
-    let mut out = String::with_capacity(digits.len() + digits.len() / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
 /// Thousandths as a number of at most one decimal place, or as many as it takes below one.
 #[must_use]
 pub fn cpus(milli: impl Plain<i64>) -> Safe<String> {
-    let milli = milli.plain();
-    let sign = if milli < 0 { "-" } else { "" };
-    let milli = milli.unsigned_abs();
-    let decimals = match milli {
-        ..1_000 => format!("{:03}", milli % 1000),
-        1_000..100_000 => format!("{}", milli % 1000 / 100),
-        _ => String::new(),
-    };
-    let decimals = decimals.trim_end_matches('0');
-    let point = if decimals.is_empty() { "" } else { "." };
-    let whole = separated(&(milli / 1000).to_string());
-    Safe(format!("{sign}{whole}{point}{decimals}"))
+    Safe(separated(&text::cpus(milli.plain())))
 }
 
 /// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5 GiB`.
 #[must_use]
 pub fn mib(milli: impl Plain<i64>) -> Safe<String> {
-    let mut amount = milli.plain().max(0) as f64 / 1000.0;
-    let mut unit = "MiB";
-    for larger in ["GiB", "TiB", "PiB"] {
-        if amount < 1024.0 {
-            break;
-        }
-        amount /= 1024.0;
-        unit = larger;
-    }
-    let decimals = usize::from(amount < 100.0 && (amount * 10.0).round() % 10.0 != 0.0);
-    Safe(format!("{amount:.decimals$}\u{a0}{unit}"))
+    unbroken(&text::mib(milli.plain()))
 }
 
-/// The share of a part, as in `61 %`. What is not nothing is never shown as 0, nor as 100 what is
-/// not all.
+/// The share of a part, as in `61 %`.
 #[must_use]
 pub fn percent(part: impl Plain<i64>, total: impl Plain<i64>) -> Safe<String> {
-    let (part, total) = (part.plain(), total.plain());
-    if total <= 0 {
-        return Safe("-".to_string());
-    }
-    let share = part as f64 * 100.0 / total as f64;
-    Safe(match share {
-        ..=0.0 => "0\u{a0}%".to_string(),
-        ..1.0 => "&lt;\u{a0}1\u{a0}%".to_string(),
-        _ if part < total => format!("{:.0}\u{a0}%", share.min(99.0)),
-        _ => format!("{share:.0}\u{a0}%"),
-    })
+    let share = text::percent(part.plain() as f64, total.plain() as f64);
+    unbroken(&share.replace('<', "&lt; "))
+}
+
+/// Keeps a number and its unit in one line.
+fn unbroken(amount: &str) -> Safe<String> {
+    Safe(amount.replace(' ', "\u{a0}"))
 }
 
 /// MiB in the unit that needs the fewest digits.
@@ -83,11 +47,7 @@ pub fn units(mib: impl Plain<f64>) -> Safe<String> {
 /// A size in bytes, as in `3.4 GiB`.
 #[must_use]
 pub fn bytes(size: impl Plain<u64>) -> Safe<String> {
-    match size.plain() {
-        size @ ..1024 => Safe(format!("{size}\u{a0}B")),
-        size @ ..1_048_576 => Safe(format!("{}\u{a0}KiB", size / 1024)),
-        size => mib(i64::try_from(size / 1024 * 1000 / 1024).unwrap_or(i64::MAX)),
-    }
+    unbroken(&text::bytes(size.plain()))
 }
 
 /// A share from 0 to 1, as in `12 %`.

@@ -35,7 +35,7 @@ fn escaped(dest: &mut impl Write, text: &str) -> fmt::Result {
             '"' => "&quot;",
             '\'' => "&#39;",
             ' '..='~' | '\n' | '\t' => continue,
-            c => match shown(c) {
+            c => match crate::text::symbol(c) {
                 None => continue,
                 Some(shown) => {
                     symbol = shown.to_string();
@@ -48,24 +48,6 @@ fn escaped(dest: &mut impl Write, text: &str) -> fmt::Result {
         done = at + c.len_utf8();
     }
     dest.write_str(&text[done..])
-}
-
-/// The symbol for a character that has no width or changes how others are shown.
-fn shown(c: char) -> Option<char> {
-    match c {
-        '\0'..='\x1f' => char::from_u32(0x2400 + c as u32),
-        '\x7f' => Some('\u{2421}'),
-        '\u{80}'..='\u{9f}'
-        | '\u{ad}'
-        | '\u{61c}'
-        | '\u{200b}'..='\u{200f}'
-        | '\u{2028}'..='\u{202e}'
-        | '\u{2060}'..='\u{206f}'
-        | '\u{feff}'
-        | '\u{fff9}'..='\u{fffb}'
-        | '\u{e0000}'..='\u{e007f}' => Some('\u{fffd}'),
-        _ => None,
-    }
 }
 
 /// A text that is never cut, such as a filter in its field.

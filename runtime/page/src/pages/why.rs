@@ -27,19 +27,8 @@ struct Capacity<'a> {
     view: Option<&'a Fit>,
 }
 
-/// A command to paste. Words with spaces or signs of the shell are quoted.
 fn command(remedy: &Remedy) -> String {
-    let mut line = String::from("tepui");
-    for word in &remedy.command {
-        line.push(' ');
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
-        if !word.is_empty() && word.chars().all(is_plain) {
-            line.push_str(word);
-        } else {
-            line.push_str(&format!("'{}'", word.replace('\'', r"'\''")));
-        }
-    }
-    line
+    crate::text::command(&remedy.command)
 }
 
 /// Why something waits, and what would help.

@@ -1,0 +1,107 @@
+//! Plain texts that the pages and the command line share.
+
+/// The symbol for a character that acts on a terminal, has no width, or changes the direction of
+/// text.
+#[must_use]
+pub fn symbol(c: char) -> Option<char> {
+    match c {
+        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)),
+        '\x7f' => Some('\u{2421}'),
+        '\u{80}'..='\u{9f}'
+        | '\u{ad}'
+        | '\u{61c}'
+        | '\u{200b}'..='\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2060}'..='\u{206f}'
+        | '\u{feff}'
+        | '\u{fff9}'..='\u{fffb}'
+        | '\u{e0000}'..='\u{e007f}' => Some('\u{fffd}'),
+        _ => None,
+    }
+}
+
+/// A `tepui` command that can be pasted into a shell. Words with spaces or signs of the shell are
+/// quoted.
+pub fn command(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_=./:,@%+".contains(c);
+    let mut line = String::from("tepui");
+    for word in words {
+        let word = word.as_ref();
+        line.push(' ');
+        if !word.is_empty() && word.chars().all(is_plain) {
+            line.push_str(word);
+        } else {
+            line.push_str(&format!("'{}'", word.replace('\'', r"'\''")));
+        }
+    }
+    line
+}
+
+/// Adds separators to the whole part of a number, as in `10,000.5`.
+#[must_use]
+pub fn separated(number: &str) -> String {
+    let start = usize::from(number.starts_with('-'));
+    let end = number.find('.').unwrap_or(number.len());
+    let mut out = String::with_capacity(number.len() * 4 / 3);
+    for (at, digit) in number.char_indices() {
+        if start < at && at < end && (end - at).is_multiple_of(3) {
+            out.push(',');
+        }
+        out.push(digit);
+    }
+    out
+}
+
+/// Thousandths as a number of at most one decimal place, or as many as it takes below one.
+#[must_use]
+pub fn cpus(milli: i64) -> String {
+    let sign = if milli < 0 { "-" } else { "" };
+    let milli = milli.unsigned_abs();
+    let decimals = match milli {
+        ..1_000 => format!("{:03}", milli % 1000),
+        1_000..100_000 => format!("{}", milli % 1000 / 100),
+        _ => String::new(),
+    };
+    let decimals = decimals.trim_end_matches('0');
+    let point = if decimals.is_empty() { "" } else { "." };
+    format!("{sign}{}{point}{decimals}", milli / 1000)
+}
+
+/// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5 GiB`.
+#[must_use]
+pub fn mib(milli: i64) -> String {
+    let mut amount = milli.max(0) as f64 / 1000.0;
+    let mut unit = "MiB";
+    for larger in ["GiB", "TiB", "PiB"] {
+        if amount < 1024.0 {
+            break;
+        }
+        amount /= 1024.0;
+        unit = larger;
+    }
+    let decimals = usize::from(amount < 100.0 && (amount * 10.0).round() % 10.0 != 0.0);
+    format!("{amount:.decimals$} {unit}")
+}
+
+/// A size in bytes, as in `3.4 GiB`.
+#[must_use]
+pub fn bytes(size: u64) -> String {
+    match size {
+        ..1024 => format!("{size} B"),
+        1024..1_048_576 => format!("{} KiB", size / 1024),
+        _ => mib(i64::try_from(size / 1024 * 1000 / 1024).unwrap_or(i64::MAX)),
+    }
+}
+
+/// The share of a part, as in `61 %`. Only nothing is shown as 0, and only all as 100.
+#[must_use]
+pub fn percent(part: f64, total: f64) -> String {
+    let share = part * 100.0 / total;
+    match share {
+        _ if total <= 0.0 || !share.is_finite() => "-".to_string(),
+        ..=0.0 => "0 %".to_string(),
+        ..1.0 => "<1 %".to_string(),
+        _ if part < total => format!("{:.0} %", share.min(99.0)),
+        _ => format!("{share:.0} %"),
+    }
+}
