@@ -1,14 +1,10 @@
 //! Logins for registries, from Docker's `config.json`.
 
 use crate::image;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bollard::auth::DockerCredentials;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fmt;
-
-const FILE_LENGTH_MAX: usize = 1 << 20;
+use tepui_images::{Credentials, Login};
 
 /// Logins for any number of registries.
 ///
@@ -18,110 +14,38 @@ const FILE_LENGTH_MAX: usize = 1 << 20;
 #[derive(Clone, Default, PartialEq)]
 pub struct Logins(BTreeMap<String, DockerCredentials>);
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Entry {
-    auth: String,
-    username: String,
-    password: String,
-    identitytoken: String,
-}
-
 impl Logins {
     /// Reads the text of a `config.json` or `.dockercfg`.
     ///
     /// # Errors
     /// When the text is no such file, or has a login that cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Logins, String> {
-        let invalid =
-            |reason: &dyn fmt::Display| format!("invalid config.json of Docker: {reason}");
-        if text.len() > FILE_LENGTH_MAX {
-            return Err(invalid(&"it has more than 1 MiB"));
-        }
-        let mut value: serde_json::Value =
-            serde_json::from_slice(text).map_err(|error| invalid(&error))?;
-        let is_new = ["auths", "credHelpers", "credsStore"]
-            .iter()
-            .any(|key| value.get(key).is_some());
-        let entries = match is_new {
-            true => value.get_mut("auths").map(serde_json::Value::take),
-            false => Some(value),
-        };
-        let entries = entries.filter(|entries| !entries.is_null());
-        let entries: BTreeMap<String, Entry> = entries
-            .map_or(Ok(BTreeMap::new()), serde_json::from_value)
-            // The error of serde quotes the value, which may be a password.
-            .map_err(|_| invalid(&"an entry has the wrong type"))?;
-        let mut logins = BTreeMap::new();
-        for (registry, entry) in entries {
-            let login = entry
-                .login()
-                .map_err(|reason| invalid(&format_args!("the login for '{registry}' {reason}")))?;
-            // Docker leaves an empty entry where a helper stores the login.
-            if let Some(login) = login {
-                logins.insert(registry, login);
+        let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
+        let logins = credentials.logins().filter_map(|(registry, login)| {
+            let mut sent = DockerCredentials::default();
+            match login {
+                Login::IdentityToken(token) => sent.identitytoken = Some(token),
+                Login::Password { user, .. } if user.is_empty() => return None,
+                Login::Password { user, password } => {
+                    (sent.username, sent.password) = (Some(user), Some(password));
+                }
             }
-        }
-        Ok(Logins(logins))
+            Some((registry, sent))
+        });
+        Ok(Logins(logins.collect()))
     }
 
     /// The login for an image. The most specific entry decides.
     pub(crate) fn of_image(&self, name: &str) -> Option<DockerCredentials> {
         let (host, path) = image::split(name);
-        let name = format!("{host}/{path}");
+        let name = format!("{}/{path}", host.to_ascii_lowercase());
         let covers = |registry: &str| {
             let rest = name.strip_prefix(registry);
             rest.is_some_and(|rest| rest.starts_with(['/', ':', '@']))
         };
-        let fitting = self.0.iter().filter_map(|(key, login)| {
-            let registry = registry_of(key);
-            covers(&registry).then_some((registry.len(), login))
-        });
-        let (_, login) = fitting.max_by_key(|(length, _)| *length)?;
+        let fitting = self.0.iter().filter(|(registry, _)| covers(registry));
+        let (_, login) = fitting.max_by_key(|(registry, _)| registry.len())?;
         Some(login.clone())
-    }
-}
-
-impl Entry {
-    fn login(self) -> Result<Option<DockerCredentials>, &'static str> {
-        if !self.identitytoken.is_empty() {
-            return Ok(Some(DockerCredentials {
-                identitytoken: Some(self.identitytoken),
-                ..DockerCredentials::default()
-            }));
-        }
-        let (user, password) = match self.auth.is_empty() {
-            true => (self.username, self.password),
-            false => {
-                let pair = STANDARD.decode(self.auth.trim()).ok();
-                let pair = pair.and_then(|pair| String::from_utf8(pair).ok());
-                let pair = pair.as_deref().and_then(|pair| pair.split_once(':'));
-                let (user, password) =
-                    pair.ok_or("has an 'auth' that is not base64 of user:password")?;
-                // Docker itself pads some of them.
-                (user.to_owned(), password.trim_end_matches('\0').to_owned())
-            }
-        };
-        Ok((!user.is_empty()).then(|| DockerCredentials {
-            username: Some(user),
-            password: Some(password),
-            ..DockerCredentials::default()
-        }))
-    }
-}
-
-/// Reduces `https://index.docker.io/v1/` and the like to the form that image names have.
-fn registry_of(key: &str) -> String {
-    let key = key.split_once("://").map_or(key, |(_, rest)| rest);
-    let key = key.trim_end_matches('/');
-    let key = key
-        .strip_suffix("/v1")
-        .or(key.strip_suffix("/v2"))
-        .unwrap_or(key);
-    let (host, path) = key.split_at(key.find('/').unwrap_or(key.len()));
-    match host {
-        "index.docker.io" | "registry-1.docker.io" => format!("docker.io{path}"),
-        _ => format!("{host}{path}"),
     }
 }
 

@@ -15,11 +15,10 @@ const FILE_LENGTH_MAX: usize = 1 << 20;
 
 /// Credentials for one registry.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Login {
-    Password {
-        user: String,
-        password: String,
-    },
+pub enum Login {
+    /// For Basic authentication.
+    #[allow(missing_docs)]
+    Password { user: String, password: String },
     /// A refresh token, exchanged for short-lived access tokens.
     IdentityToken(String),
 }
@@ -70,10 +69,7 @@ impl Credentials {
     /// # Errors
     /// If the format is wrong, or a login cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Credentials, Error> {
-        let mut credentials = Credentials::parse_trusted(text)?;
-        credentials.helpers.clear();
-        credentials.default_helper = None;
-        Ok(credentials)
+        Credentials::parse_with(text, false)
     }
 
     /// Reads the agent's own file. Its credential helpers are used.
@@ -89,15 +85,22 @@ impl Credentials {
     /// # Errors
     /// If the format is wrong, or a login cannot be decoded.
     pub fn parse_trusted(text: &[u8]) -> Result<Credentials, Error> {
+        Credentials::parse_with(text, true)
+    }
+
+    fn parse_with(text: &[u8], uses_helpers: bool) -> Result<Credentials, Error> {
         let invalid = |reason: &dyn fmt::Display| {
             Error::Credentials(format!("this is no config.json of Docker: {reason}"))
         };
         if text.len() > FILE_LENGTH_MAX {
             return Err(invalid(&"it has more than 1 MiB"));
         }
-        let value: serde_json::Value = serde_json::from_slice(text).map_err(|e| invalid(&e))?;
+        let mut value: serde_json::Value = serde_json::from_slice(text).map_err(|e| invalid(&e))?;
         let new_form = ["auths", "credHelpers", "credsStore"];
         let config = if new_form.iter().any(|key| value.get(key).is_some()) {
+            if let Some(keys) = value.as_object_mut() {
+                keys.retain(|key, value| !value.is_null() && (uses_helpers || key == "auths"));
+            }
             // The error of serde quotes the value, which may be a password.
             serde_json::from_value(value).map_err(|_| invalid(&"an entry has the wrong type"))?
         } else {
@@ -117,6 +120,14 @@ impl Credentials {
             helpers: config.cred_helpers,
             default_helper: config.creds_store,
         })
+    }
+
+    /// The logins in the text, each with the start of the image names that it is for, such as
+    /// `docker.io` or `example.org/team`.
+    pub fn logins(&self) -> impl Iterator<Item = (String, Login)> {
+        let login =
+            |(key, entry): (&String, &Entry)| Some((registry_of(key), entry.login().ok()??));
+        self.logins.iter().filter_map(login)
     }
 
     /// Identifies callers with the same login for the image's registry. `None` if there is no

@@ -36,7 +36,7 @@ mod registry;
 mod store;
 
 pub use config::{Command, Config, command};
-pub use credentials::Credentials;
+pub use credentials::{Credentials, Login};
 pub use digest::Digest;
 pub use error::Error;
 pub use image::Image;

@@ -2,7 +2,7 @@
 
 mod progress;
 
-pub use progress::{LayerProgress, Progress, Step};
+pub use tepui_images::{LayerProgress, Progress, Step};
 
 use crate::container::Container;
 use crate::engine::Engine;
@@ -95,6 +95,7 @@ impl Engine {
         };
         let mut steps = client.create_image(Some(options), None, login);
         let limit = self.timeouts().pull;
+        let mut ids = progress::LayerIds::default();
         // The engine ends the answer when the pull is over.
         loop {
             let step = timeout(limit, steps.next()).await;
@@ -104,7 +105,7 @@ impl Engine {
             })?;
             let Some(step) = step else { break };
             let step = step.map_err(|error| Error::new(ACTION, &error))?;
-            report.send_modify(|progress| progress.update(&step));
+            report.send_modify(|progress| ids.update(progress, &step));
         }
         // An engine that stops also ends the answer.
         match self.has_image(image).await? {

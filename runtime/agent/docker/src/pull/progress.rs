@@ -1,47 +1,18 @@
-//! How far a pull is.
+//! Reads the progress of a pull from the engine's messages.
 
 use bollard::models::CreateImageInfo;
-use std::fmt;
+use tepui_images::{LayerProgress, Progress, Step};
 
 /// The most layers that are counted. Docker itself allows 127.
 const LAYERS_MAX: usize = 1_000;
 
-/// The state of a pull. Empty until the registry has named the layers.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// The layers that are not on this host yet, or were not when the pull started.
-    pub layers: Vec<LayerProgress>,
-}
+/// The engine's ids of the layers in a [`Progress`], in the same order.
+#[derive(Default)]
+pub(super) struct LayerIds(Vec<String>);
 
-/// The state of one layer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LayerProgress {
-    /// The start of the layer's digest.
-    pub id: String,
-    /// Compressed bytes that were downloaded.
-    pub received: u64,
-    /// All its compressed bytes. 0 before the download starts.
-    pub total: u64,
-    /// What is done with it now.
-    pub step: Step,
-}
-
-/// What is done with a layer, in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Step {
-    /// Its turn comes later.
-    Waiting,
-    /// Its bytes arrive.
-    Downloading,
-    /// It is complete, and unpacked or about to be.
-    Unpacking,
-    /// It can be used.
-    Ready,
-}
-
-impl Progress {
+impl LayerIds {
     /// Takes in a message of the engine.
-    pub(super) fn update(&mut self, message: &CreateImageInfo) {
+    pub(super) fn update(&mut self, progress: &mut Progress, message: &CreateImageInfo) {
         let (Some(id), Some(status)) = (&message.id, &message.status) else {
             return;
         };
@@ -53,20 +24,20 @@ impl Progress {
             // Messages about the whole image have its tag as their id.
             _ => return,
         };
-        let known = self.layers.iter().position(|layer| layer.id == *id);
-        let index = known.unwrap_or(self.layers.len());
+        let known = self.0.iter().position(|known| known == id);
+        let index = known.unwrap_or(self.0.len());
         if known.is_none() {
-            if self.layers.len() >= LAYERS_MAX {
+            if self.0.len() >= LAYERS_MAX {
                 return;
             }
-            self.layers.push(LayerProgress {
-                id: id.clone(),
+            self.0.push(id.clone());
+            progress.layers.push(LayerProgress {
                 received: 0,
                 total: 0,
                 step,
             });
         }
-        let layer = &mut self.layers[index];
+        let layer = &mut progress.layers[index];
         layer.step = step;
         let detail = message.progress_detail.as_ref();
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok());
@@ -79,36 +50,6 @@ impl Progress {
         } else if step > Step::Downloading {
             layer.received = layer.total;
         }
-    }
-
-    /// Compressed bytes that were downloaded.
-    #[must_use]
-    pub fn received(&self) -> u64 {
-        self.layers.iter().map(|layer| layer.received).sum()
-    }
-
-    /// Compressed bytes of all layers whose size is known.
-    #[must_use]
-    pub fn total(&self) -> u64 {
-        self.layers.iter().map(|layer| layer.total).sum()
-    }
-}
-
-/// Such as `3 of 5 layers, 120 of 300 MB`.
-impl fmt::Display for Progress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.layers.is_empty() {
-            return f.write_str("waiting for the registry");
-        }
-        let ready = self
-            .layers
-            .iter()
-            .filter(|layer| layer.step == Step::Ready)
-            .count();
-        let megabytes = |bytes: u64| bytes.div_ceil(1_000_000);
-        let (received, total) = (megabytes(self.received()), megabytes(self.total()));
-        let layers = self.layers.len();
-        write!(f, "{ready} of {layers} layers, {received} of {total} MB")
     }
 }
 
@@ -131,7 +72,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_all_layers_are_added() {
-        let mut progress = Progress::default();
+        let (mut ids, mut progress) = (LayerIds::default(), Progress::default());
         assert_eq!(progress.to_string(), "waiting for the registry");
         for (id, status, bytes) in [
             ("latest", "Pulling from library/a", None),
@@ -143,7 +84,7 @@ mod tests {
             ("b", "Download complete", None),
             ("b", "Extracting", Some((65_536, 4_000_000))),
         ] {
-            progress.update(&message(id, status, bytes));
+            ids.update(&mut progress, &message(id, status, bytes));
         }
         assert_eq!(progress.to_string(), "1 of 3 layers, 5 of 7 MB");
         assert_eq!(progress.layers[1].step, Step::Unpacking);

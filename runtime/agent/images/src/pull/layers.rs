@@ -85,7 +85,6 @@ pub(super) async fn fetch(
 ) -> Result<(), Error> {
     progress.send_modify(|progress| {
         let waiting = |layer: &Layer| LayerProgress {
-            digest: layer.blob,
             received: 0,
             total: layer.size,
             step: Step::Waiting,

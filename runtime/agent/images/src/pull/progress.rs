@@ -1,6 +1,5 @@
 //! The progress of a pull.
 
-use crate::digest::Digest;
 use std::fmt;
 
 /// The progress of a pull. Empty until the manifest is received.
@@ -13,11 +12,9 @@ pub struct Progress {
 /// The progress of one layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerProgress {
-    /// The digest of the compressed layer.
-    pub digest: Digest,
     /// Compressed bytes received so far.
     pub received: u64,
-    /// Compressed size in bytes.
+    /// Compressed size in bytes. Docker Engine reports it only when the download starts.
     pub total: u64,
     /// The current step.
     pub step: Step,
