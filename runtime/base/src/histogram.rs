@@ -1,9 +1,9 @@
 //! Durations, counted by size, for Prometheus.
 
 use parking_lot::Mutex;
-use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tepui_http::server::prometheus::{head, sample};
 
 /// The upper bounds of the sizes, in microseconds. A last size has none.
 const BOUNDS_MICROS: [u64; 16] = [
@@ -86,26 +86,19 @@ impl Histogram {
     /// Writes the histogram in the text format of Prometheus.
     pub fn write(&self, text: &mut String) {
         let Histogram { name, help, .. } = self;
-        let mut line = |line: std::fmt::Arguments<'_>| {
-            // Writing to a text cannot fail.
-            let _ = text.write_fmt(line);
-        };
-        line(format_args!(
-            "# HELP {name} {help}\n# TYPE {name} histogram\n"
-        ));
-        let mut count = 0;
+        *text += &head(name, "histogram", Some(help));
+        let (bucket, mut count) = (format!("{name}_bucket"), 0);
         for (place, counted) in self.counts.iter().enumerate() {
             count += counted.load(Ordering::Relaxed);
-            match BOUNDS_MICROS.get(place) {
-                Some(bound) => {
-                    let bound = *bound as f64 / 1e6;
-                    line(format_args!("{name}_bucket{{le=\"{bound}\"}} {count}\n"));
-                }
-                None => line(format_args!("{name}_bucket{{le=\"+Inf\"}} {count}\n")),
-            }
+            let bound = match BOUNDS_MICROS.get(place) {
+                Some(micros) => (*micros as f64 / 1e6).to_string(),
+                None => String::from("+Inf"),
+            };
+            *text += &sample(&bucket, &[("le", &bound)], &count);
         }
         let sum = self.sum_micros.load(Ordering::Relaxed) as f64 / 1e6;
-        line(format_args!("{name}_sum {sum}\n{name}_count {count}\n"));
+        *text += &sample(&format!("{name}_sum"), &[], &sum);
+        *text += &sample(&format!("{name}_count"), &[], &count);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::histogram::Histogram;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use tepui_http::server::prometheus::{head, sample};
 
 /// After which beginnings of names things are named, and the labels that these become.
 const LABELS: [(&str, &[&str]); 5] = [
@@ -55,18 +55,16 @@ fn text(metrics: &BTreeMap<String, f64>, histograms: &[&Histogram]) -> String {
         if STATISTICS.iter().any(|ending| name.ends_with(ending)) || name.ends_with("_ms") {
             continue;
         }
-        let (plain, label) = without_label(name);
+        let (plain, labels) = without_label(name);
         let own = own_name(&plain);
-        let line = format!("{own}{label} {value}\n");
+        let line = sample(&own, &labels, value);
         groups.entry(own.clone()).or_default().insert(line);
         sources.entry(own).or_insert(plain);
     }
     let mut text = String::new();
     for (name, lines) in groups {
-        let source = &sources[&name];
-        // Writing to a text cannot fail.
-        let _ = writeln!(text, "# HELP {name} {source} in /metrics/snapshot.");
-        let _ = writeln!(text, "# TYPE {name} gauge");
+        let help = format!("{} in /metrics/snapshot.", sources[&name]);
+        text += &head(&name, "gauge", Some(&help));
         text.extend(lines);
     }
     for histogram in histograms {
@@ -77,7 +75,7 @@ fn text(metrics: &BTreeMap<String, f64>, histograms: &[&Histogram]) -> String {
 
 /// Takes out of a name what stands for a thing: `a/roles/web/x` becomes `a/roles/x` and
 /// `{role="web"}`.
-fn without_label(name: &str) -> (String, String) {
+fn without_label(name: &str) -> (String, Vec<(&str, &str)>) {
     for (prefix, labels) in LABELS {
         let Some(mut rest) = name.strip_prefix(prefix) else {
             continue;
@@ -88,21 +86,14 @@ fn without_label(name: &str) -> (String, String) {
             let Some(end) = known.filter(|_| *label == "role").or(rest.find('/')) else {
                 break;
             };
-            let thing = rest[..end]
-                .replace('\\', "\\\\")
-                .replace('"', "\\\"")
-                .replace('\n', "\\n");
-            named.push(format!("{label}=\"{thing}\""));
+            named.push((*label, &rest[..end]));
             rest = &rest[end + 1..];
         }
         if named.len() == labels.len() {
-            return (
-                format!("{prefix}{rest}"),
-                format!("{{{}}}", named.join(",")),
-            );
+            return (format!("{prefix}{rest}"), named);
         }
     }
-    (name.to_owned(), String::new())
+    (name.to_owned(), Vec::new())
 }
 
 /// The name in Prometheus.

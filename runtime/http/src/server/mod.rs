@@ -8,6 +8,7 @@ pub mod gzip;
 pub mod hangup;
 mod parameters;
 mod path;
+pub mod prometheus;
 
 pub use parameters::{Parameters, unescaped};
 

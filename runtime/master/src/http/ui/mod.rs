@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_base::http::ending;
 use tepui_base::http::reply::{Parameters, json, method_not_allowed};
+use tepui_http::server::prometheus;
 use tepui_page::faults::Severity;
 use tepui_page::model::Cluster;
 use tepui_page::rights::{AllowAll, Caller};
@@ -121,11 +122,11 @@ pub async fn faults(master: &MasterHttp) -> String {
             Severity::Critical => "critical",
             Severity::Warning => "warning",
         };
-        let id = condition.id;
-        format!("tepui_faults{{condition=\"{id}\",severity=\"{severity}\"}} {count}\n")
+        let labels = [("condition", condition.id), ("severity", severity)];
+        prometheus::sample("tepui_faults", &labels, &count)
     });
     let help = "How many things are affected by a condition that needs an operator.";
-    format!("# HELP tepui_faults {help}\n# TYPE tepui_faults gauge\n") + &lines.collect::<String>()
+    prometheus::head("tepui_faults", "gauge", Some(help)) + &lines.collect::<String>()
 }
 
 /// A request with its body, which is needed several times.

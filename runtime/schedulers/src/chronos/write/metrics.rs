@@ -5,6 +5,7 @@ use axum::response::Response;
 use serde_json::{Value, json};
 use std::iter::once;
 use std::sync::Arc;
+use tepui_http::server::prometheus::{head, sample};
 use tepui_jobs::{JobStatus, Metrics};
 
 /// Names, descriptions and values of the figures about all jobs. Counters end with `_total`, and
@@ -56,7 +57,7 @@ pub fn prometheus(all: &Metrics) -> String {
             "gauge"
         };
         let name = format!("tepui_jobs_{name}");
-        format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+        head(&name, kind, Some(help)) + &sample(&name, &[], &value)
     });
     lines.concat()
 }

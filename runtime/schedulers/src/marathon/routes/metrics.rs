@@ -5,7 +5,7 @@ use super::Api;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, json};
-use std::fmt::Write;
+use tepui_http::server::prometheus::{head, sample};
 
 /// The prefix of names up to Marathon 1.6.
 const OLD: &str = "service.mesosphere.marathon";
@@ -117,8 +117,7 @@ pub async fn as_text(api: &Api) -> Response {
             "gauge"
         };
         let name = name.replace(['.', '-'], "_");
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "# TYPE {name} {kind}\n{name} {value}");
+        text.extend([head(&name, kind, None), sample(&name, &[], &value)]);
     }
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
