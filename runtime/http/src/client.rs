@@ -1,18 +1,19 @@
 use crate::failure::Failure;
+use crate::link::{Link, Stream};
 use crate::proxy::{Proxies, Proxy};
 use crate::timeouts::Timeouts;
 use crate::url::Url;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{
+    AUTHORIZATION, CONNECTION, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT,
+};
 use hyper::{Method, StatusCode};
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use std::fmt::Display;
 use std::io;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
@@ -71,10 +72,6 @@ impl Drop for Connection {
     }
 }
 
-/// An open connection.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
 /// Sends requests. Each has a connection of its own.
 pub struct Http {
     tls: TlsConnector,
@@ -107,6 +104,34 @@ impl Http {
     pub async fn send(&self, url: &Url, request: Request) -> Result<Response, Failure> {
         let stream = self.connect(url).await?;
         self.exchange(stream, url, request).await
+    }
+
+    /// Like [`Http::send`], but follows redirects. Only the server of `url` receives the header
+    /// `Authorization`. Returns `None` after more than `redirects_max` redirects.
+    ///
+    /// # Errors
+    /// As for [`Http::send`], and when a redirect leads to no HTTP address.
+    pub async fn follow(
+        &self,
+        url: &Url,
+        request: &Request,
+        redirects_max: usize,
+    ) -> Result<Option<Response>, Failure> {
+        let mut next = url.clone();
+        for _ in 0..=redirects_max {
+            let mut request = request.clone();
+            if !next.same_origin(url) {
+                request.headers.remove(AUTHORIZATION);
+            }
+            let response = self.send(&next, request).await?;
+            let location = response.header("location");
+            let Some(location) = location.filter(|_| response.status.is_redirection()) else {
+                return Ok(Some(response));
+            };
+            let wrong = |error| response.violation(&format!("it redirects wrongly: {error}"));
+            next = next.join(location).map_err(wrong)?;
+        }
+        Ok(None)
     }
 
     /// Opens a connection, with TLS for `https`, and through a proxy if there is one for the URL.
@@ -174,19 +199,12 @@ impl Http {
         url: &Url,
         request: Request,
     ) -> Result<Response, Failure> {
-        let mut builder = http1::Builder::new();
-        builder.max_buf_size(HEADERS_MAX);
-        let handshake = builder.handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) =
-            handshake.map_err(|error| Failure::temporary(url, &error))?;
-        let connection = tokio::spawn(async move {
-            // The reader of the body receives the error as well.
-            let _ = connection.await;
-        });
-        let connection = Connection(connection.abort_handle());
+        let mut limits = http1::Builder::new();
+        limits.max_buf_size(HEADERS_MAX);
+        let link = Link::start(&limits, stream, &url.authority()).await;
+        let link = link.map_err(|error| Failure::permanent(url, &error))?;
+        let connection = Connection(link.task.clone());
 
-        let host = HeaderValue::from_str(&url.authority());
-        let host = host.map_err(|error| Failure::permanent(url, &error))?;
         let mut message = hyper::Request::new(Full::new(request.body));
         *message.method_mut() = request.method;
         *message.headers_mut() = request.headers;
@@ -196,20 +214,15 @@ impl Http {
             Some(_) => format!("http://{}{}", url.authority(), url.target).parse(),
         };
         *message.uri_mut() = target.map_err(|error| Failure::permanent(url, &error))?;
+        let headers = message.headers_mut();
         if let Some(authorization) = proxy.and_then(Proxy::header) {
-            let headers = message.headers_mut();
             headers.insert(PROXY_AUTHORIZATION, authorization);
         }
-        message.headers_mut().insert(HOST, host);
-        message
-            .headers_mut()
-            .insert(USER_AGENT, HeaderValue::from_static("tepui"));
-        message
-            .headers_mut()
-            .insert(CONNECTION, HeaderValue::from_static("close"));
+        headers.insert(USER_AGENT, HeaderValue::from_static("tepui"));
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
 
         let limit = self.timeouts.response;
-        let answer = timeout(limit, sender.send_request(message)).await;
+        let answer = timeout(limit, link.send(message)).await;
         let answer = answer
             .map_err(|_| Failure::temporary(url, &format!("no answer within {limit:?}")))?
             .map_err(|error| Failure::temporary(url, &describe(&error)))?;
@@ -288,6 +301,16 @@ impl Response {
     #[must_use]
     pub fn interruption(&self, reason: &str) -> Failure {
         Failure::temporary(&self.url, reason)
+    }
+
+    /// The offset in the whole file at which the body starts. `None` if that is not valid.
+    #[must_use]
+    pub fn first_byte(&self) -> Option<u64> {
+        if self.status != StatusCode::PARTIAL_CONTENT {
+            return Some(0);
+        }
+        let range = self.header("content-range")?.strip_prefix("bytes ")?;
+        range.split('-').next()?.parse().ok()
     }
 
     /// A header's value, if it is present and valid text.

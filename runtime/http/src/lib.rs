@@ -1,22 +1,27 @@
-//! HTTP requests of Tepui's agents to servers that are not trusted: image registries, and servers
-//! with the files of tasks.
+//! Tepui's HTTP client.
 //!
-//! [`Http`] sends single requests. Each step has a time limit, TLS trusts the host's certificate
-//! authorities, and [`Proxies`] come from the environment. A [`Failure`] says whether the same
-//! request may succeed later; repeating it is the caller's part.
+//! [`Link`] is the one place that speaks HTTP/1. [`cluster`] builds on it for requests to masters,
+//! agents, schedulers and tasks. These never go through a proxy.
+//!
+//! [`Http`] is for servers that are not trusted, such as image registries. Each step has a time
+//! limit, TLS trusts the host's certificate authorities, and [`Proxies`] come from the environment.
+//! A [`Failure`] says whether the same request may succeed later. The caller repeats it.
 //!
 //! [`server`] has what all HTTP servers of Tepui share.
 
 mod client;
+pub mod cluster;
 mod failure;
+mod link;
 mod proxy;
 pub mod server;
 mod timeouts;
 mod tls;
 mod url;
 
-pub use client::{Http, Request, Response, Stream};
+pub use client::{Http, Request, Response};
 pub use failure::{Failure, excerpt};
+pub use link::{Link, Stream};
 pub use proxy::Proxies;
 pub use timeouts::Timeouts;
 pub use tls::{TlsError, connector};

@@ -3,6 +3,7 @@
 use crate::failure::excerpt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hyper::header::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::fmt;
 use std::net::IpAddr;
@@ -42,6 +43,19 @@ impl Url {
         let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
         let (authority, target) = rest.split_at(end);
         Url::new(secure, authority, target)
+    }
+
+    /// Parses an address that may contain `user:password@`. Returns that as the value of the header
+    /// `Authorization`.
+    ///
+    /// # Errors
+    /// Says what is wrong with it, without the login.
+    pub fn with_login(text: &str) -> Result<(Url, Option<HeaderValue>), String> {
+        let (address, login) = split_login(text);
+        // It is encoded, so it is always valid.
+        let mut login = login.and_then(|login| HeaderValue::try_from(login).ok());
+        login.iter_mut().for_each(|login| login.set_sensitive(true));
+        Ok((Url::parse(&address)?, login))
     }
 
     /// `authority` is a host with an optional port.

@@ -1,7 +1,6 @@
 //! HTTP on the same port: what the endpoints of masters and agents share, and requests to them.
 
 pub mod amounts;
-pub mod client;
 pub mod download;
 pub mod file_query;
 pub mod process;
@@ -10,6 +9,8 @@ pub mod records;
 pub mod refusal;
 pub mod reply;
 pub mod version;
+
+pub use tepui_http::cluster as client;
 
 pub use tepui_http::server::{Served, body, browser, connections, ending, gzip, hangup, serve};
 

@@ -3,13 +3,13 @@
 use http_body_util::{BodyExt, Collected, Full};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
-use std::error::Error;
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 use tepui_base::http::client;
 use tepui_base::http::records::Records;
 use tepui_base::net::socket::Patience;
+use tepui_http::Link;
 use tepui_mesos::media::{Codec, MESSAGE_ACCEPT, MESSAGE_CONTENT_TYPE, PROTOBUF, RECORDIO};
 use tepui_mesos::recordio;
 use tepui_mesos::v1::ContainerId;
@@ -125,29 +125,24 @@ impl Agent {
 
     async fn send<B>(&self, headers: &[(&str, &str)], body: B) -> Result<Response<Incoming>, String>
     where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-        B::Error: Into<Box<dyn Error + Send + Sync>>,
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
         let stream = client::connect(None, &self.0).await;
         let stream = stream.map_err(|error| self.failed(&error))?;
-        // Typed characters must not wait for more of them. Without these settings a connection is
-        // only slower.
-        let _ = stream.set_nodelay(true);
+        // Without this setting, a lost host is only noticed later.
         let _ = Patience::HTTP.apply(&stream);
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = shaken.map_err(|error| self.failed(&error))?;
-        // The connection ends when the response is dropped.
-        tokio::spawn(connection);
+        let link = Link::over(stream, &self.0).await;
+        let link = link.map_err(|error| self.failed(&error))?;
         let request = Request::post("/api/v1")
-            .header("Host", &self.0)
             .header("User-Agent", "tepui")
             .header("Connection", "close");
         let request = headers.iter().fold(request, |request, (name, value)| {
             request.header(*name, *value)
         });
         let request = request.body(body).map_err(|error| self.failed(&error))?;
-        let response = sender.send_request(request).await;
-        response.map_err(|error| self.failed(&error))
+        link.send(request)
+            .await
+            .map_err(|error| self.failed(&error))
     }
 
     /// The body of a response, or the agent's reason for refusing.

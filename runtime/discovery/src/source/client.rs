@@ -6,7 +6,7 @@ use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::time::Duration;
-use tepui_http::{Http, Proxies, Request, Response, Timeouts, Url, connector, split_login};
+use tepui_http::{Http, Proxies, Request, Response, Timeouts, Url, connector};
 
 /// The largest answer or event. The state of 100,000 tasks has about 200 MB.
 pub const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -29,13 +29,9 @@ impl Server {
             (false, Some(_)) => format!("http://{text}"),
             (false, None) => format!("http://{text}:{port}"),
         };
-        let (address, login) = split_login(&full);
-        let url = Url::parse(&address);
-        Ok(Server {
-            url: url
-                .map_err(|why| format!("{why}: list the servers as host:{port},host:{port}"))?,
-            login: login.and_then(|login| HeaderValue::try_from(login).ok()),
-        })
+        let (url, login) = Url::with_login(&full)
+            .map_err(|why| format!("{why}: list the servers as host:{port},host:{port}"))?;
+        Ok(Server { url, login })
     }
 
     pub fn endpoint(&self) -> Endpoint {

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 use serde_json::{Value, json};
 use std::fmt;
 use std::sync::Arc;
-use tepui_http::{Http, Proxies, Request, Timeouts, Url, split_login};
+use tepui_http::{Http, Proxies, Request, Timeouts, Url};
 use tepui_jobs::{Job, Jobs, Outcome, Output, Record, format_utc};
 
 /// How many notifications may wait for one receiver.
@@ -45,16 +45,10 @@ impl Receiver {
     /// # Errors
     /// If it is not an HTTP or HTTPS URL.
     pub fn new(kind: ReceiverKind, url: &str) -> Result<Receiver, String> {
-        let (url, login) = split_login(url);
-        let mut headers = HeaderMap::new();
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/json"),
-        );
-        if let Some(login) = login.and_then(|login| HeaderValue::try_from(login).ok()) {
-            headers.insert(header::AUTHORIZATION, login);
-        }
-        let url = Url::parse(&url)?;
+        let (url, login) = Url::with_login(url)?;
+        let json = HeaderValue::from_static("application/json");
+        let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, json)]);
+        headers.extend(login.map(|login| (header::AUTHORIZATION, login)));
         Ok(Receiver { kind, url, headers })
     }
 

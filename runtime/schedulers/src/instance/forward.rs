@@ -5,7 +5,7 @@
 //! sent again only if it is certain that no leader has handled it.
 
 use crate::instance::attempt::{Trace, traced};
-use crate::instance::proxy::Link;
+use crate::instance::proxy;
 use crate::instance::{Hosted, Instance, Leader, Status, Unavailable};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Request};
@@ -142,7 +142,7 @@ impl Forwarder {
             address: address.to_owned(),
         }));
         let link = tokio::select! {
-            link = Link::open(address) => link?,
+            link = proxy::open(address) => link?,
             () = &mut change => return Err(changed()),
         };
         let mut head = head.clone();
@@ -151,7 +151,7 @@ impl Forwarder {
         if let Some(Ok(ip)) = client.map(|client| client.0.ip().to_string().try_into()) {
             head.headers.append("x-forwarded-for", ip);
         }
-        let mut sent = Box::pin(link.send(&head, body.clone()));
+        let mut sent = Box::pin(proxy::send(link, &head, body.clone()));
         let (answer, change) = tokio::select! {
             biased;
             answer = &mut sent => (answer, Some(change)),

@@ -10,10 +10,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tepui_http::Link;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -43,51 +41,35 @@ const CONSUMED: [&str; 6] = [
     "sec-fetch-site",
 ];
 
-/// A connection for one request.
-pub(crate) struct Link {
-    address: HeaderValue,
-    sender: SendRequest<Full<Bytes>>,
+/// If this fails, the other server has received nothing.
+pub(crate) async fn open(address: &str) -> Result<Link, String> {
+    let link = tokio::time::timeout(CONNECT_TIMEOUT, Link::open(None, address)).await;
+    let link = link.map_err(|_| "no connection in time")?;
+    link.map_err(|error| error.to_string())
 }
 
-impl Link {
-    /// If this fails, the other server has received nothing.
-    pub(crate) async fn open(address: &str) -> Result<Link, String> {
-        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
-        let stream = connecting.await.map_err(|_| "no connection in time")?;
-        let stream = stream.map_err(|error| error.to_string())?;
-        stream.set_nodelay(true).map_err(|e| e.to_string())?;
-        let shaken = handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = shaken.map_err(|error| error.to_string())?;
-        // The task ends when the sender and the answer's body are dropped.
-        tokio::spawn(connection);
-        let address = HeaderValue::from_str(address).map_err(|error| error.to_string())?;
-        Ok(Link { address, sender })
+pub(crate) async fn send(
+    link: Link,
+    head: &Parts,
+    body: Bytes,
+) -> Result<Response<Incoming>, String> {
+    let mut request = Request::new(Full::new(body));
+    *request.method_mut() = head.method.clone();
+    if let Some(path) = head.uri.path_and_query() {
+        *request.uri_mut() = path.clone().into();
     }
-
-    pub(crate) async fn send(
-        mut self,
-        head: &Parts,
-        body: Bytes,
-    ) -> Result<Response<Incoming>, String> {
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = head.method.clone();
-        if let Some(path) = head.uri.path_and_query() {
-            *request.uri_mut() = path.clone().into();
-        }
-        let headers = request.headers_mut();
-        headers.clone_from(&head.headers);
-        remove(headers, &OF_CONNECTION);
-        remove(headers, &CONSUMED);
-        headers.insert(header::HOST, self.address);
-        if let Some(host) = head.headers.get(header::HOST) {
-            headers.entry("x-forwarded-host").or_insert(host.clone());
-        }
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.sender.send_request(request));
-        let answer = answer.await.map_err(|_| "no answer in time")?;
-        let mut answer = answer.map_err(|error| error.to_string())?;
-        remove(answer.headers_mut(), &OF_CONNECTION);
-        Ok(answer)
+    let headers = request.headers_mut();
+    headers.clone_from(&head.headers);
+    remove(headers, &OF_CONNECTION);
+    remove(headers, &CONSUMED);
+    if let Some(host) = head.headers.get(header::HOST) {
+        headers.entry("x-forwarded-host").or_insert(host.clone());
     }
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, link.send(request));
+    let answer = answer.await.map_err(|_| "no answer in time")?;
+    let mut answer = answer.map_err(|error| error.to_string())?;
+    remove(answer.headers_mut(), &OF_CONNECTION);
+    Ok(answer)
 }
 
 fn remove(headers: &mut HeaderMap, names: &[&str]) {
@@ -111,7 +93,7 @@ pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
         let mark = HeaderValue::from_static("1");
         let answer = match head.headers.insert(PROXIED, mark) {
             Some(_) => Err(String::from("the request came back")),
-            None => async { Link::open(&address).await?.send(&head, body).await }.await,
+            None => async { send(open(&address).await?, &head, body).await }.await,
         };
         match answer {
             Ok(answer) => answer.map(Body::new),

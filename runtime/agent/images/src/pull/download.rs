@@ -7,13 +7,11 @@ use crate::error::Error;
 use crate::images::Agent;
 use crate::registry::{Client, Failure};
 use crate::store::Store;
-use hyper::StatusCode;
 use hyper::body::Bytes;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tepui_http::Response;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -173,7 +171,7 @@ async fn transfer(
         Ok(response) => response,
         Err(failure) => return Ok((partial, Some(failure))),
     };
-    let start = match first_byte(&response) {
+    let start = match response.first_byte() {
         Some(start) if start <= partial.length => start,
         _ => {
             let failure = response.violation("it sends another part of a layer than requested");
@@ -221,13 +219,4 @@ fn needed(mut chunk: Bytes, known: &mut u64, missing: u64) -> Bytes {
     chunk = chunk.slice(skipped..);
     chunk.truncate(length(missing));
     chunk
-}
-
-/// The offset in the blob at which the response starts.
-fn first_byte(response: &Response) -> Option<u64> {
-    if response.status != StatusCode::PARTIAL_CONTENT {
-        return Some(0);
-    }
-    let range = response.header("content-range")?.strip_prefix("bytes ")?;
-    range.split('-').next()?.parse().ok()
 }

@@ -9,7 +9,7 @@ use hyper::header::{
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
 use std::time::Duration;
-use tepui_http::{Failure, Http, Request, Response, Url, split_login};
+use tepui_http::{Failure, Http, Request, Response, Url};
 use tokio::time::sleep;
 
 /// Failures in a row count from anew after a request that received at least this many bytes.
@@ -26,20 +26,9 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn parse(text: &str) -> Result<Address, String> {
-        let (address, login) = split_login(text);
-        let authorization = login.map(|login| HeaderValue::try_from(login).map(sensitive));
-        Ok(Address {
-            url: Url::parse(&address)?,
-            authorization: authorization
-                .transpose()
-                .map_err(|error| error.to_string())?,
-        })
+        let (url, authorization) = Url::with_login(text)?;
+        Ok(Address { url, authorization })
     }
-}
-
-fn sensitive(mut value: HeaderValue) -> HeaderValue {
-    value.set_sensitive(true);
-    value
 }
 
 /// A file that is not complete yet.
@@ -134,7 +123,7 @@ impl Partial {
     /// Prepares for a response: its body continues the file, or is all of it.
     fn accept(&mut self, response: &Response) -> Result<(), Interrupted> {
         if response.status == StatusCode::PARTIAL_CONTENT {
-            return match first_byte(response) == Some(self.length) {
+            return match response.first_byte() == Some(self.length) {
                 true => Ok(()),
                 false => {
                     self.version = None;
@@ -173,12 +162,6 @@ fn version(response: &Response) -> Option<HeaderValue> {
     let tag = response.headers.get(ETAG);
     let tag = tag.filter(|tag| !tag.as_bytes().starts_with(b"W/"));
     tag.or(response.headers.get(LAST_MODIFIED)).cloned()
-}
-
-/// The offset in the file at which the response starts.
-fn first_byte(response: &Response) -> Option<u64> {
-    let range = response.header("content-range")?.strip_prefix("bytes ")?;
-    range.split('-').next()?.parse().ok()
 }
 
 fn delay(response: &Response) -> Option<Duration> {
@@ -246,26 +229,13 @@ async fn transfer(
     }
 }
 
-/// Sends a request and follows redirects. Only the address' own server receives its login.
 async fn follow(http: &Http, address: &Address, headers: &HeaderMap) -> Result<Response, Failure> {
-    let mut url = address.url.clone();
-    for _ in 0..=REDIRECTS_MAX {
-        let mut headers = headers.clone();
-        if let Some(login) = &address.authorization
-            && url.same_origin(&address.url)
-        {
-            headers.insert(AUTHORIZATION, login.clone());
-        }
-        let response = http.send(&url, Request::get(headers)).await?;
-        let location = response.header("location");
-        let Some(location) = location.filter(|_| response.status.is_redirection()) else {
-            return Ok(response);
-        };
-        let next = url.join(location);
-        url =
-            next.map_err(|error| response.violation(&format!("it redirects wrongly: {error}")))?;
+    let mut request = Request::get(headers.clone());
+    if let Some(login) = &address.authorization {
+        request.headers.insert(AUTHORIZATION, login.clone());
     }
-    Err(Failure::permanent(&address.url, "it redirects in a circle"))
+    let response = http.follow(&address.url, &request, REDIRECTS_MAX).await?;
+    response.ok_or_else(|| Failure::permanent(&address.url, "it redirects in a circle"))
 }
 
 #[cfg(test)]

@@ -4,21 +4,18 @@ use super::mailbox::Mailbox;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use std::sync::Arc;
-use tepui_http::{Http, Request, Url, split_login};
+use tepui_http::{Http, Request, Url};
 
 /// An event is dropped after this many failed attempts, so that it cannot block later ones.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// Reads a URL that may contain `user:password@`. Returns it with the headers for JSON requests.
 pub fn address(text: &str) -> Result<(Url, HeaderMap), String> {
-    let (text, login) = split_login(text);
-    let mut headers = HeaderMap::new();
+    let (url, login) = Url::with_login(text)?;
     let json = HeaderValue::from_static("application/json");
-    headers.insert(header::CONTENT_TYPE, json);
-    if let Some(login) = login.and_then(|login| HeaderValue::try_from(login).ok()) {
-        headers.insert(header::AUTHORIZATION, login);
-    }
-    Ok((Url::parse(&text)?, headers))
+    let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, json)]);
+    headers.extend(login.map(|login| (header::AUTHORIZATION, login)));
+    Ok((url, headers))
 }
 
 /// Runs until the mailbox is closed.

@@ -5,10 +5,10 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde_json::Value;
 use std::path::PathBuf;
-use tepui_http::{Http, Proxies, Request, Timeouts, Url, excerpt};
+use tepui_http::{Failure, Http, Proxies, Request, Timeouts, Url, excerpt};
 
 const ANSWER_BYTES_MAX: usize = 1 << 30;
-const REDIRECTS_MAX: usize = 5;
+const REDIRECTS_MAX: usize = 4;
 
 /// Where definitions are read from.
 pub enum Source {
@@ -110,29 +110,21 @@ impl Server {
         body: Bytes,
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let target = format!("{}{path}", self.base.target.trim_end_matches('/'));
-        let mut url = self.base.with_target(&target)?;
-        for _ in 0..REDIRECTS_MAX {
-            let mut request = Request {
-                method: method.clone(),
-                headers: self.headers.clone(),
-                body: body.clone(),
-            };
-            if !url.same_origin(&self.base) {
-                request.headers.remove(header::AUTHORIZATION);
-            }
-            let response = self.http.send(&url, request).await;
-            let mut response = response.map_err(|failure| self.failed(&failure.reason))?;
-            // Followers of Chronos 3.0 redirect to their leader.
-            match response.header("location") {
-                Some(location) if response.status.is_redirection() => url = url.join(location)?,
-                _ => {
-                    let body = response.read(ANSWER_BYTES_MAX).await;
-                    let body = body.map_err(|failure| self.failed(&failure.reason))?;
-                    return Ok((response.status, body));
-                }
-            }
-        }
-        Err(self.failed("it redirects too often"))
+        let url = self.base.with_target(&target)?;
+        let headers = self.headers.clone();
+        let request = Request {
+            method,
+            headers,
+            body,
+        };
+        let failed = |failure: Failure| self.failed(&failure.reason);
+        // Followers of Chronos 3.0 redirect to their leader.
+        let response = self.http.follow(&url, &request, REDIRECTS_MAX).await;
+        let Some(mut response) = response.map_err(failed)? else {
+            return Err(self.failed("it redirects too often"));
+        };
+        let body = response.read(ANSWER_BYTES_MAX).await.map_err(failed)?;
+        Ok((response.status, body))
     }
 }
 

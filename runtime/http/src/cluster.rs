@@ -1,19 +1,17 @@
-//! A small HTTP client, which opens a connection for each request.
+//! Requests inside the cluster. Each has a connection of its own.
 
+pub use crate::link::connect;
+
+use crate::link::Link;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
-use nix::sched::{CloneFlags, setns};
 use std::fmt::Display;
-use std::io;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +44,7 @@ pub async fn get(address: &str, path: &str) -> Result<Answer, String> {
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answer, String> {
-    ask(address, path, None, enough, TIMEOUT).await
+    ask(address, path, None, enough).await
 }
 
 /// Sends JSON in a POST to `http://address/path`, following redirects.
@@ -54,7 +52,7 @@ pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answe
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
-    ask(address, path, Some(json), usize::MAX, TIMEOUT).await
+    ask(address, path, Some(json), usize::MAX).await
 }
 
 /// Like [`get`], but returns only the status and waits at most `patience`. `network` is the network
@@ -74,36 +72,11 @@ pub async fn status(
     Ok(answer?.status().as_u16())
 }
 
-/// Connects to an address, which may be in a network namespace of its own.
-///
-/// # Errors
-/// If there is no answer.
-pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStream> {
-    let Some(network) = network.map(Path::to_owned) else {
-        return TcpStream::connect(address).await;
-    };
-    let address: SocketAddr = address.parse().map_err(io::Error::other)?;
-    let (sender, connected) = tokio::sync::oneshot::channel();
-    // A thread of the runtime must stay in its namespace, so a new one enters the other.
-    std::thread::Builder::new().spawn(move || {
-        let connect = || {
-            setns(std::fs::File::open(network)?, CloneFlags::CLONE_NEWNET)?;
-            std::net::TcpStream::connect_timeout(&address, TIMEOUT)
-        };
-        // The caller's time limit may have ended.
-        let _ = sender.send(connect());
-    })?;
-    let stream = connected.await.map_err(io::Error::other)??;
-    stream.set_nonblocking(true)?;
-    TcpStream::from_std(stream)
-}
-
 async fn ask(
     address: &str,
     path: &str,
     json: Option<&[u8]>,
     enough: usize,
-    patience: Duration,
 ) -> Result<Answer, String> {
     let url = format!("http://{address}{path}");
     let asked = async {
@@ -121,7 +94,7 @@ async fn ask(
         let body = Bytes::from(body);
         Ok(Answer { status, body })
     };
-    let answer = tokio::time::timeout(patience, asked).await;
+    let answer = tokio::time::timeout(TIMEOUT, asked).await;
     answer.unwrap_or_else(|_| Err(format!("{address} does not answer")))
 }
 
@@ -164,8 +137,7 @@ async fn follow_from(
 }
 
 /// Where a response redirects the client, as the server wrote it.
-#[must_use]
-pub fn location(response: &Response<Incoming>) -> Option<&str> {
+fn location(response: &Response<Incoming>) -> Option<&str> {
     let location = response.headers().get("location");
     let location = location.filter(|_| response.status().is_redirection());
     location.and_then(|value| value.to_str().ok())
@@ -241,19 +213,47 @@ pub async fn send(
         _ => format!("{host}:80"),
     };
     let failed = |error: &dyn Display| format!("cannot ask {address}: {error}");
-    let stream = connect(network, &address).await;
-    let stream = TokioIo::new(stream.map_err(|error| failed(&error))?);
-    let shaken = hyper::client::conn::http1::handshake(stream).await;
-    let (mut sender, connection) = shaken.map_err(|error| failed(&error))?;
-    // The connection ends when the response is dropped.
-    tokio::spawn(connection);
-    let response = sender.send_request(request).await;
-    response.map_err(|error| failed(&error))
+    let link = Link::open(network, &address).await;
+    let link = link.map_err(|error| failed(&error))?;
+    link.send(request).await.map_err(|error| failed(&error))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{resolve, split};
+    use super::{Duration, get, post, resolve, split, status};
+    use axum::http::{HeaderMap, StatusCode};
+    use axum::routing::any;
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn requests_follow_redirects_with_their_body_and_have_limits() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let to =
+            |place: String| any(async || (StatusCode::TEMPORARY_REDIRECT, [("location", place)]));
+        let echo = async |headers: HeaderMap, body: String| {
+            format!(
+                "{:?} {:?} {body}",
+                headers["host"], headers["content-length"]
+            )
+        };
+        let router = axum::Router::new()
+            .route("/follower", to(format!("//{address}/leader")))
+            .route("/leader", any(echo))
+            .route("/circle", to(String::from("/circle")))
+            .route("/silent", any(std::future::pending::<()>));
+        tokio::spawn(axum::serve(listener, router).into_future());
+
+        let answer = post(&address, "/follower", b"{}").await.unwrap();
+        assert_eq!(answer.body, format!("{address:?} \"2\" {{}}"));
+        let circle = get(&address, "/circle").await.unwrap_err();
+        assert_eq!(
+            circle,
+            format!("http://{address}/circle redirects in circles")
+        );
+        let silent = status(None, &address, "/silent", Duration::from_millis(50)).await;
+        assert_eq!(silent, Err(format!("{address} does not answer")));
+    }
 
     #[test]
     fn redirects_lead_to_urls() {
