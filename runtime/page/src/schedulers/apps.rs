@@ -276,13 +276,15 @@ pub(super) fn unknown(id: &str) -> Refusal {
     Refusal::NotFound(format!("There is no app {}.", absolute(id)), next)
 }
 
+/// The parts of an app that lists do not have.
+#[derive(Deserialize)]
+struct Own {
+    tasks: Vec<Instance>,
+    #[serde(rename = "lastTaskFailure")]
+    last_failure: Option<Failure>,
+}
+
 pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> {
-    #[derive(Deserialize)]
-    struct Own {
-        tasks: Vec<Instance>,
-        #[serde(rename = "lastTaskFailure")]
-        last_failure: Option<Failure>,
-    }
     let path = path("apps", id);
     let [own, versions, running] = to.ask([
         Call::get(format!("{path}?embed=tepui")),
@@ -362,4 +364,41 @@ pub(super) fn definition(mut app: Value) -> Value {
         });
     }
     app
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails for a field that has its default, as it has if its key was not found.
+    fn assert_filled(path: &str, value: &Value) {
+        let is_filled = match value {
+            Value::Null => false,
+            Value::Bool(flag) => *flag,
+            Value::Number(number) => number.as_f64() != Some(0.0),
+            Value::String(text) => !text.is_empty() && *text != Moment(0).to_string(),
+            Value::Array(items) => items
+                .first()
+                .inspect(|item| assert_filled(path, item))
+                .is_some(),
+            Value::Object(keys) => {
+                keys.iter()
+                    .for_each(|(key, value)| assert_filled(&format!("{path}.{key}"), value));
+                true
+            }
+        };
+        assert!(is_filled, "{path} was not read");
+    }
+
+    #[test]
+    fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
+        let text = include_str!("../../../schedulers/src/marathon/tests/readers.json");
+        let json: Value = serde_json::from_str(text).unwrap();
+        let (app, own) = (
+            App::deserialize(&json).unwrap(),
+            Own::deserialize(&json).unwrap(),
+        );
+        let read = serde_json::json!({ "app": app, "tasks": own.tasks, "last": own.last_failure });
+        assert_filled("", &read);
+    }
 }

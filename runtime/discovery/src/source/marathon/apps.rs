@@ -237,3 +237,35 @@ impl ListedTask {
         declared.iter().map_while(port).collect()
     }
 }
+
+#[test]
+fn every_field_is_read_from_a_key_that_the_scheduler_writes() {
+    let text = include_str!("../../../../schedulers/src/marathon/tests/readers.json");
+    let app: Definition = serde_json::from_str(text).unwrap();
+    assert_eq!((&*app.id, &*app.labels["a"]), ("/web", "b"));
+    let (port, mapping) = (&app.port_definitions[0], &app.declared_ports()[0]);
+    assert_eq!(
+        (port.port, port.name.as_deref()),
+        (Some(10000), Some("www"))
+    );
+    assert_eq!(port.protocol.as_deref(), Some("tcp"));
+    let numbers = [
+        mapping.container_port,
+        mapping.host_port,
+        mapping.service_port,
+    ];
+    assert_eq!(numbers, [80, 0, 10000].map(Some));
+    assert!(app.container.docker.unwrap().port_mappings.is_some());
+    let (check, task) = (&app.health_checks[0], &app.tasks[0]);
+    assert_eq!((&*check.protocol, check.port_index), ("HTTP", Some(0)));
+    assert_eq!(
+        [&task.id, &task.slave_id, &task.host],
+        ["web.1", "a-1", "one"]
+    );
+    assert_eq!(task.ip_addresses[0].ip_address, "10.0.0.1");
+    assert_eq!(task.ports, [31000]);
+    assert!(task.state.is_some() && task.started_at.is_some());
+    assert!(!task.version.is_empty() && task.version < app.version_info.last_config_change_at);
+    let result = task.health_check_results[0].as_ref().unwrap();
+    assert!(result.alive && result.last_failure.is_some());
+}

@@ -1,6 +1,7 @@
 //! The API over a real scheduler that has no cluster: deployments start, and tasks wait for offers.
 
 mod definitions;
+mod readers;
 mod refusals;
 mod requests;
 
@@ -30,6 +31,14 @@ struct Reply {
 
 impl Api {
     fn start() -> Api {
+        Api::of(Api::instance())
+    }
+
+    fn of(instance: crate::instance::Instance<Services>) -> Api {
+        Api(crate::marathon::start(instance, Settings::default()))
+    }
+
+    fn instance() -> crate::instance::Instance<Services> {
         let config = Config {
             role: Role::new("web").unwrap(),
             ..Config::default()
@@ -40,8 +49,7 @@ impl Api {
         };
         let services =
             Services::restore(&config, now, 1, Rng::from_seed(1, "api"), &Entries::new());
-        let instance = crate::instance::alone("leader:8080", services.unwrap());
-        Api(crate::marathon::start(instance, Settings::default()))
+        crate::instance::alone("leader:8080", services.unwrap())
     }
 
     /// `line` is a method and a path.
