@@ -67,12 +67,6 @@ impl LogChecker {
         self.replicas.push(Replica::default());
     }
 
-    /// The last position that any replica has applied.
-    #[must_use]
-    pub fn applied(&self) -> Position {
-        self.applied
-    }
-
     /// Whether a replica has lost durable data and has not voted again since.
     #[must_use]
     pub fn lacks_disk(&self, replica: usize) -> bool {

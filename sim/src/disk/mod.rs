@@ -119,17 +119,6 @@ impl Disk {
         }
     }
 
-    /// How many writes a crash could lose now.
-    #[must_use]
-    pub fn unsynced(&self) -> usize {
-        match self {
-            Disk::Master(storage) => storage.unsynced(),
-            Disk::Agent(storage) => storage.unsynced(),
-            Disk::Framework(storage) => storage.unsynced(),
-            Disk::None => 0,
-        }
-    }
-
     /// Loses or damages a master's durable data. Returns `false` if there was nothing to lose.
     pub fn lose(&mut self, loss: Loss, rng: &mut Rng) -> bool {
         let Disk::Master(storage) = self else {

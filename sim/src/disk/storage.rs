@@ -116,12 +116,6 @@ impl<W: Record> Storage<W> {
         (up_to, self.lanes[lane as usize].waits())
     }
 
-    /// How many writes a crash could lose now.
-    #[must_use]
-    pub fn unsynced(&self) -> usize {
-        self.lanes.iter().map(Lane::unsynced).sum()
-    }
-
     /// The writes of a lane that are not durable yet.
     pub fn under_way(&self, lane: u8) -> impl Iterator<Item = &W> {
         self.lanes[lane as usize].under_way()

@@ -261,12 +261,6 @@ impl World {
         }
     }
 
-    /// How many events are planned.
-    #[must_use]
-    pub fn planned(&self) -> usize {
-        self.queue.len()
-    }
-
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Datagram { from, to, payload } => {

@@ -102,12 +102,6 @@ impl Cluster {
         Cluster::new(snapshot, settings)
     }
 
-    /// The index of an agent in the snapshot.
-    #[must_use]
-    pub fn place(&self, id: &AgentId) -> Option<usize> {
-        self.places.get(id).copied()
-    }
-
     /// The executors of a framework, each with its agent.
     pub fn executors_of(
         &self,

@@ -104,11 +104,6 @@ impl Query {
         Ok(Query(terms))
     }
 
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Leaves out fields that have a word in no row. `row` is any row of the list.
     pub(super) fn prepare<R: Row>(&mut self, row: &R) {
         for term in &mut self.0 {

@@ -3,7 +3,6 @@
 use crate::instance::Hangup;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 /// What a subscriber receives.
@@ -25,11 +24,6 @@ impl<O> Subscription<O> {
     /// The next update. `None` if the subscriber was too slow, or if the instance has ended.
     pub async fn next(&mut self) -> Option<Update<O>> {
         self.0.recv().await
-    }
-
-    /// Like [`Subscription::next`], for implementations of streams.
-    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Update<O>>> {
-        self.0.poll_recv(context)
     }
 
     /// The next update, if one is waiting.

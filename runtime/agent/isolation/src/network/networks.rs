@@ -108,13 +108,6 @@ impl Networks {
         &self.settings
     }
 
-    /// The names of all networks, and the problems of configuration files that are not usable.
-    #[must_use]
-    pub fn configured(&self) -> (Vec<String>, Vec<String>) {
-        let found = Configurations::read(&self.settings.config_dir);
-        (found.networks.into_keys().collect(), found.problems)
-    }
-
     /// Creates a network namespace for a container and attaches it to these networks, as `eth0`,
     /// `eth1` and so on. Without any network it has only a loopback interface. Waits while a former
     /// container of the same name is being detached.

@@ -254,12 +254,6 @@ impl Streams {
     pub fn ended(&self, peer: Peer) -> bool {
         self.table().remove(peer).is_some()
     }
-
-    /// How many subscriptions there are.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.table().streams.len()
-    }
 }
 
 fn push(stream: &mut Stream, event: Event, bytes_max: usize) {
