@@ -1,5 +1,6 @@
-//! Whole runs of the simulator.
+//! Whole runs of the simulator, and the API for authors of schedulers.
 
+mod author;
 mod determinism;
 mod expectations;
 mod progress;
