@@ -18,6 +18,9 @@ pub struct Options {
     /// Measure with few samples. The results are not exact enough to publish.
     #[arg(long)]
     quick: bool,
+    /// Also show where a run that misses its goal spends its time. This takes some minutes.
+    #[arg(long)]
+    perf: bool,
 }
 
 /// Measures and writes `speed.md`.
@@ -72,7 +75,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             "What holds {name} back: an event of it costs {cost_ns:.0} ns, all that it causes \
              included; the goal leaves {wanted_ns:.0} ns."
         ));
-        explain(setup, name, scenario, &mut report)?;
+        if options.perf {
+            explain(setup, name, scenario, &mut report)?;
+        }
     }
     report.write(setup, "speed")
 }
