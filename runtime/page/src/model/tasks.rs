@@ -50,6 +50,7 @@ pub struct Tasks {
     by_framework: HashMap<Arc<str>, OfFramework>,
     by_agent: HashMap<Arc<str>, Tally>,
     all: Tally,
+    count: usize,
     failures: Failures,
     /// Unacknowledged statuses: since when, framework, task.
     unacknowledged: BTreeSet<(Moment, Arc<str>, Arc<str>)>,
@@ -87,6 +88,16 @@ impl Tasks {
     /// The ids of all frameworks that have one of the tasks.
     pub fn framework_ids(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_framework.keys()
+    }
+
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.count
+    }
+
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.count == 0
     }
 
     #[must_use]
@@ -139,6 +150,7 @@ impl Tasks {
             self.unacknowledged.insert(key);
         }
         self.all.add(&task);
+        self.count += 1;
         self.by_agent
             .entry(task.agent_id.clone())
             .or_default()
@@ -159,6 +171,7 @@ impl Tasks {
             self.by_framework.remove(framework_id);
         }
         self.all.remove(&task);
+        self.count -= 1;
         if let Some(tally) = self.by_agent.get_mut(&task.agent_id) {
             tally.remove(&task);
             if *tally == Tally::default() {
