@@ -47,18 +47,14 @@
 //! # }
 //! ```
 
-pub mod client;
-pub mod cluster;
 pub mod contain;
 pub mod containers;
 pub mod disk;
 pub mod docker;
-pub mod framework;
-pub mod ledger;
 pub mod left;
-pub mod network;
-pub mod ports;
 pub mod random;
 pub mod registry;
 pub mod soak;
 pub mod writes;
+
+pub use tepui_harness::{client, cluster, framework, ledger, network, ports};

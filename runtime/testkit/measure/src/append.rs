@@ -24,7 +24,7 @@ use tepui_core::ids::MasterId;
 use tepui_core::log::{self, Config, Effect, Input, Lane};
 use tepui_core::model::MasterInfo;
 use tepui_core::time::Now;
-use tepui_testkit::ports::free_ports;
+use tepui_harness::ports::free_ports;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// How long the election of a leader may take.

@@ -17,7 +17,7 @@ pub mod state;
 mod synced;
 pub mod tasks;
 
-pub use tepui_testkit::cluster;
+pub use tepui_harness::cluster;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tepui_base::http::client;
-use tepui_testkit::ports::free_ports;
+use tepui_harness::ports::free_ports;
 
 /// How long the master may take until a metric has the expected value.
 const PATIENCE: Duration = Duration::from_secs(600);

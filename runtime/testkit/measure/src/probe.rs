@@ -20,7 +20,7 @@ use tepui_core::resources::{Resources, Role};
 use tepui_core::scheduler::{Action, Config, Event, FrameworkNode, Input, Logic};
 use tepui_core::time::{Now, Time};
 use tepui_core::wire::{self, DecodeError};
-use tepui_testkit::ledger::{self, Entry, Ledger};
+use tepui_harness::ledger::{self, Entry, Ledger};
 use tokio::sync::{Notify, mpsc};
 
 /// The most observations that wait to be read. Further ones are dropped.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_base::http::client;
-use tepui_testkit::ports::free_ports;
+use tepui_harness::ports::free_ports;
 use tokio::time::sleep;
 
 /// The pause between two requests that wait for a change.

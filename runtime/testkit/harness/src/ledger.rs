@@ -225,7 +225,7 @@ impl Tasks {
 }
 
 /// Waits a little, for loops that poll.
-pub(crate) async fn rest() {
+pub async fn rest() {
     tokio::time::sleep(Duration::from_millis(5)).await;
 }
 
