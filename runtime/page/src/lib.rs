@@ -16,7 +16,7 @@
 //! | `pages`, `templates/` | the same as HTML |
 //! | `assets/` | scripts and style, embedded into the program |
 //! | [`routes`] | every address, with the right that it needs |
-//! | [`sample`] | made-up clusters for tests and previews |
+//! | `sample` | made-up clusters for tests and previews, with the feature `sample` |
 
 #![allow(
     missing_docs,
@@ -34,6 +34,7 @@ mod percent;
 pub mod query;
 pub mod rights;
 pub mod routes;
+#[cfg(feature = "sample")]
 pub mod sample;
 pub mod schedulers;
 pub mod text;
