@@ -1,10 +1,11 @@
 //! A Docker Engine that is apart from the host's own, and can be killed.
 
+use crate::http::{Response, request_head};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -121,13 +122,10 @@ impl Engine {
     fn ask_within(&self, path: &str, timeout: Duration) -> Option<Value> {
         let mut stream = UnixStream::connect(self.socket()).ok()?;
         stream.set_read_timeout(Some(timeout)).ok()?;
-        // With HTTP/1.0 the body ends with the connection.
-        write!(stream, "GET {path} HTTP/1.0\r\nHost: engine\r\n\r\n").ok()?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).ok()?;
-        let (head, body) = response.split_once("\r\n\r\n")?;
-        let is_good = head.split(' ').nth(1) == Some("200");
-        is_good.then(|| serde_json::from_str(body).ok())?
+        let head = request_head("engine", "GET", path, &[], Some(0));
+        stream.write_all(head.as_bytes()).ok()?;
+        let response = Response::read(&mut BufReader::new(stream)).ok()?;
+        (response.status == 200).then(|| serde_json::from_slice(&response.body).ok())?
     }
 
     /// How many containers it has, stopped ones included; `None` if it does not answer.

@@ -4,7 +4,9 @@
 //! It drives the binary from outside, through its flags, its ports and its files, and shares no
 //! code with it.
 //!
-//! - [`cluster`]: the processes.
+//! - [`support`]: what a test needs: the binary, a folder, a cluster, a framework, and skips.
+//! - [`cluster`]: a cluster for measurements and long runs, which reports failures as errors.
+//! - [`node`]: the processes of both kinds of clusters.
 //! - [`network`]: a namespace for each node, so that packets can be dropped silently.
 //! - [`ports`]: ports that stay free until a process listens.
 //! - [`disk`]: older copies, damage, full disks.
@@ -15,7 +17,7 @@
 //! - [`docker`]: a Docker Engine that can be killed.
 //! - [`framework`]: a small framework in JSON.
 //! - [`registry`]: a registry for container images, and images for it.
-//! - [`client`]: HTTP requests to nodes, wherever they run.
+//! - [`http`], [`client`]: HTTP requests to nodes, wherever they run.
 //! - [`soak`]: random faults of all kinds for a given time, from one seed.
 //! - [`containers`]: many containers of all kinds, and random kills of all that belongs to them.
 //!
@@ -55,6 +57,7 @@ pub mod left;
 pub mod random;
 pub mod registry;
 pub mod soak;
+pub mod support;
 pub mod writes;
 
-pub use tepui_harness::{client, cluster, framework, ledger, network, ports};
+pub use tepui_harness::{client, cluster, framework, http, ledger, network, node, ports};

@@ -1,6 +1,7 @@
 //! The distribution's registry and image tools, on loopback. All functions panic when a tool fails.
 
 use crate::ports::free_ports;
+pub use crate::support::needs::available;
 use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -10,19 +11,6 @@ use tempfile::TempDir;
 
 /// The user `tester` with the password `secret`, as htpasswd writes it.
 const USERS: &str = "tester:$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
-
-/// Whether the tools are installed. Prints which is missing.
-#[must_use]
-pub fn available(programs: &[&str]) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    for program in programs {
-        if !std::env::split_paths(&path).any(|folder| folder.join(program).is_file()) {
-            println!("skipped: {program} is not installed");
-            return false;
-        }
-    }
-    true
-}
 
 /// Runs a program that must succeed. Returns its output.
 pub fn run(program: &str, arguments: &[&str]) -> String {

@@ -1,8 +1,8 @@
 //! Checks by a command report their results, and leave no processes in their tasks.
 
-use super::support::framework::task;
-use super::support::until;
-use super::{Host, little, sandboxes};
+use super::{Host, sandboxes};
+use crate::support::framework::{little, task};
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 

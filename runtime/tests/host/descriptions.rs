@@ -1,8 +1,9 @@
 //! A task has what its description asks for, or it does not run. All effects are observed by the
 //! task itself.
 
-use super::support::framework::{amount, task};
-use super::{Host, is_root, little};
+use super::Host;
+use crate::support::framework::{default_executor, little, task};
+use crate::support::needs::is_root;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -34,11 +35,7 @@ fn refused(host: &Host, container: &Value) -> String {
 }
 
 fn groups() -> Value {
-    json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "groups" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    })
+    default_executor("groups")
 }
 
 #[test]

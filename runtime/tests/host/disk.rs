@@ -1,13 +1,15 @@
 //! An agent does not fill its host's disk.
 
-use super::support::framework::{amount, task};
-use super::support::pair::Pair;
-use super::support::{Running, free_ports, http_json, tepui, until};
-use super::{Host, little, sandboxes};
+use super::{Host, sandboxes};
+use crate::support::cluster::{Cluster, free_address};
+use crate::support::framework::{amount, little, task};
+use crate::support::{Folder, http_json, tepui, until};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
+use tepui_check::skip;
+use tepui_testkit::disk::SmallDisk;
+use tepui_testkit::node::Node;
 
 #[test]
 fn sandboxes_go_when_they_are_old_and_not_before_their_containers_end() {
@@ -35,9 +37,7 @@ fn sandboxes_go_when_they_are_old_and_not_before_their_containers_end() {
         (host.metric("gc/path_removals_succeeded") == 1.0).then_some(())
     });
     assert_eq!(fs::read_to_string(kept.join("file")).unwrap(), "kept");
-    let shown = http_json(&host.pair.agent, "/files/debug")
-        .unwrap()
-        .to_string();
+    let shown = http_json(host.agent(), "/files/debug").unwrap().to_string();
     assert!(
         shown.contains("/executors/lives/") && !shown.contains("/executors/ends/"),
         "{shown}"
@@ -115,15 +115,11 @@ fn the_quota_of_an_executor_grows_with_its_tasks() {
 
 #[test]
 fn what_former_agents_left_goes_too() {
-    let folder = tempfile::tempdir().unwrap();
-    let old = folder
-        .path()
-        .join("agent/slaves/S0/frameworks/f/executors/e/runs");
+    let mut host = Cluster::start(1, 0);
+    let old = host.path("agent/slaves/S0/frameworks/f/executors/e/runs");
     fs::create_dir_all(old.join("c0")).unwrap();
     symlink("c0", old.join("latest")).unwrap();
-    let flags = ["--gc_delay=0secs", "--resources=cpus:1;mem:64"];
-    let pair = Pair::start(folder.path(), &[], &flags);
-    let host = Host { pair, folder };
+    host.add_agent(&["--gc_delay=0secs", "--resources=cpus:1;mem:64"]);
     until("it is gone", || {
         (!host.path("agent/slaves/S0").exists()).then_some(())
     });
@@ -158,29 +154,18 @@ fn standalone_containers_of_former_agents_can_be_removed_and_go_with_age() {
 
 /// Replaces the agent by one that continues its work.
 pub fn restart(host: &mut Host, flag: &str) {
-    replace(host, &["--resources=cpus:8;mem:4096;disk:4096", flag]);
-    until("the agent serves", || {
-        http_json(&host.pair.agent, "/version")
-    });
+    replace(host, &[super::RESOURCES, flag]);
+    until("the agent serves", || http_json(host.agent(), "/version"));
 }
 
 /// Kills the agent, and starts another one with the same work directory. It may not come up.
 pub fn replace(host: &mut Host, flags: &[&str]) {
-    host.pair.agent_runs.kill();
-    let port = free_ports(1)[0];
-    let mut command = tepui();
-    command
-        .arg("agent")
-        .args(flags)
-        .arg(format!("--port={port}"))
-        .arg(format!("--master={}", host.pair.master))
-        .arg(format!("--work_dir={}", host.path("agent").display()));
-    host.pair.agent_runs = Running::start(&mut command, &host.path("agent.log"));
-    host.pair.agent = format!("127.0.0.1:{port}");
+    host.agents[0].api.0 = free_address();
+    host.start_agent(0, flags);
 }
 
 /// Waits until an executor has ended, which is some time after its last task.
-pub fn until_executor_ends(agent: &Running, id: &str) {
+pub fn until_executor_ends(agent: &Node, id: &str) {
     let ends = [
         format!("/{id} exited with status"),
         format!("/{id} is over"),
@@ -191,55 +176,34 @@ pub fn until_executor_ends(agent: &Running, id: &str) {
     });
 }
 
-/// A small disk of its own; `None` if this process may not mount one.
-pub struct SmallDisk {
-    pub folder: tempfile::TempDir,
+/// A disk of 64 MB for one test, and its folder. `None` if this process may not mount one.
+pub fn small_disk() -> Option<(SmallDisk, Folder)> {
+    let folder = Folder::new();
+    let disk = SmallDisk::mount(folder.path(), 64);
+    let disk = disk.inspect_err(|error| skip(format!("needs root, to mount a disk: {error}")));
+    Some((disk.ok()?, folder))
 }
 
-impl SmallDisk {
-    pub fn mount() -> Option<SmallDisk> {
-        let folder = tempfile::tempdir().unwrap();
-        let mut mount = Command::new("mount");
-        mount
-            .args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"])
-            .arg(folder.path());
-        if mount.output().is_ok_and(|output| output.status.success()) {
-            return Some(SmallDisk { folder });
-        }
-        println!("skipped: this process may not mount a small disk");
-        None
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount")
-            .arg("-l")
-            .arg(self.folder.path())
-            .output();
-    }
-}
-
-/// An agent with 64 MB of disk, which refuses tasks while fewer than 20 MB are free.
-fn small(host: &mut Host, disk: &SmallDisk) -> Running {
-    let work_dir = format!("--work_dir={}", disk.folder.path().join("work").display());
-    host.pair.agent_runs.kill();
+/// Replaces the agent by one with 64 MB of disk, which refuses tasks while fewer than 20 MB are
+/// free.
+fn small(host: &mut Host, disk: &Folder) -> Node {
+    host.agents[0].kill();
     let mut command = tepui();
-    command
-        .arg("agent")
-        .arg(format!("--port={}", free_ports(1)[0]))
-        .args([
-            "--resources=cpus:1;mem:64",
-            "--min_free_disk_bytes=20000000",
-        ])
-        .args([format!("--master={}", host.pair.master), work_dir]);
-    Running::start(&mut command, &host.path("small.log"))
+    command.arg("agent").arg(host.master_flag());
+    command.args([
+        "--resources=cpus:1;mem:64",
+        "--min_free_disk_bytes=20000000",
+    ]);
+    let mut agent = Node::daemon(command, &free_address(), &disk.path().join("work"));
+    agent.log = host.path("small.log");
+    agent.start();
+    agent
 }
 
 /// Waits until the master offers the small agent, or does not.
 fn until_active(host: &Host, wanted: bool) {
     until("the agent is offered, or is not", || {
-        let slaves = http_json(&host.pair.master, "/slaves")?;
+        let slaves = http_json(host.master(), "/slaves")?;
         let slaves = slaves["slaves"].as_array()?;
         let mut small = slaves
             .iter()
@@ -250,17 +214,18 @@ fn until_active(host: &Host, wanted: bool) {
 
 #[test]
 fn a_full_agent_is_not_offered_until_it_has_space_again() {
-    let Some(disk) = SmallDisk::mount() else {
+    let Some(mounted) = small_disk() else {
         return;
     };
+    let disk = &mounted.1;
     let mut host = Host::start(&[]);
-    let agent = small(&mut host, &disk);
+    let agent = small(&mut host, disk);
     until_active(&host, true);
-    let ballast = disk.folder.path().join("ballast");
+    let ballast = disk.path().join("ballast");
     fs::write(&ballast, vec![1; 50_000_000]).unwrap();
     until_active(&host, false);
     until("operators see that the disk is full", || {
-        let full = http_json(&host.pair.master, "/tepui/v1/agents?q=state:disk-full")?;
+        let full = http_json(host.master(), "/tepui/v1/agents?q=state:disk-full")?;
         (full["items"][0]["state"] == "disk_full").then_some(())
     });
     fs::remove_file(&ballast).unwrap();
@@ -273,13 +238,14 @@ fn a_full_agent_is_not_offered_until_it_has_space_again() {
 
 #[test]
 fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
-    let Some(disk) = SmallDisk::mount() else {
+    let Some(mounted) = small_disk() else {
         return;
     };
+    let disk = &mounted.1;
     let mut host = Host::start(&[]);
-    let agent = small(&mut host, &disk);
+    let agent = small(&mut host, disk);
     until_active(&host, true);
-    let file = disk.folder.path().join("file");
+    let file = disk.path().join("file");
     fs::write(&file, vec![1; 5_000_000]).unwrap();
     let mut framework = host.framework(false);
     let mut old = task("old", "head -c 15000000 /dev/zero > waste", &little());
@@ -288,10 +254,10 @@ fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
     framework.until("old", "TASK_FINISHED");
     // Until then its sandbox is in use, and the cache would be deleted instead.
     until_executor_ends(&agent, "old");
-    let work = disk.folder.path().join("work");
+    let work = disk.path().join("work");
     assert!(fs::read_dir(work.join("fetch")).unwrap().count() == 1);
     // The task's sandbox has 20 MB. Without it, enough space is left.
-    fs::write(disk.folder.path().join("ballast"), vec![1; 20_000_000]).unwrap();
+    fs::write(disk.path().join("ballast"), vec![1; 20_000_000]).unwrap();
     until("the old sandbox is gone", || {
         sandboxes(&work).is_empty().then_some(())
     });
@@ -303,11 +269,12 @@ fn what_containers_do_not_need_is_deleted_before_tasks_are_refused() {
 
 #[test]
 fn a_fetch_ends_at_the_space_that_must_stay_free() {
-    let Some(disk) = SmallDisk::mount() else {
+    let Some(mounted) = small_disk() else {
         return;
     };
+    let disk = &mounted.1;
     let mut host = Host::start(&[]);
-    let _agent = small(&mut host, &disk);
+    let _agent = small(&mut host, disk);
     until_active(&host, true);
     let file = host.path("large");
     fs::write(&file, vec![1; 55_000_000]).unwrap();

@@ -1,11 +1,12 @@
 //! Tasks of type DOCKER: through Docker Engine and, where there is none, without it.
 
+use super::Host;
 use super::disk::{restart, until_executor_ends};
 use super::images::image;
-use super::installed::{Registry, available};
-use super::support::framework::{Framework, amount, task};
-use super::support::{tepui, until};
-use super::{Host, is_root, little};
+use super::installed::Registry;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::{available, is_root};
+use crate::support::{tepui, until};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
@@ -100,7 +101,7 @@ fn ends_with_the_agent(host: &mut Host, engine: &Engine, image: &str, socket: &s
     short["container"] = docker(image);
     framework.launch(&[short]);
     framework.until("short", "TASK_RUNNING");
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     until("the container ends", || {
         let running = engine.ask("/containers/json")?;
         running.as_array()?.is_empty().then_some(())
@@ -159,7 +160,7 @@ fn is_confined(host: &Host, framework: &mut Framework, image: &str) {
     );
 
     // Users of the host reach no sandbox, also when a task's id is used again.
-    until_executor_ends(&host.pair.agent_runs, "user");
+    until_executor_ends(&host.agents[0], "user");
     let former = super::sandboxes(&host.path("agent"));
     let mut again = task("user", "touch $MESOS_SANDBOX/file", &little());
     again["command"]["user"] = "nobody".into();
@@ -181,7 +182,7 @@ fn docker_tasks_run_without_an_engine() {
     let image = image(&registry);
     let host = Host::start(&["--docker_socket=/no/such/socket", "--task_users=ordinary"]);
     let mut execute = tepui();
-    let execute = execute.args(["execute", "--master", &host.pair.master]);
+    let execute = execute.args(["execute", "--master", host.master()]);
     let execute = execute.args(["--docker_image", &image, "--command", "cat /etc/of-image"]);
     let done = execute.output().unwrap();
     assert_eq!(String::from_utf8_lossy(&done.stdout), "yes\n", "{done:?}");
@@ -250,7 +251,7 @@ fn an_agent_that_exits_waits_a_limited_time_for_the_removal_of_its_containers() 
         framework.launch(&[last]);
         framework.until("t", "TASK_RUNNING");
         let mut closed = Some(gate.write().unwrap());
-        let agent = &mut host.pair.agent_runs;
+        let agent = &mut host.agents[0];
         agent.signal(Signal::SIGUSR1);
         until("the agent waits", || {
             let log = agent.log_text();

@@ -1,12 +1,15 @@
 //! Tasks and executors end completely, with all their processes, even if the agent is killed or
 //! restarted meanwhile.
 
-use super::support::framework::{Framework, task};
-use super::support::{Running, free_ports, tepui, until};
-use super::{Host, little};
+use super::Host;
+use crate::support::cluster::free_address;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use serde_json::json;
 use std::fs;
 use std::path::Path;
+use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
 /// Ignores SIGTERM, and starts processes that have sessions of their own.
@@ -67,7 +70,7 @@ fn tasks_that_are_not_checkpointed_end_with_their_agent() {
     launch_one_of_each(&mut framework);
     custom_runs(&host);
     until("the agent has a keeper", || keeper(&host.path("agent")));
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     host.nothing_runs();
 }
 
@@ -86,7 +89,7 @@ fn tasks_end_when_their_agent_does_not_come_back() {
     until("another keeper", || {
         keeper(&host.path("agent")).filter(|pid| *pid != first)
     });
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     // Tasks must end even without their executors.
     for (pid, line) in host.processes() {
         if line.contains("command-executor") {
@@ -106,21 +109,13 @@ fn an_agent_that_cannot_start_keeps_no_task_alive() {
     framework.launch(&[task("t", HIDING, &little())]);
     framework.until("t", "TASK_RUNNING");
     until("the agent has a keeper", || keeper(&host.path("agent")));
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     until(
         "every task ended though an agent was started again and again",
         || {
-            let mut command = tepui();
-            command
-                .args([
-                    "agent",
-                    "--resources=cpus:1;mem:1",
-                    "--recovery_timeout=1hrs",
-                ])
-                .arg(format!("--port={}", free_ports(1)[0]))
-                .arg(format!("--master={}", host.pair.master))
-                .arg(format!("--work_dir={}", host.path("agent").display()));
-            let mut again = Running::start(&mut command, &host.path("again.log"));
+            let flags = ["--resources=cpus:1;mem:1", "--recovery_timeout=1hrs"];
+            let mut again = host.agent_node(&free_address(), 0, &flags);
+            again.start();
             assert_ne!(again.wait(), 0);
             assert!(again.log_text().contains("the agent was changed"));
             host.processes().is_empty().then_some(())
@@ -156,8 +151,7 @@ fn the_end_of_a_task_is_reported_once_nothing_is_left_of_it() {
 fn containers_that_do_not_start_leave_no_control_groups() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
-        println!("skipped: this process may not create control groups");
-        return;
+        return skip("needs root, and control groups that it may create");
     }
     let host = Host::start(&[]);
     let file = host.path("file");
@@ -185,8 +179,7 @@ fn containers_that_do_not_start_leave_no_control_groups() {
 fn every_control_group_is_named_by_a_file() {
     let groups = Groups::find("mesos");
     if !groups.is_usable() {
-        println!("skipped: this process may not create control groups");
-        return;
+        return skip("needs root, and control groups that it may create");
     }
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
@@ -202,13 +195,13 @@ fn every_control_group_is_named_by_a_file() {
 
 #[test]
 fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
-    if !super::is_root() {
+    if !is_root() {
         return;
     }
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
     let mut resources = little();
-    resources.push(super::amount("disk", 32.0));
+    resources.push(amount("disk", 32.0));
     let executor =
         json!({ "type": "DEFAULT", "executor_id": { "value": "e" }, "resources": resources });
     framework.launch_group(&executor, &[task("t", "sleep 1000", &little())]);
@@ -216,8 +209,7 @@ fn the_control_group_of_an_executor_is_removed_with_what_is_left_in_it() {
     let sandbox = super::sandboxes(&host.path("agent")).remove(0);
     let id = sandbox.file_name().unwrap().to_str().unwrap();
     let Some(group) = Groups::find("mesos").all().remove(id) else {
-        println!("skipped: this host has no control groups");
-        return;
+        return skip("needs control groups");
     };
     // It stands for a task whose start was cancelled, and that has not ended yet.
     let mut left = std::process::Command::new("sleep")

@@ -1,13 +1,14 @@
 //! What tasks see of the agent and of each other.
 
-use super::support::framework::task;
-use super::support::pair::Pair;
-use super::{Host, little, sandboxes};
+use super::{Host, sandboxes};
+use crate::support::framework::{little, task};
+use crate::support::needs::is_root;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use tepui_check::skip;
 
 /// The names of variables that a shell sets by itself.
 const OF_THE_SHELL: [&str; 4] = ["PWD", "OLDPWD", "SHLVL", "_"];
@@ -70,15 +71,14 @@ fn a_task_has_all_groups_of_its_user() {
         String::from_utf8(shown.stdout).unwrap()
     };
     let mut users = names.lines().filter_map(|line| line.split(':').next());
-    let user = users.find(|name| groups(name).split(' ').count() > 1);
-    let (Some(user), true) = (user, nix::unistd::geteuid().is_root()) else {
-        println!("skipped: needs root, and a user with more than one group");
+    if !is_root() {
         return;
+    }
+    let Some(user) = users.find(|name| groups(name).split(' ').count() > 1) else {
+        return skip("needs a user with more than one group: `usermod -aG` adds one");
     };
-    let folder = tempfile::tempdir().unwrap();
-    fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711)).unwrap();
-    let pair = Pair::start(folder.path(), &[], &["--resources=cpus:8;mem:4096"]);
-    let host = Host { pair, folder };
+    let host = Host::start(&[]);
+    fs::set_permissions(host.folder(), fs::Permissions::from_mode(0o711)).unwrap();
     for checkpoint in [false, true] {
         let mut framework = host.framework(checkpoint);
         let mut task = task("t", "id -G > groups; touch mine; pwd", &little());
@@ -97,13 +97,12 @@ fn a_task_has_all_groups_of_its_user() {
 
 #[test]
 fn tasks_of_other_users_reach_their_sandbox_by_its_path() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: only root can run tasks as another user");
+    if !is_root() {
         return;
     }
     let host = Host::start(&[]);
     // Only this test uses the folder, so other users may be let through.
-    fs::set_permissions(host.folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(host.folder(), fs::Permissions::from_mode(0o755)).unwrap();
     let mut framework = host.framework(false);
     let mut other = task("t", "test -r \"$MESOS_SANDBOX/stdout\"", &little());
     other["command"]["user"] = "nobody".into();
@@ -131,11 +130,8 @@ fn the_libraries_of_a_task_are_not_loaded_by_the_agents_launcher() {
 
 #[test]
 fn a_task_does_not_inherit_the_signals_that_its_agent_ignores() {
-    let folder = tempfile::tempdir().unwrap();
     let nohup = |agent| super::through(&["env", "--ignore-signal=HUP"], &agent);
-    let resources = ["--resources=cpus:8;mem:4096;disk:4096"];
-    let pair = Pair::start_with(nohup, folder.path(), &[], &resources);
-    let host = Host { pair, folder };
+    let host = Host::start_with(nohup, &[]);
     let mut framework = host.framework(false);
     let line = "trap 'exit 0' HUP; kill -HUP $$; exit 1";
     framework.launch(&[task("t", line, &little())]);

@@ -1,18 +1,20 @@
 //! `tepui exec` runs programs in the containers of tasks.
 
+use super::Host;
 use super::docker::docker;
 use super::images::image;
-use super::installed::{Registry, available};
-use super::support::framework::{Framework, task};
-use super::support::{processes_with, tepui, until};
-use super::{Host, is_root, little, through};
+use super::installed::Registry;
+use crate::support::framework::{Framework, little, task};
+use crate::support::needs::{available, is_root};
+use crate::support::{http_json, processes_with, tepui, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::json;
-use std::fs::{self, File};
+use std::fs;
+use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Output, Stdio};
@@ -22,7 +24,7 @@ use tepui_testkit::docker::Engine;
 
 fn exec(host: &Host, arguments: &[&str]) -> Command {
     let mut command = tepui();
-    command.args(["exec", "--master", &host.pair.master]);
+    command.args(["exec", "--master", host.master()]);
     command.args(arguments);
     command
 }
@@ -164,14 +166,12 @@ fn a_program_ends_with_its_client() {
     let mut framework = host.framework(false);
     run_task(&host, &mut framework);
     let start = |line: &str| {
-        let mark = host.path(&format!("mark-{}", line.len()));
+        let mark = host.path(format!("mark-{}", line.len()));
         let line = format!(
             "{line}; echo {}; while true; do sleep 0.01; done",
             mark.display()
         );
-        // This test may have inherited that SIGINT is ignored, and the client would keep that.
-        let client = exec(&host, &["t", "--", "sh", "-c", &line]);
-        let child = through(&["env", "--default-signal=INT"], &client)
+        let child = exec(&host, &["t", "--", "sh", "-c", &line])
             .stdout(File::create(&mark).unwrap())
             .spawn()
             .unwrap();
@@ -381,7 +381,7 @@ fn programs_run_in_tasks_of_docker_engine() {
     client.wait().unwrap();
     until("it has ended", || (!runs()).then_some(()));
 
-    let containers = super::http_json(&host.pair.agent, "/containers").unwrap();
+    let containers = http_json(host.agent(), "/containers").unwrap();
     let used = &containers[0]["statistics"];
     assert!(used["mem_total_bytes"].as_u64() > Some(0), "{used}");
     assert!(used["cpus_user_time_secs"].is_number(), "{used}");

@@ -1,10 +1,11 @@
 //! Files are fetched once, completely, and with a clear error if that is impossible.
 
 use super::server::{End, Reply, Request, Server};
-use super::support::framework::{Framework, amount, task};
-use super::support::pair::Pair;
-use super::support::until;
-use super::{Host, is_root, little, sandboxes};
+use super::{Host, sandboxes};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -197,9 +198,9 @@ fn a_task_without_its_file_fails_with_the_reason() {
 
 /// A host whose agent finds these programs before all others.
 fn with_programs(programs: &[(&str, &str)]) -> Host {
-    let folder = tempfile::tempdir().unwrap();
-    fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
-    let own = folder.path().join("programs");
+    let mut cluster = Cluster::start(1, 0);
+    fs::set_permissions(cluster.folder(), Permissions::from_mode(0o755)).unwrap();
+    let own = cluster.path("programs");
     fs::create_dir(&own).unwrap();
     for (name, text) in programs {
         let path = own.join(name);
@@ -212,9 +213,8 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
         agent.env("PATH", &paths);
         agent
     };
-    let resources = ["--resources=cpus:8;mem:4096;disk:4096"];
-    let pair = Pair::start_with(adapt, folder.path(), &[], &resources);
-    Host { pair, folder }
+    cluster.add_agent_with(adapt, &[super::RESOURCES]);
+    Host(cluster)
 }
 
 #[test]

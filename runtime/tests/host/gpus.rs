@@ -1,8 +1,11 @@
 //! A GPU belongs to one task. The test makes device files for GPUs that the host does not have: the
 //! kernel still tells whether a task may open them.
 
-use super::support::framework::{Framework, amount, task};
-use super::{Host, Pair, is_root, little, sandboxes, through};
+use super::{Host, sandboxes, through};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, default_executor, little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -18,17 +21,14 @@ const OWN_DEVICES: &str = "set -e; mount -t tmpfs -o mode=755 tmpfs \"$0\"; cd \
 /// A host whose agent alone sees the devices. The agents of other tests would detect them too, and
 /// would then be offered only to frameworks that accept GPUs.
 fn host() -> Host {
-    let folder = tempfile::tempdir().unwrap();
-    let devices = folder.path().join("dev");
+    let mut cluster = Cluster::start(1, 0);
+    let devices = cluster.path("dev");
     fs::create_dir(&devices).unwrap();
     let devices = devices.to_str().unwrap();
     let outer = ["unshare", "--mount", "sh", "-c", OWN_DEVICES, devices];
-    let flags = [
-        "--resources=cpus:8;mem:4096;disk:4096",
-        "--nvidia_gpu_devices=197,198",
-    ];
-    let pair = Pair::start_with(|agent| through(&outer, &agent), folder.path(), &[], &flags);
-    Host { pair, folder }
+    let flags = [super::RESOURCES, "--nvidia_gpu_devices=197,198"];
+    cluster.add_agent_with(|agent| through(&outer, &agent), &flags);
+    Host(cluster)
 }
 
 /// Which of the GPUs a task could open.
@@ -40,7 +40,7 @@ fn opened(host: &Host, framework: &mut Framework, id: &str) -> Vec<u32> {
         .into_iter()
         .find(|path| path.to_str().unwrap().contains(&part))
         .unwrap();
-    let text = super::support::until("the task has tried all", || {
+    let text = until("the task has tried all", || {
         let text = fs::read_to_string(sandbox.join("stderr")).unwrap_or_default();
         (text.matches("/dev/nvidia").count() >= 2).then_some(text)
     });
@@ -62,12 +62,12 @@ fn framework(host: &Host) -> Framework {
         "checkpoint": true,
         "capabilities": [{ "type": "GPU_RESOURCES" }],
     });
-    Framework::subscribe(&host.pair.master, &info)
+    Framework::subscribe(host.master(), &info)
 }
 
 /// Launches a task on the next offer with GPUs. Offers from before their return are declined.
 fn launch_on_gpus(framework: &mut Framework, mut task: Value) {
-    let offer = super::support::until("GPUs are offered", || {
+    let offer = until("GPUs are offered", || {
         let offer = framework.offer();
         let resources = offer["resources"].as_array().unwrap();
         if resources.iter().any(|resource| resource["name"] == "gpus") {
@@ -108,11 +108,7 @@ fn a_running_executor_gets_gpus_and_returns_them() {
     }
     let host = host();
     let mut framework = framework(&host);
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     let with_gpus = |id: &str| -> Value {
         let mut resources = little();
         resources.push(amount("gpus", 2.0));

@@ -1,20 +1,23 @@
 //! Tasks, registries and engines that misbehave: what they cause is bounded, and the agent goes on.
 
-use super::support::framework::{Framework, amount, task};
-use super::support::until;
-use super::{Host, is_root, little};
+use super::Host;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tepui_check::skip;
+use tepui_isolation::cgroup::Groups;
 
-/// Starts more and more processes, each of which does the same.
-const BOMB: &str =
-    "export bomb='while true; do sh -c \"$bomb\" & done'; sh -c \"$bomb\" & exec sleep 1000";
+/// Starts more and more processes, each of which does the same, once the file `go` exists.
+const BOMB: &str = "until [ -e go ]; do sleep 0.01; done; \
+    export bomb='while true; do sh -c \"$bomb\" & done'; sh -c \"$bomb\" & exec sleep 1000";
 
 /// Whether the agent still runs tasks.
 fn goes_on(framework: &mut Framework) {
@@ -40,8 +43,18 @@ fn a_fork_bomb_is_ended_and_harms_no_other_task() {
     let roomy = [amount("cpus", 0.1), amount("mem", 1024.0)];
     framework.launch(&[task("bomb", BOMB, &roomy)]);
     framework.until("bomb", "TASK_RUNNING");
-    until("it has exploded", || {
-        (host.processes().len() > 200).then_some(())
+    let sandbox = super::sandboxes(&host.path("agent")).remove(0);
+    let Some(group) = group_that_limits_processes(&sandbox) else {
+        return skip("needs control groups with the pids controller");
+    };
+    // All processes of the bomb are runnable. With the agent's limit, the host's load average would
+    // rise to hundreds.
+    fs::write(group.join("pids.max"), "201").unwrap();
+    fs::write(sandbox.join("go"), "").unwrap();
+    until("the kernel has refused a process", || {
+        let events = fs::read_to_string(group.join("pids.events")).unwrap();
+        let peak = fs::read_to_string(group.join("pids.peak")).unwrap_or_default();
+        (events.trim() != "max 0" || peak.trim() == "201").then_some(())
     });
     goes_on(&mut framework);
     kill(&mut framework, "bomb");
@@ -251,4 +264,16 @@ fn an_engine_that_hangs_delays_only_its_own_tasks() {
     assert!(starting["reason"].is_null(), "{starting}");
     goes_on(&mut framework);
     kill(&mut framework, "t");
+}
+
+/// The control group in which the agent has limited the processes of this sandbox's container.
+fn group_that_limits_processes(sandbox: &Path) -> Option<PathBuf> {
+    let id = sandbox.file_name()?.to_str()?;
+    let files = Groups::find("mesos").all().remove(id)?.procs_files();
+    let groups = files.iter().flat_map(|file| file.ancestors());
+    let mut own = groups.filter(|group| group.ends_with(id));
+    let group = own.find(|group| group.join("pids.max").exists())?;
+    let limit = fs::read_to_string(group.join("pids.max")).unwrap();
+    assert_eq!(limit.trim(), "4096");
+    Some(group.to_owned())
 }

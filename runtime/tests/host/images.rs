@@ -1,13 +1,15 @@
 //! Containers with the root file system of an image, from a registry on loopback.
 
-use super::disk::SmallDisk;
-use super::installed::{Builder, Registry, available};
-use super::support::framework::{amount, task};
-use super::support::until;
-use super::{Host, is_root, little};
+use super::Host;
+use super::disk::small_disk;
+use super::installed::{Builder, Registry};
+use crate::support::framework::{default_executor, little, task};
+use crate::support::needs::{available, is_root};
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use tepui_check::skip;
 use tepui_isolation::cgroup::Groups;
 
 /// A folder with a shell and other programs.
@@ -99,11 +101,7 @@ fn a_task_runs_in_its_image() {
 
     let mut grouped = task("grouped", line, &little());
     grouped["container"] = container(&image);
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     framework.launch_group(&executor, &[grouped]);
     framework.until("grouped", "TASK_FINISHED");
     let roots = host.path("agent/meta/roots");
@@ -155,8 +153,7 @@ fn a_task_reads_its_limits_with_and_without_an_image() {
     let has_memory = controllers.contains("memory")
         || fs::metadata("/sys/fs/cgroup/memory/memory.limit_in_bytes").is_ok();
     if !has_memory || !Groups::find("mesos").is_usable() {
-        println!("skipped: needs control groups with the memory controller");
-        return;
+        return skip("needs control groups with the memory controller");
     }
     let registry = Registry::start();
     let host = Host::start(&["--task_users=ordinary"]);
@@ -275,11 +272,11 @@ fn an_image_that_is_not_there_fails_its_task() {
 
 #[test]
 fn pulls_leave_as_much_space_free_as_the_flag_demands() {
-    let Some(disk) = is_possible().then(SmallDisk::mount).flatten() else {
+    let Some(disk) = is_possible().then(small_disk).flatten() else {
         return;
     };
     let registry = Registry::start();
-    let store = format!("--docker_store_dir={}/images", disk.folder.path().display());
+    let store = format!("--docker_store_dir={}/images", disk.1.path().display());
     let host = Host::start(&[&store, "--min_free_disk_bytes=70000000"]);
     let mut framework = host.framework(false);
     let mut task = task("t", "true", &little());

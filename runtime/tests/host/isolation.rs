@@ -1,9 +1,10 @@
 //! Containers are separated from the host and from each other. The effects are observed from
 //! within.
 
-use super::support::framework::{Framework, amount, task};
-use super::support::until;
-use super::{Host, is_root, little};
+use super::Host;
+use crate::support::framework::{Framework, amount, default_executor, little, task};
+use crate::support::needs::is_root;
+use crate::support::{http_json, until};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -79,11 +80,7 @@ fn a_group_that_uses_too_much_memory_ends_as_a_whole() {
     }
     let host = Host::start(&[]);
     let mut framework = host.framework(false);
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     let greedy = task("greedy", HUNGRY, &little());
     framework.launch_group(&executor, &[greedy, task("idle", "sleep 1000", &little())]);
     let failed = framework.until("greedy", "TASK_FAILED");
@@ -147,7 +144,7 @@ fn a_protection_can_be_switched_off() {
                 grep 'Seccomp:.0' /proc/self/status && grep 'NoNewPrivs:.1' /proc/self/status";
     framework.launch(&[task("t", line, &little())]);
     framework.until("t", "TASK_FINISHED");
-    let flags = super::http_json(&host.pair.agent, "/flags").unwrap();
+    let flags = http_json(host.agent(), "/flags").unwrap();
     let flag = |name: &str| flags["flags"][name].as_str().unwrap().to_owned();
     assert_eq!(
         flag("no_isolation"),
@@ -166,7 +163,7 @@ fn the_limits_and_the_use_of_a_container_are_shown() {
     let first = custom(&framework, "e", "sleep 1000");
     framework.launch(std::slice::from_ref(&first));
     let statistics = || {
-        let containers = super::http_json(&host.pair.agent, "/monitor/statistics")?;
+        let containers = http_json(host.agent(), "/monitor/statistics")?;
         let used = containers[0]["statistics"].clone();
         used["mem_total_bytes"].is_u64().then_some(used)
     };
@@ -175,11 +172,7 @@ fn the_limits_and_the_use_of_a_container_are_shown() {
     assert!(with_one["cpus_user_time_secs"].is_number(), "{with_one}");
 
     let inner = task("inner", "sleep 1000", &little());
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     framework.launch_group(&executor, &[inner]);
     framework.until("inner", "TASK_RUNNING");
     let asked = json!({ "type": "GET_CONTAINERS", "get_containers": { "show_nested": true } });

@@ -1,7 +1,9 @@
 //! Containers of all kinds survive random kills, or end as they should: what `tepui-reports kills`
 //! does with thousands of them.
 
-use super::is_root;
+use crate::support::Folder;
+use crate::support::needs::is_root;
+use tepui_check::skip;
 use tepui_testkit::containers::{self, Options};
 
 #[test]
@@ -9,7 +11,7 @@ fn no_container_is_lost_when_anything_is_killed() {
     if !is_root() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let mut folder = Folder::new();
     let options = Options {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
         folder: folder.path().to_owned(),
@@ -18,9 +20,7 @@ fn no_container_is_lost_when_anything_is_killed() {
         at_once: 32,
     };
     let outcome = containers::run(&options).unwrap();
-    for why in &outcome.left_out {
-        println!("left out: {why}");
-    }
+    outcome.left_out.iter().for_each(skip);
     println!(
         "{:?}",
         (

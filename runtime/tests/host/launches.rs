@@ -1,7 +1,7 @@
 //! An agent rejects what it does not support.
 
-use super::support::framework::{amount, task};
-use super::{Host, little};
+use super::Host;
+use crate::support::framework::{default_executor, little, task};
 use serde_json::{Value, json};
 use std::net::TcpListener;
 
@@ -32,10 +32,14 @@ fn no_task_runs_with_less_than_it_asked_for() {
         let mut single = task(&of_task, &line, &little());
         single["container"] = docker.clone();
         framework.launch(&[single]);
-        assert_refused(
-            &framework.until(&of_task, "TASK_FAILED"),
-            "container.docker.network",
-        );
+        // An agent that is not root can run no image at all.
+        let is_root = nix::unistd::geteuid().is_root();
+        let field = if is_root {
+            "container.docker.network"
+        } else {
+            "container.type"
+        };
+        assert_refused(&framework.until(&of_task, "TASK_FAILED"), field);
 
         let of_executor = format!("{prefix}-executor");
         let mut custom = task(&of_executor, "", &little());
@@ -59,11 +63,7 @@ fn no_task_runs_with_less_than_it_asked_for() {
                 "type": "DOCKER_VOLUME", "docker_volume": { "name": "v" },
             } }],
         });
-        let executor = json!({
-            "type": "DEFAULT",
-            "executor_id": { "value": of_group },
-            "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-        });
+        let executor = default_executor(&of_group);
         framework.launch_group(&executor, &[grouped]);
         assert_refused(
             &framework.until(&of_group, "TASK_FAILED"),
@@ -156,11 +156,7 @@ fn a_task_of_a_group_is_killed_while_its_files_are_fetched() {
     let mut framework = host.framework(false);
     let mut slow = task("t", "true", &little());
     slow["command"]["uris"] = json!([{ "value": format!("http://{address}/never") }]);
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "e" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("e");
     framework.launch_group(&executor, &[slow]);
     // The executor is connected, but receives no response.
     let _connection = server.accept().unwrap();

@@ -32,40 +32,59 @@ mod statistics;
 mod terminals;
 mod volumes;
 
+use crate::support::client::Exchange;
+use crate::support::cluster::Cluster;
+use crate::support::framework::Framework;
+use crate::support::{http_json, nothing_left, processes_with};
 use serde_json::{Value, json};
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use support::client::{Answer, Request, ask};
-use support::framework::{Framework, amount};
-use support::pair::Pair;
-use support::{http_json, processes_with, until};
+use tepui_testkit::http::Response;
 use tepui_testkit::registry as installed;
 
-/// A master and an agent with everything they keep in one folder.
-struct Host {
-    pair: Pair,
-    folder: tempfile::TempDir,
+/// A master and an agent.
+struct Host(Cluster);
+
+impl Deref for Host {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.0
+    }
 }
+
+impl DerefMut for Host {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.0
+    }
+}
+
+const RESOURCES: &str = "--resources=cpus:8;mem:4096;disk:4096";
 
 impl Host {
     fn start(agent_flags: &[&str]) -> Host {
-        Host::with_resources("cpus:8;mem:4096;disk:4096", agent_flags)
+        Host::start_with(|agent| agent, agent_flags)
     }
 
     fn with_resources(resources: &str, agent_flags: &[&str]) -> Host {
-        let folder = tempfile::tempdir().unwrap();
         let resources = format!("--resources={resources}");
-        let flags = [&[resources.as_str()], agent_flags].concat();
-        let pair = Pair::start(folder.path(), &[], &flags);
-        Host { pair, folder }
+        Host(Cluster::pair(
+            &[],
+            &[&[resources.as_str()], agent_flags].concat(),
+        ))
+    }
+
+    /// As [`Host::start`]. `adapt` changes the command that starts the agent.
+    fn start_with(adapt: impl FnOnce(Command) -> Command, agent_flags: &[&str]) -> Host {
+        let mut cluster = Cluster::start(1, 0);
+        cluster.add_agent_with(adapt, &[&[RESOURCES], agent_flags].concat());
+        Host(cluster)
     }
 
     /// As [`Host::start`], but the agent finds no control groups: it must search for processes.
     fn without_groups() -> Host {
-        let folder = tempfile::tempdir().unwrap();
-        let resources = ["--resources=cpus:8;mem:4096;disk:4096"];
-        let pair = Pair::start_with(without_groups, folder.path(), &[], &resources);
-        Host { pair, folder }
+        Host::start_with(without_groups, &[])
     }
 
     fn framework(&self, checkpoint: bool) -> Framework {
@@ -76,29 +95,12 @@ impl Host {
             "failover_timeout": 600.0,
             "capabilities": [{ "type": "PARTITION_AWARE" }],
         });
-        Framework::subscribe(&self.pair.master, &info)
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        Framework::subscribe(self.master(), &info)
     }
 
     /// One call of the agent's operator API.
-    fn call_agent(&self, call: &Value) -> Answer {
-        Host::call(&self.pair.agent, call)
-    }
-
-    /// One call of the operator API of a master or an agent.
-    fn call(node: &str, call: &Value) -> Answer {
-        let json = String::from("application/json");
-        let headers = ["Content-Type", "Accept"].map(|name| (name.to_owned(), json.clone()));
-        let request = Request {
-            method: String::from("POST"),
-            path: String::from("/api/v1"),
-            headers: headers.to_vec(),
-            body: call.to_string().into_bytes(),
-        };
-        ask(node, &request)
+    fn call_agent(&self, call: &Value) -> Response {
+        Exchange::call(self.agent(), "/api/v1", call).finish()
     }
 
     /// The processes of tasks and their executors, which have the sandbox's path in their
@@ -108,25 +110,12 @@ impl Host {
     }
 
     fn nothing_runs(&self) {
-        until("no process of a task is left", || {
-            self.processes().is_empty().then_some(())
-        });
+        nothing_left(&self.path("agent/slaves"));
     }
 
     fn metric(&self, name: &str) -> f64 {
-        let metrics = http_json(&self.pair.agent, "/metrics/snapshot").unwrap();
+        let metrics = http_json(self.agent(), "/metrics/snapshot").unwrap();
         metrics[name].as_f64().unwrap()
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        // Kill everything that a failed test leaves running.
-        self.pair.agent_runs.kill();
-        for (pid, _) in self.processes() {
-            let pid = nix::unistd::Pid::from_raw(pid as i32);
-            let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
-        }
     }
 }
 
@@ -152,20 +141,6 @@ fn through(outer: &[&str], inner: &Command) -> Command {
         };
     }
     command
-}
-
-/// False, with a printed reason, if the host cannot isolate containers.
-fn is_root() -> bool {
-    let is_root = nix::unistd::geteuid().is_root();
-    if !is_root {
-        println!("skipped: only root can isolate containers");
-    }
-    is_root
-}
-
-/// The resources of a small task.
-fn little() -> Vec<Value> {
-    vec![amount("cpus", 0.1), amount("mem", 32.0)]
 }
 
 /// The sandboxes below an agent's work directory, those of former agents included.

@@ -1,14 +1,15 @@
 //! The requests that Mesos' own command line sends for `mesos task exec` and `mesos task attach`,
 //! in its order and with its headers.
 
-use super::support::client::{Answer, Exchange, Request, ask};
-use super::support::framework::task;
-use super::support::{http_json, until};
+use super::Host;
 use super::terminals::text;
-use super::{Host, is_root, little};
+use crate::support::client::Exchange;
+use crate::support::framework::{little, task};
+use crate::support::needs::is_root;
+use crate::support::{http_json, until};
 use serde_json::{Value, json};
-use std::io::Write;
 use tepui_mesos::recordio;
+use tepui_testkit::http::Response;
 
 /// The headers of a call whose answer is a stream.
 const STREAMED: [(&str, &str); 3] = [
@@ -26,41 +27,30 @@ const STREAMING: [(&str, &str); 3] = [
 
 /// The container of a running task, as the command line finds it.
 fn container_of(host: &Host, id: &str) -> Value {
-    let tasks = http_json(&host.pair.master, &format!("/tasks?task_id={id}")).unwrap();
+    let tasks = http_json(host.master(), &format!("/tasks?task_id={id}")).unwrap();
     let task = &tasks["tasks"][0];
     assert_eq!(
         (&task["id"], &task["state"]),
         (&json!(id), &json!("TASK_RUNNING"))
     );
-    let slaves = http_json(&host.pair.master, "/slaves").unwrap();
+    let slaves = http_json(host.master(), "/slaves").unwrap();
     let pid = slaves["slaves"][0]["pid"].as_str().unwrap();
-    assert_eq!(pid.split('@').nth(1), Some(host.pair.agent.as_str()));
+    assert_eq!(pid.split('@').nth(1), Some(host.agent()));
     task["statuses"][0]["container_status"]["container_id"].clone()
 }
 
 fn begin(host: &Host, call: &Value) -> Exchange {
     let body = call.to_string();
-    Exchange::begin(
-        &host.pair.agent,
-        "POST",
-        "/api/v1",
-        &STREAMED,
-        body.as_bytes(),
-    )
+    Exchange::begin(host.agent(), "POST", "/api/v1", &STREAMED, body.as_bytes())
 }
 
-fn stream(host: &Host, calls: &[Value]) -> Answer {
+/// Sends these calls in one request.
+pub fn stream(host: &Host, calls: &[Value]) -> Response {
     let records = calls
         .iter()
         .map(|call| recordio::encode(call.to_string().as_bytes()));
-    let headers = STREAMING.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let request = Request {
-        method: String::from("POST"),
-        path: String::from("/api/v1"),
-        headers: headers.to_vec(),
-        body: records.flatten().collect(),
-    };
-    ask(&host.pair.agent, &request)
+    let body: Vec<u8> = records.flatten().collect();
+    Exchange::begin(host.agent(), "POST", "/api/v1", &STREAMING, &body).finish()
 }
 
 fn attached(container_id: &Value) -> Value {
@@ -189,7 +179,7 @@ fn only_one_client_sends_input() {
         } });
     let mut session = begin(&host, &launch);
     let path = "/api/v1";
-    let mut open = Exchange::open(&host.pair.agent, "POST", path, &STREAMING, Some(1_000_000));
+    let mut open = Exchange::open(host.agent(), "POST", path, &STREAMING, Some(1_000_000));
     for call in [attached(&own), typed("eA==")] {
         let record = recordio::encode(call.to_string().as_bytes());
         open.write_all(&record).unwrap();

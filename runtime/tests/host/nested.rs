@@ -1,16 +1,17 @@
 //! Containers that are nested in those of tasks leave nothing behind.
 
-use super::support::client::Answer;
-use super::support::framework::{Framework, task};
-use super::support::{PATIENCE, processes_with, until};
-use super::{Host, little};
+use super::Host;
+use crate::support::framework::{Framework, little, task};
+use crate::support::{PATIENCE, processes_with, until};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
+use tepui_check::skip;
+use tepui_testkit::http::{Connection, IN_JSON, Response};
 
 /// A call about a nested container.
 fn about(kind: &str, id: &Value, command: Option<&str>) -> Value {
@@ -28,7 +29,7 @@ fn nested_containers_end_with_the_task_around_them() {
     for host in [Host::start(&[]), Host::without_groups()] {
         for checkpoint in [false, true] {
             let mut framework = host.framework(checkpoint);
-            let ends = host.path(&format!("ends-{checkpoint}"));
+            let ends = host.path(format!("ends-{checkpoint}"));
             let line = format!("until [ -e {} ]; do sleep 0.01; done", ends.display());
             framework.launch(&[task("t", &line, &little())]);
             let running = framework.until("t", "TASK_RUNNING");
@@ -54,12 +55,12 @@ fn sessions_leave_no_files_open() {
     framework.launch(&[task("t", "sleep 1000", &little())]);
     let running = framework.until("t", "TASK_RUNNING");
     let around = &running["container_status"]["container_id"];
-    let session = |number: usize| -> Answer {
+    let session = |number: usize| -> Response {
         let id = json!({ "value": format!("session-{number}"), "parent": around });
         let launch = about("LAUNCH_NESTED_CONTAINER_SESSION", &id, Some("echo hi"));
         host.call_agent(&launch)
     };
-    let files = format!("/proc/{}/fd", host.pair.agent_runs.child.id());
+    let files = format!("/proc/{}/fd", host.agents[0].pid().unwrap());
     let open = || fs::read_dir(&files).unwrap().count();
     assert_eq!(session(0).status, 200);
     let before = open();
@@ -145,13 +146,9 @@ fn no_container_starts_in_one_that_has_ended() {
 
 /// Sends a call to the agent, and does not read the answer.
 fn send(host: &Host, call: &Value) -> TcpStream {
-    let body = call.to_string();
-    let kind = "Content-Type: application/json\r\nAccept: application/json";
-    let length = body.len();
-    let mut client = TcpStream::connect(&host.pair.agent).unwrap();
-    let head = format!("POST /api/v1 HTTP/1.1\r\nHost: x\r\n{kind}\r\n");
-    write!(client, "{head}Content-Length: {length}\r\n\r\n{body}").unwrap();
-    client
+    let mut client = Connection::open(host.agent(), PATIENCE).unwrap();
+    client.send("POST", "/api/v1", IN_JSON, call.to_string().as_bytes());
+    client.reader.into_inner()
 }
 
 #[test]
@@ -166,7 +163,7 @@ fn a_session_ends_with_a_client_that_leaves_while_it_starts() {
     drop(client);
     closed(fetching);
     for number in 0..30 {
-        let mark = host.path(&format!("mark-{number}"));
+        let mark = host.path(format!("mark-{number}"));
         let id = within(&around, &format!("quick-{number}"));
         let line = format!("touch {}; sleep 1000", mark.display());
         let client = send(&host, &about(kind, &id, Some(&line)));
@@ -199,8 +196,7 @@ fn a_container_can_be_removed_once_its_files_can_be_deleted() {
         changed.is_ok_and(|output| output.status.success())
     };
     if !change("+i") {
-        println!("skipped: this process may not make a file immutable");
-        return;
+        return skip("needs root and the program chattr, to make a file immutable");
     }
     let remove = || {
         host.call_agent(&about("REMOVE_NESTED_CONTAINER", &id, None))

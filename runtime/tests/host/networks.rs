@@ -1,25 +1,18 @@
 //! Containers with networks of their own, through the plug-ins of the distribution. The cases run
 //! in namespaces of their own, so they do not touch the host's network.
 
-use super::support::framework::{Framework, amount, task};
-use super::support::until;
-use super::{Host, is_root, little};
+use super::Host;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::{apart, available, is_root};
+use crate::support::{http_json, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-/// Set within the namespaces.
-const WITHIN: &str = "TEPUI_TEST_NETWORK";
-
-/// What the plug-ins change is hidden behind fresh file systems.
-const SCRIPT: &str = "
-    mount -t tmpfs tmpfs /run
-    mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni
-    ip link set lo up
-    exec \"$0\" \"$@\"
-";
+/// What the plug-ins change is hidden behind a fresh file system.
+const SCRIPT: &str = "mkdir -p /var/lib/cni && mount -t tmpfs tmpfs /var/lib/cni";
 
 const CONFIG: &str = r#"{
     "cniVersion": "1.0.0", "name": "blue", "plugins": [
@@ -35,52 +28,20 @@ const SERVES: &str = "busybox nc -l -p 99 < /etc/hostname";
 /// Succeeds if the host name stands for an address in the network.
 const NAME_RESOLVES: &str = "busybox hostname -i | grep -q '^10.99.0.'";
 
-#[test]
-fn tasks_join_networks() {
-    let needed = ["/usr/lib/cni/bridge", "/usr/sbin/iptables", "/usr/sbin/ip"];
-    let missing = needed
-        .iter()
-        .find(|path| !std::path::Path::new(path).exists());
-    if let Some(path) = missing {
-        println!("skipped: needs {path}");
-        return;
-    }
-    if is_root() {
-        apart("networks::within_namespaces");
-    }
-}
-
-/// Runs an ignored test of this program in network and mount namespaces of its own. It must
-/// succeed.
-pub fn apart(test: &str) {
-    let output = Command::new("unshare")
-        .args(["--net", "--mount", "sh", "-ec", SCRIPT])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", test, "--nocapture"])
-        .env(WITHIN, "1")
-        .output()
-        .unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success());
-}
-
-/// Whether this process was started by [`apart`].
-pub fn is_apart() -> bool {
-    std::env::var_os(WITHIN).is_some()
-}
-
 fn rules() -> String {
     let rules = Command::new("iptables-save").output().unwrap();
     String::from_utf8(rules.stdout).unwrap()
 }
 
 #[test]
-#[ignore = "runs as part of tasks_join_networks"]
-fn within_namespaces() {
-    if !is_apart() {
-        return;
+fn tasks_join_networks() {
+    let programs = ["/usr/lib/cni/bridge", "iptables", "busybox"];
+    if is_root() && available(&programs) && apart(module_path!(), "tasks_join_networks", SCRIPT) {
+        within_namespaces();
     }
+}
+
+fn within_namespaces() {
     let configs = tempfile::tempdir().unwrap();
     fs::write(configs.path().join("blue.conflist"), CONFIG).unwrap();
     let folder = format!("--network_cni_config_dir={}", configs.path().display());
@@ -109,7 +70,7 @@ fn within_namespaces() {
     assert!(address.starts_with("10.99.0."), "{running}");
     until("the server answers", || answer(&format!("{address}:80")));
     until("the host's port leads to it", || answer("10.99.0.1:31080"));
-    let shown = super::http_json(&host.pair.agent, "/containers").unwrap();
+    let shown = http_json(host.agent(), "/containers").unwrap();
     let received = &shown[0]["statistics"]["net_rx_bytes"];
     assert!(received.as_u64() > Some(0), "{shown}");
     let network = &shown[0]["status"]["network_infos"][0]["name"];

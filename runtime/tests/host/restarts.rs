@@ -1,14 +1,15 @@
 //! Tasks of frameworks with checkpointing go on while there is no agent, and nothing about them is
 //! lost.
 
+use super::Host;
 use super::disk::{replace, restart};
-use super::support::framework::{amount, task};
-use super::support::{http_json, until};
-use super::{Host, little};
+use crate::support::framework::{amount, default_executor, little, task};
+use crate::support::{http_json, until};
 use serde_json::json;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use tepui_check::skip;
 
 #[test]
 fn the_end_of_a_task_is_reported_by_the_next_agent() {
@@ -23,17 +24,13 @@ fn the_end_of_a_task_is_reported_by_the_next_agent() {
     };
     framework.launch(&[task("single", &line(3), &little())]);
     framework.until("single", "TASK_RUNNING");
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     let tasks = [("one", 0), ("two", 0)].map(|(name, code)| task(name, &line(code), &little()));
     framework.launch_group(&executor, &tasks);
     for name in ["one", "two"] {
         framework.until(name, "TASK_RUNNING");
     }
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     fs::write(&go, "").unwrap();
     host.nothing_runs();
     restart(&mut host, "--gc_delay=1weeks");
@@ -56,7 +53,7 @@ fn a_task_whose_files_are_being_fetched_is_started_by_the_next_agent() {
     framework.launch(&[slow]);
     framework.until("t", "TASK_STARTING");
     let _first = server.accept().unwrap();
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     restart(&mut host, "--gc_delay=1weeks");
     let (mut second, _) = server.accept().unwrap();
     let mut request = [0; 4096];
@@ -73,17 +70,13 @@ fn the_next_agent_completes_the_sandbox_of_a_group() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = server.local_addr().unwrap();
     let mut framework = host.framework(true);
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "group" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("group");
     let mut slow = task("t", "test -e file", &little());
     slow["command"]["uris"] = json!([{ "value": format!("http://{address}/file") }]);
     framework.launch_group(&executor, &[slow]);
     framework.until("t", "TASK_STARTING");
     let _first = server.accept().unwrap();
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     // Leave what an agent leaves that ends earlier: no sandbox, or half of its link.
     let sandbox = super::sandboxes(&host.path("agent")).remove(0);
     let id = sandbox.file_name().unwrap().to_str().unwrap();
@@ -123,7 +116,7 @@ fn the_next_agent_completes_what_an_executor_has_decided() {
     slow["max_completion_time"] = json!({ "nanoseconds": 5_000_000_000_u64 });
     framework.launch(&[slow]);
     framework.until("slow", "TASK_RUNNING");
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     fs::write(&go, "").unwrap();
     restart(&mut host, "--gc_delay=1weeks");
     framework.until("sick", "TASK_KILLED");
@@ -139,12 +132,11 @@ fn tasks_end_when_their_agent_and_its_work_directory_are_gone() {
     framework.launch(&[task("t", line, &little())]);
     framework.until("t", "TASK_RUNNING");
     let run_dir = fs::canonicalize(host.path("agent/meta/run")).unwrap();
-    let is_apart = !run_dir.starts_with(host.folder.path().canonicalize().unwrap());
+    let is_apart = !run_dir.starts_with(host.folder().canonicalize().unwrap());
     if !is_apart {
-        println!("skipped: the files of containers are in the work directory");
-        return;
+        return skip("needs root, to keep the files of containers in /run");
     }
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     fs::remove_dir_all(host.path("agent")).unwrap();
     host.nothing_runs();
     until("the files of its containers are gone", || {
@@ -161,8 +153,8 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
     let more = "--resources=cpus:9;mem:4096;disk:4096";
     let refused = |host: &mut Host, flags: &[&str]| {
         replace(host, flags);
-        assert_eq!(host.pair.agent_runs.wait(), 1);
-        let log = host.pair.agent_runs.log_text();
+        assert_eq!(host.agents[0].wait(), 1);
+        let log = host.agents[0].log_text();
         assert!(log.contains("cpus: 8 before, 9 now"), "{log}");
         log
     };
@@ -171,7 +163,7 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
     assert!(log.contains("--recover=cleanup"), "{log}");
 
     let cpus = |host: &Host| {
-        let slaves = http_json(&host.pair.master, "/slaves")?;
+        let slaves = http_json(host.master(), "/slaves")?;
         let agents = slaves["slaves"].as_array()?.clone();
         assert_eq!(agents.len(), 1, "{agents:?}");
         agents[0]["resources"]["cpus"].as_f64()
@@ -191,20 +183,20 @@ fn a_host_that_grows_keeps_its_tasks_and_one_that_shrinks_says_how_to_end_them()
 
     let less = "--resources=cpus:2;mem:4096;disk:4096";
     replace(&mut host, &[less, additive]);
-    assert_eq!(host.pair.agent_runs.wait(), 1);
-    let log = host.pair.agent_runs.log_text();
+    assert_eq!(host.agents[0].wait(), 1);
+    let log = host.agents[0].log_text();
     let former = "--resources='cpus:9;disk:4096;mem:4096;ports:[31000-32000]'";
     assert!(
         log.contains(former) && log.contains("--attributes='rack:a'"),
         "{log}"
     );
     replace(&mut host, &[less, "--recover=cleanup"]);
-    assert_eq!(host.pair.agent_runs.wait(), 0);
+    assert_eq!(host.agents[0].wait(), 0);
     host.nothing_runs();
     framework.until_any("t");
     replace(&mut host, &[less]);
     until("there is a new agent", || {
-        let slaves = http_json(&host.pair.master, "/slaves")?;
+        let slaves = http_json(host.master(), "/slaves")?;
         let agents = slaves["slaves"].as_array()?;
         let agent = agents.iter().find(|agent| agent["active"] == true)?;
         (agent["resources"]["cpus"] == 2.0).then_some(())
@@ -234,7 +226,7 @@ fn a_container_with_an_unreadable_record_is_kept_and_reported() {
 
     fs::write(&path, r#"{"version":9}"#).unwrap();
     replace(&mut host, &["--resources=cpus:8;mem:4096;disk:4096"]);
-    assert_eq!(host.pair.agent_runs.wait(), 1);
+    assert_eq!(host.agents[0].wait(), 1);
     for log in ["agent.log", "agent/meta/keeper.log"] {
         until(&format!("{log} names the container"), || {
             let text = fs::read_to_string(host.path(log)).ok()?;

@@ -1,8 +1,9 @@
 //! What tasks do not use is lent to others, and taken back when the host needs it.
 
-use super::support::framework::{Framework, amount, task};
-use super::support::until;
-use super::{Host, little};
+use super::Host;
+use crate::support::framework::{Framework, amount, little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use serde_json::json;
 
 /// Launches a task on revocable resources, which must be preempted. Returns whether it ran before.
@@ -27,6 +28,10 @@ fn runs_until_preempted(borrower: &mut Framework, id: &str) -> bool {
 
 #[test]
 fn unused_resources_are_lent_and_taken_back() {
+    // The agent takes the use of memory from control groups.
+    if !is_root() {
+        return;
+    }
     let flags = [
         "--resource_estimator=usage",
         "--oversubscribed_resources_interval=200ms",
@@ -48,7 +53,7 @@ fn unused_resources_are_lent_and_taken_back() {
         "name": "borrower",
         "capabilities": [{ "type": "PARTITION_AWARE" }, { "type": "REVOCABLE_RESOURCES" }],
     });
-    let mut borrower = Framework::subscribe(&host.pair.master, &info);
+    let mut borrower = Framework::subscribe(host.master(), &info);
     let offer = borrower.offer();
     let offered = offer["resources"].as_array().unwrap();
     assert!(

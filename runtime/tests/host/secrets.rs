@@ -1,8 +1,11 @@
 //! The values of secrets reach the task, and are neither shown nor stored anywhere else.
 
+use super::Host;
 use super::disk::restart;
-use super::support::framework::task;
-use super::{Host, http_json, is_root, little};
+use crate::support::client::Exchange;
+use crate::support::framework::{little, task};
+use crate::support::http_json;
+use crate::support::needs::is_root;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -75,7 +78,7 @@ fn with_secrets(name: &str, line: &str, first: &Value, second: &Value) -> Value 
 
 /// Looks in all pages and files of the master and the agent.
 fn nothing_is_told(host: &Host) {
-    let (master, agent) = (&host.pair.master, &host.pair.agent);
+    let (master, agent) = (host.master(), host.agent());
     let mut told = Vec::new();
     for (node, pages) in [
         (master, &["/state", "/tasks", "/frameworks"][..]),
@@ -86,12 +89,12 @@ fn nothing_is_told(host: &Host) {
             told.push((format!("{node}{page}"), text.into_bytes()));
         }
         for call in ["GET_STATE", "GET_TASKS", "GET_EXECUTORS"] {
-            let answer = Host::call(node, &json!({ "type": call }));
+            let answer = Exchange::call(node, "/api/v1", &json!({ "type": call })).finish();
             assert_eq!(answer.status, 200, "{call}");
             told.push((format!("{node} {call}"), answer.body));
         }
     }
-    read_all(host.folder.path(), &mut told);
+    read_all(host.folder(), &mut told);
     for (place, bytes) in told {
         let text = String::from_utf8_lossy(&bytes);
         assert!(!text.contains(PLAIN) && !text.contains(ENCODED), "{place}");

@@ -1,8 +1,9 @@
 //! What containers use is shown beside what they may use.
 
-use super::support::framework::{amount, task};
-use super::support::{http_json, until};
-use super::{Host, is_root, little};
+use super::Host;
+use crate::support::framework::{amount, default_executor, little, task};
+use crate::support::needs::is_root;
+use crate::support::{http_json, until};
 use serde_json::{Value, json};
 
 /// Writes a file of 5 MB, keeps 20 MB in memory, and uses some CPU time.
@@ -21,7 +22,7 @@ fn is_ready(host: &Host) {
 /// The first container of `/containers`, once `is_complete`.
 fn statistics(host: &Host, is_complete: impl Fn(&Value) -> bool) -> Value {
     until("the container is measured", || {
-        let containers = http_json(&host.pair.agent, "/containers")?;
+        let containers = http_json(host.agent(), "/containers")?;
         let used = containers[0]["statistics"].clone();
         is_complete(&used).then_some(used)
     })
@@ -93,11 +94,7 @@ fn the_tasks_of_a_group_have_limits_of_their_own() {
     }
     for host in [Host::start(&[]), Host::without_groups()] {
         let mut framework = host.framework(false);
-        let executor = json!({
-            "type": "DEFAULT",
-            "executor_id": { "value": "group" },
-            "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-        });
+        let executor = default_executor("group");
         let mut own = task(
             "own",
             "sleep 1000",

@@ -1,10 +1,10 @@
 //! Tasks and sessions with terminals.
 
+use super::Host;
 use super::disk::restart;
-use super::support::client::{Request, ask};
-use super::support::framework::task;
-use super::support::until;
-use super::{Host, is_root, little};
+use crate::support::framework::{little, task};
+use crate::support::needs::is_root;
+use crate::support::until;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
@@ -72,27 +72,6 @@ fn a_session_enters_the_container_around_it() {
     assert_eq!(seen, "33 111\r\nyes\r\n");
 }
 
-/// Sends these calls in one request. Returns the status of the answer.
-fn attach_input(host: &Host, calls: &[Value]) -> u16 {
-    let records = calls
-        .iter()
-        .map(|call| tepui_mesos::recordio::encode(call.to_string().as_bytes()));
-    let headers = [
-        ("Content-Type", "application/recordio"),
-        ("Message-Content-Type", "application/json"),
-        ("Accept", "application/json"),
-    ];
-    let request = Request {
-        method: String::from("POST"),
-        path: String::from("/api/v1"),
-        headers: headers
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .to_vec(),
-        body: records.flatten().collect(),
-    };
-    ask(&host.pair.agent, &request).status
-}
-
 #[test]
 fn the_terminal_of_a_task_outlives_the_agent() {
     if !is_root() {
@@ -115,7 +94,7 @@ fn the_terminal_of_a_task_outlives_the_agent() {
         });
     };
     shows("before\r\n");
-    host.pair.agent_runs.kill();
+    host.agents[0].kill();
     restart(&mut host, "--gc_delay=1weeks");
     let input = |io: Value| {
         json!({ "type": "ATTACH_CONTAINER_INPUT", "attach_container_input": {
@@ -131,7 +110,7 @@ fn the_terminal_of_a_task_outlives_the_agent() {
         input(json!({ "type": "DATA", "data": { "type": "STDIN", "data": "d29yZAo=" } })),
     ];
     until("the agent accepts input", || {
-        (attach_input(&host, &records) == 200).then_some(())
+        (super::mesos_cli::stream(&host, &records).status == 200).then_some(())
     });
     shows("got word\r\n");
     shows("11 22\r\n");

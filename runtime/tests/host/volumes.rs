@@ -1,8 +1,8 @@
 //! Tasks find their persistent volumes.
 
-use super::support::framework::{Framework, amount, task};
-use super::support::until;
-use super::{Host, little};
+use super::Host;
+use crate::support::framework::{Framework, amount, default_executor, little, task};
+use crate::support::until;
 use serde_json::{Value, json};
 
 const ROLE: &str = "web";
@@ -28,7 +28,7 @@ fn subscribe(host: &Host) -> Framework {
         "roles": [ROLE],
         "capabilities": capabilities.map(|name| json!({ "type": name })),
     });
-    Framework::subscribe(&host.pair.master, &info)
+    Framework::subscribe(host.master(), &info)
 }
 
 /// Launches a task on the next offer with a volume. Earlier offers are declined.
@@ -61,7 +61,7 @@ fn a_task_is_not_ended_for_what_its_volume_contained_before() {
     launch_on_volume(&mut framework, task("first", line, &resources));
     let failed = framework.until("first", "TASK_FAILED");
     assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK");
-    std::fs::remove_file(host.path(&format!("agent/volumes/roles/{ROLE}/v/file"))).unwrap();
+    std::fs::remove_file(host.path(format!("agent/volumes/roles/{ROLE}/v/file"))).unwrap();
 
     // This task ends only for its sandbox, which is measured after it has started.
     let line = "head -c 3000000 /dev/urandom > file; sleep 1000";
@@ -80,11 +80,7 @@ fn each_task_of_a_group_has_its_own_volume_at_the_same_path() {
     let reserve = json!({ "type": "RESERVE", "reserve": { "resources": [disk(32.0, None)] } });
     let create = json!({ "type": "CREATE", "create": { "volumes": volumes } });
     framework.accept(&offer, &json!([reserve, create]));
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "e" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("e");
     let tasks = ["one", "two"].map(|name| {
         let mut task = task(name, &format!("echo {name} > data/name"), &little());
         let own = disk(16.0, Some(name));

@@ -3,45 +3,33 @@
 //! The scripts and their expected results come from a folder beside this repository
 //! (`TEPUI_SHARED`, or `../shared`), and their Python environment from `TEPUI_ACCEPT_VENV`, or
 //! `accept-venv` beside the build's target folder, as `.ci/run` creates it. If either is missing,
-//! these tests print a message and do nothing.
+//! these tests are skipped.
 
-use crate::support::{PATIENCE, Running, free_stretch, http_get, http_json, shared, tepui, until};
+use crate::support::cluster::{Cluster, leads, local};
+use crate::support::needs::python_with;
+use crate::support::{Folder, http_get, shared, until};
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
-use tepui_measure::cluster as measure;
 
 /// How long a script may run. It gives up by itself earlier.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Clients {
-    python: PathBuf,
+    python: OsString,
     scripts: PathBuf,
 }
 
 impl Clients {
-    /// The clients, or the printed reason why there are none.
+    /// The clients. Without them, the test is skipped.
     fn here() -> Option<Clients> {
         let scripts = shared("accept")?;
-        let environment = std::env::var_os("TEPUI_ACCEPT_VENV").map(PathBuf::from);
-        let binary = Path::new(env!("CARGO_BIN_EXE_tepui"));
-        let beside = binary
-            .ancestors()
-            .nth(2)
-            .map(|target| target.join("accept-venv"));
-        let environment = environment.or(beside)?;
-        let python = environment.join("bin/python");
-        if environment.join(".ready").exists() && python.exists() {
-            return Some(Clients { python, scripts });
-        }
-        println!(
-            "skipped: no clients in {}; make them with V={} {}",
-            environment.display(),
-            environment.display(),
-            scripts.join("setup.sh").display()
-        );
-        None
+        let python = python_with("pymesos, task_processing")?
+            .get_program()
+            .to_owned();
+        Some(Clients { python, scripts })
     }
 
     fn command(&self, script: &Path, master: &str) -> Command {
@@ -109,56 +97,21 @@ fn ended(mut child: Child) -> (ExitStatus, String) {
     (status, said)
 }
 
-struct Cluster {
-    _running: Running,
-    masters: Vec<String>,
-}
+const FLAGS: [&str; 3] = [
+    "--no_schedulers",
+    "--agents=1",
+    "--resources=cpus:4;mem:4096;disk:4096;ports:[31000-32000]",
+];
 
-impl Cluster {
-    fn start(folder: &Path, masters: u16, agents: u16) -> Cluster {
-        let first = free_stretch(masters + agents);
-        let mut command = tepui();
-        command
-            .args(["local", "--no_schedulers"])
-            .arg(format!("--masters={masters}"))
-            .arg(format!("--agents={agents}"))
-            .arg(format!("--port={first}"))
-            .arg(format!("--work_dir={}", folder.join("work").display()))
-            .arg("--resources=cpus:4;mem:4096;disk:4096;ports:[31000-32000]")
-            .stdout(Stdio::piped());
-        let mut running = Running::start(&mut command, &folder.join("local.log"));
-        let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
-        let ready = lines.next().expect("it becomes ready").unwrap();
-        assert!(ready.starts_with("ready http://"), "{ready}");
-        Cluster {
-            _running: running,
-            masters: (first..first + masters)
-                .map(|port| format!("127.0.0.1:{port}"))
-                .collect(),
-        }
-    }
-
-    fn leads(address: &str) -> bool {
-        let metrics = http_json(address, "/metrics/snapshot");
-        metrics.is_some_and(|metrics| metrics["master/elected"] == 1.0)
-    }
-
-    fn leader(&self) -> usize {
-        until("a master leads", || {
-            self.masters.iter().position(|address| Self::leads(address))
-        })
-    }
-
-    /// A master that is not the leader, and knows which one is.
-    fn follower(&self) -> &str {
-        let leader = self.leader();
-        let other = &self.masters[(leader + 1) % self.masters.len()];
-        // Two masters are enough for a ready cluster. The third may not listen yet.
-        until("the follower knows the leader", || {
-            http_get(other, "/tepui/v1/ready")
-        });
-        other
-    }
+/// A master that is not the leader, and knows which one is.
+fn follower(masters: &[String]) -> &str {
+    let leader = until("a master leads", || masters.iter().position(|at| leads(at)));
+    let other = &masters[(leader + 1) % masters.len()];
+    // Two masters are enough for a ready cluster. The third may not listen yet.
+    until("the follower knows the leader", || {
+        http_get(other, "/tepui/v1/ready")
+    });
+    other
 }
 
 const SCRIPTS: [&str; 5] = [
@@ -174,10 +127,10 @@ fn real_clients_work_with_one_master() {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(folder.path(), 1, 1);
+    let folder = Folder::new();
+    let (_running, masters) = local(folder.path(), 1, &FLAGS);
     for script in SCRIPTS {
-        clients.pass(script, &cluster.masters[0]);
+        clients.pass(script, &masters[0]);
     }
 }
 
@@ -186,68 +139,51 @@ fn real_clients_work_through_a_follower() {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(folder.path(), 3, 1);
+    let folder = Folder::new();
+    let (_running, masters) = local(folder.path(), 3, &FLAGS);
     for script in SCRIPTS {
         let log = folder.path().join(script).with_extension("log");
-        clients.pass_sent_on(script, cluster.follower(), &log);
+        clients.pass_sent_on(script, follower(&masters), &log);
     }
 }
 
 /// Runs one of our own scripts, which prints when the leader is to be killed. The killed master is
 /// started again, as by a supervisor, since the client may not have another address.
-async fn leader_dies(script: &str) {
+fn leader_dies(script: &str) {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = measure::Cluster::start(measure::Plan {
-        binary: PathBuf::from(env!("CARGO_BIN_EXE_tepui")),
-        folder: folder.path().to_owned(),
-        masters: 3,
-        agents: 2,
-        resources: String::from("cpus:2;mem:1024;disk:1024"),
-        master_flags: Vec::new(),
-        agent_flags: Vec::new(),
-    })
-    .unwrap();
-    let (leader, _) = cluster.wait_for_leader(PATIENCE).await.unwrap();
-    cluster.wait_for_agents(leader, PATIENCE).await.unwrap();
+    let mut cluster = Cluster::with_masters(3, &[]);
+    (0..2).for_each(|_| cluster.add_agent(&["--resources=cpus:2;mem:1024;disk:1024"]));
+    let leader = cluster.until_agents();
     let follower = cluster.address((leader + 1) % 3).to_owned();
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/accept")
         .join(script);
     let mut command = clients.command(&path, &follower);
-    let mut child = command
-        .env("RUNS", folder.path().join("runs"))
-        .spawn()
-        .unwrap();
+    let mut child = command.env("RUNS", cluster.path("runs")).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut killed = false;
     while let Some(Ok(line)) = lines.next() {
         println!("{line}");
         if line == "HALF" {
-            let (leader, _) = cluster.wait_for_leader(PATIENCE).await.unwrap();
-            cluster.kill(leader).unwrap();
-            cluster.wait_for_leader(PATIENCE).await.unwrap();
-            cluster.restart(leader).unwrap();
+            let leader = cluster.leader();
+            cluster.masters[leader].kill();
+            cluster.leader();
+            cluster.masters[leader].start();
             killed = true;
         }
     }
     let status = child.wait().unwrap();
-    assert!(
-        status.success() && killed,
-        "{script}: {status}\n{}",
-        cluster.logs()
-    );
+    assert!(status.success() && killed, "{script}: {status}");
 }
 
-#[tokio::test]
-async fn a_pymesos_scheduler_lives_through_its_leaders_death() {
-    leader_dies("pymesos_leader_dies.py").await;
+#[test]
+fn a_pymesos_scheduler_lives_through_its_leaders_death() {
+    leader_dies("pymesos_leader_dies.py");
 }
 
-#[tokio::test]
-async fn task_processing_lives_through_its_leaders_death() {
-    leader_dies("task_processing_leader_dies.py").await;
+#[test]
+fn task_processing_lives_through_its_leaders_death() {
+    leader_dies("task_processing_leader_dies.py");
 }

@@ -1,13 +1,16 @@
 //! The web interface in a real browser: the scripts in `browser/`, on real masters and tasks.
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, free_address};
 use crate::support::framework::{Framework, amount, task};
-use crate::support::{Running, free_ports, tepui, until};
+use crate::support::needs::available;
+use crate::support::until;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use tepui_check::skip;
 use tepui_page::routes::{Method, ROUTES};
+use tepui_testkit::node::Node;
 
 /// The scripts also read this file.
 const TASKS: &str = include_str!("../browser/tasks.json");
@@ -16,19 +19,17 @@ fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser")
 }
 
-/// What the host lacks.
-fn missing() -> Option<&'static str> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let has = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).is_file());
-    if !has("node") {
-        Some("node is not installed")
-    } else if !has("chromium") && !has("chromium-headless-shell") {
-        Some("chromium is not installed")
-    } else if !scripts().join("node_modules").is_dir() {
-        Some("packages are missing: run `npm ci` in runtime/tests/browser")
-    } else {
-        None
+/// Whether the host has a browser and its driver. If not, the test is skipped.
+fn has_browser() -> bool {
+    let is_whole = Command::new("chromium").arg("--version").output().is_ok();
+    if !available(&["node"]) || !is_whole && !available(&["chromium-headless-shell"]) {
+        return false;
     }
+    let has_driver = scripts().join("node_modules").is_dir();
+    if !has_driver {
+        skip("needs the browser's driver: run `npm ci` in runtime/tests/browser");
+    }
+    has_driver
 }
 
 /// Starts the tasks, some of them with hostile names and output, and waits for their states.
@@ -40,7 +41,7 @@ fn launch(cluster: &Cluster) -> Framework {
         "failover_timeout": 600.0,
         "capabilities": [{ "type": "PARTITION_AWARE" }],
     });
-    let mut shop = Framework::subscribe(&cluster.masters[cluster.leader()], &info);
+    let mut shop = Framework::subscribe(cluster.leading(), &info);
     let tasks: Vec<Value> = serde_json::from_str(TASKS).unwrap();
     let text = |task: &Value, field: &str| task[field].as_str().unwrap().to_owned();
     let infos = tasks.iter().map(|one| {
@@ -68,14 +69,10 @@ fn launch(cluster: &Cluster) -> Framework {
 
 /// Starts both schedulers, with an app and two jobs. These start no task, because the scripts count
 /// tasks.
-fn schedule(cluster: &Cluster) -> [Running; 2] {
-    let (folder, leader) = (cluster.folder.path(), cluster.leader());
+fn schedule(cluster: &Cluster) -> [Node; 2] {
+    let (folder, leader) = (cluster.folder(), cluster.leader());
     let running = [("service", "apps"), ("cron", "jobs")].map(|(scheduler, list)| {
-        let mut command = tepui();
-        command.arg(scheduler);
-        command.arg(format!("--master={}", cluster.masters.join(",")));
-        command.arg(format!("--http_port={}", free_ports(1)[0]));
-        let running = Running::start(&mut command, &folder.join(format!("{scheduler}.log")));
+        let running = cluster.instance(scheduler, &free_address(), None, &[]);
         until("the scheduler answers", || {
             cluster.get(leader, &format!("/tepui/v1/{list}"))?["total"].as_u64()
         });
@@ -113,8 +110,8 @@ fn run(script: &str, cluster: &mut Cluster, about: &Value) {
         let words = line.split_once(' ');
         let request = words.and_then(|(word, master)| Some((word, master.parse::<usize>().ok()?)));
         match request {
-            Some(("kill", master)) => cluster.running[master].take().unwrap().kill(),
-            Some(("start", master)) => cluster.start_master(master),
+            Some(("kill", master)) => cluster.masters[master].kill(),
+            Some(("start", master)) => cluster.masters[master].start(),
             _ => {
                 complaints.push_str(&line);
                 complaints.push('\n');
@@ -128,15 +125,14 @@ fn run(script: &str, cluster: &mut Cluster, about: &Value) {
 
 #[test]
 fn operators_find_and_do_everything_in_a_browser() {
-    if let Some(missing) = missing() {
-        println!("skipped: {missing}");
+    if !has_browser() {
         return;
     }
-    let mut cluster = Cluster::start();
+    let mut cluster = crate::operators::start();
     let shop = launch(&cluster);
     let routes = ROUTES.iter().filter(|route| route.method == Method::Get);
     let about = json!({
-        "masters": cluster.masters,
+        "masters": ([0, 1, 2].map(|master| cluster.address(master))),
         "framework": shop.id,
         "routes": routes.map(|route| route.path).collect::<Vec<_>>(),
     });

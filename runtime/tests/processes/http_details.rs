@@ -1,91 +1,21 @@
 //! What HTTP clients and browsers need besides the API: persistent connections, files of the web
 //! interface, compressed bodies, limits.
 
-use crate::support::{PATIENCE, Running, free_ports, http_json, tepui, until};
+use crate::support::PATIENCE;
+use crate::support::cluster::Cluster;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::path::Path;
-use std::time::Duration;
+use std::io::{ErrorKind, Read, Write};
+use tepui_base::net::framing::PREFACE;
+use tepui_testkit::http::{Connection, IN_JSON, JSON, Response};
 
-struct Master {
-    address: String,
-    _running: Running,
+fn open(cluster: &Cluster) -> Connection {
+    Connection::open(cluster.master(), PATIENCE).unwrap()
 }
 
-fn master(folder: &Path, flags: &[String]) -> Master {
-    let port = free_ports(1)[0];
-    let mut command = tepui();
-    command
-        .arg("master")
-        .arg(format!("--port={port}"))
-        .arg(format!("--work_dir={}", folder.join("work").display()))
-        .args(flags);
-    let running = Running::start(&mut command, &folder.join("master.log"));
-    let address = format!("127.0.0.1:{port}");
-    until("the master leads", || {
-        let metrics = http_json(&address, "/metrics/snapshot")?;
-        (metrics["master/elected"] == 1.0).then_some(())
-    });
-    Master {
-        address,
-        _running: running,
-    }
-}
-
-/// A persistent connection.
-struct Connection(BufReader<TcpStream>);
-
-struct Answer {
-    status: u16,
-    head: String,
-    body: Vec<u8>,
-}
-
-impl Connection {
-    fn open(address: &str) -> Connection {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        Connection(BufReader::new(stream))
-    }
-
-    fn send(&mut self, bytes: &[u8]) {
-        self.0.get_mut().write_all(bytes).unwrap();
-    }
-
-    fn ask(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
-        let length = body.len();
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: x\r\n{headers}Content-Length: {length}\r\n\r\n"
-        );
-        self.send(head.as_bytes());
-        self.send(body);
-        self.answer()
-    }
-
-    fn get(&mut self, path: &str) -> Answer {
-        self.ask("GET", path, "", b"")
-    }
-
-    fn answer(&mut self) -> Answer {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            assert_ne!(self.0.read_line(&mut head).unwrap(), 0, "cut off: {head}");
-        }
-        let head = head.to_lowercase();
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        self.0.read_exact(&mut body).unwrap();
-        Answer {
-            status: head.split(' ').nth(1).unwrap().parse().unwrap(),
-            head,
-            body,
-        }
-    }
+fn get(connection: &mut Connection, path: &str) -> Response {
+    connection.ask("GET", path, &[], b"").unwrap()
 }
 
 #[test]
@@ -103,8 +33,8 @@ fn the_web_interface_is_served_from_its_folder() {
         fs::write(file, text).unwrap();
     }
     let flag = format!("--webui_dir={}", webui.display());
-    let master = master(folder.path(), &[flag]);
-    let mut connection = Connection::open(&master.address);
+    let master = Cluster::with_masters(1, &[&flag]);
+    let mut connection = open(&master);
     for (path, text, kind) in [
         ("/", "<html>", "text/html"),
         ("/master/", "<html>", "text/html"),
@@ -112,17 +42,14 @@ fn the_web_interface_is_served_from_its_folder() {
         ("/assets/libs/a.js", "a()", "text/javascript"),
         ("/master/assets/libs/a.js", "a()", "text/javascript"),
     ] {
-        let answer = connection.get(path);
+        let answer = get(&mut connection, path);
         assert_eq!(
             (answer.status, answer.body.as_slice()),
             (200, text.as_bytes()),
             "{path}"
         );
-        assert!(
-            answer.head.contains(&format!("content-type: {kind}")),
-            "{}",
-            answer.head
-        );
+        let sent = answer.header("content-type").unwrap_or_default();
+        assert!(sent.starts_with(kind), "{path}: {sent}");
     }
     for path in [
         "/secret",
@@ -131,35 +58,35 @@ fn the_web_interface_is_served_from_its_folder() {
         "/assets",
         "/app/none",
     ] {
-        assert_eq!(connection.get(path).status, 404, "{path}");
+        assert_eq!(get(&mut connection, path).status, 404, "{path}");
     }
 }
 
 #[test]
 fn connections_that_wait_are_kept() {
-    let folder = tempfile::tempdir().unwrap();
-    let master = master(folder.path(), &[]);
-    let mut used = Connection::open(&master.address);
-    assert_eq!(used.get("/version").status, 200);
-    let mut reserve = Connection::open(&master.address);
-    // Longer than a native peer may take to send its hello.
-    std::thread::sleep(Duration::from_secs(12));
-    assert_eq!(used.get("/version").status, 200);
-    assert_eq!(reserve.get("/version").status, 200);
+    let master = Cluster::with_masters(1, &[]);
+    let mut used = open(&master);
+    assert_eq!(get(&mut used, "/version").status, 200);
+    let mut reserve = open(&master);
+    // The master closes this connection once a native peer's time for its hello is over. By then,
+    // the others have waited longer.
+    let mut native = open(&master);
+    native.write_all(&PREFACE[..1]).unwrap();
+    let end = native.reader.read_to_end(&mut Vec::new());
+    assert!(!end.is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
+    assert_eq!(get(&mut used, "/version").status, 200);
+    assert_eq!(get(&mut reserve, "/version").status, 200);
 }
 
 #[test]
 fn bodies_may_be_compressed_both_ways() {
-    let folder = tempfile::tempdir().unwrap();
-    let master = master(folder.path(), &[]);
-    let mut connection = Connection::open(&master.address);
-    let plain = connection.get("/master/state");
-    let answer = connection.ask("GET", "/master/state", "Accept-Encoding: gzip\r\n", b"");
-    assert!(
-        answer.head.contains("content-encoding: gzip"),
-        "{}",
-        answer.head
-    );
+    let master = Cluster::with_masters(1, &[]);
+    let mut connection = open(&master);
+    let plain = get(&mut connection, "/master/state");
+    let answer = connection
+        .ask("GET", "/master/state", &[("Accept-Encoding", "gzip")], b"")
+        .unwrap();
+    assert_eq!(answer.header("content-encoding"), Some("gzip"));
     assert!(answer.body.len() < plain.body.len());
     let mut text = Vec::new();
     GzDecoder::new(&answer.body[..])
@@ -169,43 +96,49 @@ fn bodies_may_be_compressed_both_ways() {
 
     let mut call = GzEncoder::new(Vec::new(), flate2::Compression::default());
     call.write_all(br#"{"type":"GET_HEALTH"}"#).unwrap();
-    let headers = "Content-Type: application/json\r\nContent-Encoding: gzip\r\n";
-    let answer = connection.ask("POST", "/api/v1", headers, &call.finish().unwrap());
-    assert_eq!(
-        answer.status,
-        200,
-        "{}",
-        String::from_utf8_lossy(&answer.body)
-    );
+    let headers = [("Content-Type", JSON), ("Content-Encoding", "gzip")];
+    let answer = connection.ask("POST", "/api/v1", &headers, &call.finish().unwrap());
+    answer.unwrap().expect(200);
 }
 
 #[test]
 fn limits_are_flags() {
-    let folder = tempfile::tempdir().unwrap();
     let flags = [
         "--max_request_bytes=1000",
         "--max_request_head_bytes=8192",
         "--max_http_connections=4",
     ];
-    let master = master(folder.path(), &flags.map(String::from));
+    let master = Cluster::with_masters(1, &flags);
     // Unused connections are closed to make room for new ones.
     let mut idle: Vec<Connection> = Vec::new();
     for _ in 0..20 {
-        idle.push(Connection::open(&master.address));
+        idle.push(open(&master));
         let last = idle.last_mut().unwrap();
-        assert_eq!(last.get("/version").status, 200);
+        assert_eq!(get(last, "/version").status, 200);
     }
     let mut end = Vec::new();
-    let first = idle[0].0.get_mut().read_to_end(&mut end);
+    let first = idle[0].reader.read_to_end(&mut end);
     assert!(
         matches!(first, Ok(0)) || first.is_err(),
         "the first had to go"
     );
-    let mut connection = Connection::open(&master.address);
-    let json = "Content-Type: application/json\r\n";
-    let answer = connection.ask("POST", "/api/v1", json, &[b' '; 1_001]);
-    assert_eq!(answer.status, 413);
-    let mut connection = Connection::open(&master.address);
-    let long = format!("X-Long: {}\r\n", "a".repeat(9_000));
-    assert_eq!(connection.ask("GET", "/version", &long, b"").status, 431);
+    let mut connection = open(&master);
+    let answer = connection.ask("POST", "/api/v1", IN_JSON, &[b' '; 1_001]);
+    answer.unwrap().expect(413);
+    let mut connection = open(&master);
+    let answer = connection.ask("GET", "/version", &[("X-Long", &"a".repeat(9_000))], b"");
+    answer.unwrap().expect(431);
+}
+
+#[test]
+fn a_response_to_http_1_0_has_no_chunks_and_ends_its_connection() {
+    let master = Cluster::with_masters(1, &[]);
+    let mut connection = open(&master);
+    connection
+        .write_all(b"GET /state HTTP/1.0\r\nHost: x\r\n\r\n")
+        .unwrap();
+    let answer = connection.response().unwrap().expect(200);
+    assert_eq!(answer.header("transfer-encoding"), None);
+    assert!(answer.json()["slaves"].is_array());
+    assert_eq!(connection.reader.read(&mut [0]).unwrap(), 0);
 }

@@ -1,6 +1,7 @@
 //! `tepui local` and `tepui execute`, as people use them.
 
-use crate::support::{Running, free_stretch, http_json, processes_with, tepui, until};
+use crate::support::cluster::{leads, local};
+use crate::support::{Folder, Running, free_stretch, nothing_left, processes_with, tepui, until};
 use nix::sys::signal::Signal;
 use std::ffi::OsStr;
 use std::fs;
@@ -8,86 +9,46 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use tepui_check::skip;
 
-struct Local {
-    running: Running,
-    address: String,
+fn start(folder: &Path) -> (Running, Vec<String>) {
+    let work_dir = format!("--work_dir={}", folder.join("work").display());
+    local(
+        folder,
+        3,
+        &[&work_dir, "--resources=cpus:2;mem:512;disk:512"],
+    )
 }
 
-impl Local {
-    /// The addresses of all three masters.
-    fn masters(&self) -> String {
-        let first: u16 = self.address.rsplit(':').next().unwrap().parse().unwrap();
-        let all: Vec<_> = (first..first + 3)
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
-        all.join(",")
-    }
-
-    /// The number of the master that reports itself as the leader.
-    fn leader(&self) -> usize {
-        until("a master leads", || {
-            let masters = self.masters();
-            let leads = |address: &str| {
-                let metrics = http_json(address, "/metrics/snapshot");
-                metrics.is_some_and(|metrics| metrics["master/elected"] == 1.0)
-            };
-            masters.split(',').position(leads).map(|place| place + 1)
-        })
-    }
-}
-
-fn start(folder: &Path) -> Local {
-    let mut command = tepui();
-    command
-        .arg("local")
-        .arg(format!("--port={}", free_stretch(5)))
-        .arg(format!("--work_dir={}", folder.join("work").display()))
-        .arg("--resources=cpus:2;mem:512;disk:512")
-        .stdout(Stdio::piped());
-    let mut running = Running::start(&mut command, &folder.join("local.log"));
-    let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
-    let first = lines.next().expect("it becomes ready").unwrap();
-    let address = first.strip_prefix("ready http://").unwrap().to_owned();
-    Local { running, address }
-}
-
-fn execute(local: &Local, arguments: &[&str]) -> Output {
+fn execute(masters: &[String], arguments: &[&str]) -> Output {
     let mut command = tepui();
     command
         .arg("execute")
-        .arg(format!("--master={}", local.address));
+        .arg(format!("--master={}", masters[0]));
     command.args(arguments).output().unwrap()
-}
-
-fn nothing_left(folder: &Path) {
-    let text = folder.to_str().unwrap();
-    until("all processes are gone", || {
-        processes_with(text).is_empty().then_some(())
-    });
 }
 
 #[test]
 fn commands_run_with_their_output_and_their_exit_status() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, masters) = start(folder.path());
 
-    let output = execute(&local, &["--command=echo out; echo err >&2; exit 7"]);
+    let output = execute(&masters, &["--command=echo out; echo err >&2; exit 7"]);
     assert_eq!(output.status.code(), Some(7), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "out\n");
     assert!(String::from_utf8_lossy(&output.stderr).contains("err\n"));
 
     let output = execute(
-        &local,
+        &masters,
         &["--command=echo $A-$MESOS_TASK_ID", "--env=A=b", "--name=n"],
     );
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "b-n.0.1\n");
 
-    let output = execute(&local, &["--command=kill -9 $$"]);
+    let output = execute(&masters, &["--command=kill -9 $$"]);
     assert_eq!(output.status.code(), Some(137), "{output:?}");
 
-    let output = execute(&local, &["--command=seq 100000"]);
+    let output = execute(&masters, &["--command=seq 100000"]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(
         output.stdout.iter().filter(|byte| **byte == b'\n').count(),
@@ -95,7 +56,7 @@ fn commands_run_with_their_output_and_their_exit_status() {
     );
 
     let output = execute(
-        &local,
+        &masters,
         &[
             "--command=echo one",
             "--instances=3",
@@ -115,19 +76,19 @@ fn commands_run_with_their_output_and_their_exit_status() {
     }
     assert_eq!(lines.len(), 3);
 
-    local.running.signal(Signal::SIGTERM);
-    assert_eq!(local.running.wait(), 0);
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(), 0);
     nothing_left(folder.path());
 }
 
 #[test]
 fn ctrl_c_ends_a_command_and_its_task() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, masters) = start(folder.path());
     let mut command = tepui();
     command
         .arg("execute")
-        .arg(format!("--master={}", local.address))
+        .arg(format!("--master={}", masters[0]))
         .arg(format!(
             "--command=echo begun; exec sleep 1000.{}",
             std::process::id()
@@ -143,17 +104,17 @@ fn ctrl_c_ends_a_command_and_its_task() {
         processes_with(&sleep).is_empty().then_some(())
     });
 
-    local.running.signal(Signal::SIGINT);
-    assert_eq!(local.running.wait(), 0);
+    local.signal(Signal::SIGINT);
+    assert_eq!(local.wait(), 0);
     nothing_left(folder.path());
 }
 
 /// Runs a command whose output goes to `stdout`, and returns its exit status and messages.
-fn execute_into(local: &Local, folder: &Path, stdout: Stdio, line: &str) -> (i32, String) {
+fn execute_into(masters: &[String], folder: &Path, stdout: Stdio, line: &str) -> (i32, String) {
     let mut command = tepui();
     command
         .arg("execute")
-        .arg(format!("--master={}", local.address))
+        .arg(format!("--master={}", masters[0]))
         .arg(format!("--command={line}"))
         .stdout(stdout);
     let mut executing = Running::start(&mut command, &folder.join("lost.log"));
@@ -164,13 +125,13 @@ fn execute_into(local: &Local, folder: &Path, stdout: Stdio, line: &str) -> (i32
 
 #[test]
 fn a_command_whose_output_is_lost_is_killed_and_does_not_succeed() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, masters) = start(folder.path());
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mark = format!("mark-{}", std::process::id());
     let line = format!("while :; do echo {mark}; sleep 0.05; done");
-    let (code, messages) = execute_into(&local, folder.path(), writer.into(), &line);
+    let (code, messages) = execute_into(&masters, folder.path(), writer.into(), &line);
     assert_eq!(code, 141, "{messages}");
     until("the task is gone", || {
         processes_with(&mark).is_empty().then_some(())
@@ -180,19 +141,19 @@ fn a_command_whose_output_is_lost_is_killed_and_does_not_succeed() {
         .write(true)
         .open("/dev/full")
         .unwrap();
-    let (code, messages) = execute_into(&local, folder.path(), full.into(), "seq 100000");
+    let (code, messages) = execute_into(&masters, folder.path(), full.into(), "seq 100000");
     assert_eq!(code, 1, "{messages}");
     assert!(messages.contains("No space left on device"), "{messages}");
 
-    local.running.signal(Signal::SIGTERM);
-    assert_eq!(local.running.wait(), 0);
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(), 0);
     nothing_left(folder.path());
 }
 
 #[test]
 fn a_command_outlives_the_leader() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, masters) = start(folder.path());
     let go = folder.path().join("go");
     let line = format!(
         "echo begun; while [ ! -e {} ]; do sleep 0.05; done; exit 5",
@@ -201,14 +162,15 @@ fn a_command_outlives_the_leader() {
     let mut command = tepui();
     command
         .arg("execute")
-        .arg(format!("--master={}", local.masters()))
+        .arg(format!("--master={}", masters.join(",")))
         .arg(format!("--command={line}"))
         .stdout(Stdio::piped());
     let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
     let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "begun");
 
-    let leader = local.leader();
+    let leading = || 1 + until("a master leads", || masters.iter().position(|at| leads(at)));
+    let leader = leading();
     let this = folder.path().to_str().unwrap();
     let wanted = format!("tepui master --id={leader} ");
     let kill = || {
@@ -222,7 +184,7 @@ fn a_command_outlives_the_leader() {
     kill();
     // `tepui local` starts the master again, and on a slow host it can win the election.
     until("another master leads", || {
-        if local.leader() != leader {
+        if leading() != leader {
             return Some(());
         }
         kill();
@@ -234,33 +196,33 @@ fn a_command_outlives_the_leader() {
     });
     fs::write(&go, "").unwrap();
     assert_eq!(executing.wait(), 5);
-    local.running.signal(Signal::SIGTERM);
-    assert_eq!(local.running.wait(), 0);
+    local.signal(Signal::SIGTERM);
+    assert_eq!(local.wait(), 0);
     nothing_left(folder.path());
 }
 
 #[test]
 fn nothing_outlives_a_local_cluster_that_is_killed() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, masters) = start(folder.path());
     let mut command = tepui();
     command
         .arg("execute")
-        .arg(format!("--master={}", local.address))
+        .arg(format!("--master={}", masters[0]))
         .arg("--command=echo begun; exec sleep 1000")
         .stdout(Stdio::piped());
     let mut executing = Running::start(&mut command, &folder.path().join("execute.log"));
     let mut lines = BufReader::new(executing.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "begun");
-    local.running.kill();
+    local.kill();
     drop(executing);
     nothing_left(folder.path());
 }
 
 #[test]
 fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut local = start(folder.path());
+    let folder = Folder::new();
+    let (mut local, _) = start(folder.path());
     let agents = || {
         let all = processes_with(folder.path().to_str().unwrap());
         let agents = all
@@ -280,18 +242,18 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
     });
     nix::sys::signal::kill(before[1], Signal::SIGSTOP).unwrap();
     // After the second signal, `tepui local` does not wait for the paused agent any more.
-    local.running.signal(Signal::SIGTERM);
+    local.signal(Signal::SIGTERM);
     until("the other agent ended", || {
         (agents().len() == 1).then_some(())
     });
-    local.running.signal(Signal::SIGTERM);
-    local.running.wait();
+    local.signal(Signal::SIGTERM);
+    local.wait();
     nothing_left(folder.path());
 }
 
 #[test]
 fn a_taken_port_is_named_and_nothing_is_left() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = Folder::new();
     let port = free_stretch(5);
     let _taken = TcpListener::bind(("127.0.0.1", port + 1)).unwrap();
     let output = tepui()
@@ -312,7 +274,7 @@ fn a_taken_port_is_named_and_nothing_is_left() {
 
 #[test]
 fn a_cluster_is_not_started_with_another_number_of_masters() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = Folder::new();
     for number in 1..=3 {
         fs::create_dir(folder.path().join(format!("master-{number}"))).unwrap();
     }
@@ -330,7 +292,7 @@ fn a_cluster_is_not_started_with_another_number_of_masters() {
 
 #[test]
 fn a_full_disk_is_named() {
-    let (disk, state) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (disk, state) = (Folder::new(), Folder::new());
     // The disk is mounted for the started processes only, and is gone with them.
     let mount = "mount -t tmpfs -o size=1m tmpfs \"$0\" && exec \"$@\"";
     let on_small_disk = |program: &OsStr| {
@@ -341,8 +303,7 @@ fn a_full_disk_is_named() {
     };
     let mounted = on_small_disk("true".as_ref()).output();
     if !mounted.is_ok_and(|output| output.status.success()) {
-        println!("skipped: this process may not mount a small disk");
-        return;
+        return skip("needs root and the program unshare, to mount a small disk");
     }
     let output = on_small_disk(tepui().get_program())
         .arg("local")
@@ -361,23 +322,14 @@ fn a_full_disk_is_named() {
 #[test]
 fn the_temporary_folder_is_deleted_when_the_terminal_is_closed() {
     for signal in [Signal::SIGHUP, Signal::SIGQUIT] {
-        let folder = tempfile::tempdir().unwrap();
-        let temporary = folder.path().join("tmp");
-        fs::create_dir(&temporary).unwrap();
-        let mut command = tepui();
-        command
-            .arg("local")
-            .arg(format!("--port={}", free_stretch(3)))
-            .args(["--masters=1", "--agents=1"])
-            .env("TMPDIR", &temporary)
-            .stdout(Stdio::piped());
-        let mut running = Running::start(&mut command, &folder.path().join("local.log"));
-        let mut lines = BufReader::new(running.child.stdout.take().unwrap()).lines();
-        lines.next().expect("it becomes ready").unwrap();
-        assert_eq!(fs::read_dir(&temporary).unwrap().count(), 1);
+        let folder = Folder::new();
+        let (mut running, _) = local(folder.path(), 1, &["--agents=1"]);
+        // One entry is the log.
+        let folders = || fs::read_dir(folder.path()).unwrap().count() - 1;
+        assert_eq!(folders(), 1);
         running.signal(signal);
         assert_eq!(running.wait(), 0);
-        assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0, "{signal}");
+        assert_eq!(folders(), 0, "{signal}");
         nothing_left(folder.path());
     }
 }

@@ -2,31 +2,26 @@
 //! agent once. No running task is lost or run twice, no acknowledged registry write is lost,
 //! offers flow again after each kill.
 
-use crate::support::{PATIENCE, processes_with, until};
+use crate::support::cluster::Cluster;
+use crate::support::{PATIENCE, http_json, nothing_left, until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{CommandInfo, TaskState};
 use tepui_core::resources::{Resources, Role};
-use tepui_measure::cluster::{Cluster, Plan};
-use tepui_measure::probe::{Running, Template, What};
+use tepui_measure::probe::{self, Template, What};
 
 const TASKS: u64 = 50;
 
 struct Test {
     cluster: Cluster,
-    probe: Running,
+    probe: probe::Running,
     launched: u64,
 }
 
 impl Test {
-    async fn leader(&self) -> usize {
-        let (leader, _) = self.cluster.wait_for_leader(PATIENCE).await.unwrap();
-        leader
-    }
-
     /// Launches more tasks, and waits until all tasks that were ever launched run.
     async fn launch(&mut self, more: u64) {
         self.launched += more;
@@ -52,48 +47,53 @@ impl Test {
     }
 
     async fn kill_leader(&mut self) {
-        let before = self.registry(self.leader().await).await;
+        let before = self.registry(self.cluster.leader());
         self.probe.catch_up();
-        let old = self.leader().await;
-        let killed = self.cluster.kill(old).unwrap();
+        let old = self.cluster.leader();
+        let killed = Instant::now();
+        self.cluster.masters[old].kill();
         println!("killed the leader, master {}", old + 1);
-        let (new, led) = self.cluster.wait_for_leader(PATIENCE).await.unwrap();
-        println!("  master {} leads after {:?}", new + 1, led - killed);
-        let back = self.cluster.wait_for_agents(new, PATIENCE).await.unwrap();
-        println!("  agents are back after {:?}", back - killed);
+        let new = self.cluster.until_agents();
+        println!(
+            "  master {} has all agents after {:?}",
+            new + 1,
+            killed.elapsed()
+        );
         self.offered_again(killed).await;
-        let after = self.registry(new).await;
+        let after = self.registry(new);
         assert_eq!(before.agents, after.agents, "an admission was lost");
         assert!(before.version <= after.version, "a registry write was lost");
-        self.cluster.restart(old).unwrap();
-        self.cluster.wait_for_replicas(PATIENCE).await.unwrap();
+        self.cluster.masters[old].start();
+        self.cluster.until_replicated();
     }
 
-    async fn kill_agent(&mut self) {
-        let leader = self.leader().await;
-        let before = self.registry(leader).await;
+    fn kill_agent(&mut self) {
+        let leader = self.cluster.leader();
+        let before = self.registry(leader);
         self.probe.catch_up();
-        let agent = self.cluster.agents().start;
-        let killed = self.cluster.kill(agent).unwrap();
+        let killed = Instant::now();
+        self.cluster.agents[0].kill();
         println!("killed an agent");
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        self.cluster.restart(agent).unwrap();
-        loop {
-            let metrics = self.cluster.ask(agent, "/metrics/snapshot").await;
-            if metrics.unwrap_or_default()["slave/registered"] == 1.0 {
-                break;
-            }
-            assert!(killed.elapsed() < PATIENCE, "the agent did not come back");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        until("the leader misses the agent", || {
+            let page = self.cluster.ask_masters("/slaves")?;
+            page["slaves"]
+                .as_array()?
+                .iter()
+                .position(|agent| agent["active"] == false)
+        });
+        self.cluster.agents[0].start();
+        let is_back = |metrics: &serde_json::Value| metrics["slave/registered"] == 1.0;
+        self.cluster.agents[0]
+            .api
+            .until("/metrics/snapshot", "the agent is back", is_back);
         println!("  the agent is back after {:?}", killed.elapsed());
-        let after = self.registry(leader).await;
+        let after = self.registry(leader);
         assert_eq!(before.agents, after.agents, "the agent keeps its id");
     }
 
-    async fn registry(&self, leader: usize) -> Registry {
-        let slaves = self.cluster.ask(leader, "/slaves").await.unwrap();
-        let metrics = self.cluster.metrics(leader).await.unwrap();
+    fn registry(&self, leader: usize) -> Registry {
+        let slaves = self.cluster.get(leader, "/slaves").unwrap();
+        let metrics = self.cluster.get(leader, "/metrics/snapshot").unwrap();
         let id = |agent: &serde_json::Value| agent["id"].as_str().unwrap().to_owned();
         Registry {
             version: metrics["registrar/version"].as_f64().unwrap() as u64,
@@ -124,19 +124,12 @@ fn runs(folder: &Path) -> BTreeMap<String, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_lose_nothing_and_offers_flow_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let (run_folder, go) = (folder.path().join("runs"), folder.path().join("go"));
+    let mut cluster = Cluster::with_masters(3, &[]);
+    let flags = ["--resources=cpus:4;mem:2048;disk:1024", "--kill_on_exit"];
+    (0..2).for_each(|_| cluster.add_agent(&flags));
+    let (run_folder, go) = (cluster.path("runs"), cluster.path("go"));
     fs::create_dir(&run_folder).unwrap();
-    let cluster = Cluster::start(Plan {
-        binary: env!("CARGO_BIN_EXE_tepui").into(),
-        folder: folder.path().to_owned(),
-        masters: 3,
-        agents: 2,
-        resources: String::from("cpus:4;mem:2048;disk:1024"),
-        master_flags: Vec::new(),
-        agent_flags: Vec::new(),
-    })
-    .unwrap();
+
     // Every run of a task adds a line, so that a second run is noticed.
     let line = format!(
         "echo run >> {}/$MESOS_TASK_ID; while [ ! -e {} ]; do sleep 0.2; done",
@@ -147,27 +140,25 @@ async fn kills_lose_nothing_and_offers_flow_again() {
         resources: Resources::parse("cpus:0.1;mem:16", &Role::any()).unwrap(),
         command: CommandInfo::shell(&line),
     };
-    let probe = Running::start(cluster.masters(), template).unwrap();
+    let masters = (0..3)
+        .map(|master| cluster.address(master).to_owned())
+        .collect();
+    let probe = probe::Running::start(masters, template).unwrap();
     let mut test = Test {
         cluster,
         probe,
         launched: 0,
     };
-    let leader = test.leader().await;
-    let patience = PATIENCE;
-    test.cluster
-        .wait_for_agents(leader, patience)
-        .await
-        .unwrap();
+
     test.launch(20).await;
     test.kill_leader().await;
     test.launch(10).await;
-    test.kill_agent().await;
+    test.kill_agent();
     test.launch(10).await;
     test.kill_leader().await;
     test.launch(TASKS - 40).await;
-    for index in 0..5 {
-        let found = test.cluster.ask(index, "/debug/invariants").await.unwrap();
+    for node in test.cluster.masters.iter().chain(&test.cluster.agents) {
+        let found = http_json(&node.api.0, "/debug/invariants").unwrap();
         assert_eq!(found, serde_json::json!({ "violations": [] }));
     }
 
@@ -183,7 +174,14 @@ async fn kills_lose_nothing_and_offers_flow_again() {
     assert_eq!(twice, None, "each task runs once");
 
     test.probe.teardown().await;
-    drop(test);
-    let left = || processes_with(folder.path().to_str().unwrap());
-    until("all processes are gone", || left().is_empty().then_some(()));
+    for node in test
+        .cluster
+        .agents
+        .iter_mut()
+        .chain(&mut test.cluster.masters)
+    {
+        node.signal(nix::sys::signal::Signal::SIGTERM);
+        node.wait();
+    }
+    nothing_left(test.cluster.folder());
 }

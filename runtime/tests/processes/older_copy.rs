@@ -1,9 +1,9 @@
 //! Real processes with disks that lose acknowledged writes, and with frames that no master sends.
 
-use crate::support::client::{Request, ask};
-use crate::support::{PATIENCE, flip};
+use crate::support::cluster::{Cluster, leads};
+use crate::support::{PATIENCE, flip, until};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use tepui_base::net::Kind;
@@ -11,24 +11,13 @@ use tepui_base::net::dial::connect;
 use tepui_base::net::framing::encode_frame;
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Ballot, Message, Position};
-use tepui_measure::cluster::{Cluster, Plan};
 use tokio::io::AsyncWriteExt;
 
-fn three(folder: &Path) -> Cluster {
-    Cluster::start(Plan {
-        binary: env!("CARGO_BIN_EXE_tepui").into(),
-        folder: folder.to_owned(),
-        masters: 3,
-        agents: 0,
-        resources: String::new(),
-        master_flags: Vec::new(),
-        agent_flags: Vec::new(),
-    })
-    .unwrap()
-}
-
-fn work_dir(folder: &Path, master: usize) -> PathBuf {
-    folder.join(format!("master-{}", master + 1))
+/// Three masters, whose marks are in the folder `state` of the cluster.
+fn three() -> Cluster {
+    let mut cluster = Cluster::new(3, None);
+    cluster.start_masters(&[&format!("--state_dir={}", cluster.path("state").display())]);
+    cluster
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -37,135 +26,114 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Writes a weight and returns once it is acknowledged.
-async fn write(cluster: &Cluster, weight: u32) {
-    let (leader, _) = cluster.wait_for_leader(PATIENCE).await.unwrap();
-    let body = format!(r#"[{{"role":"r","weight":{weight}}}]"#);
-    let request = Request {
-        method: String::from("PUT"),
-        path: String::from("/weights"),
-        headers: Vec::new(),
-        body: body.into_bytes(),
-    };
-    let address = cluster.address(leader).to_owned();
-    let answer = tokio::task::spawn_blocking(move || ask(&address, &request));
-    assert_eq!(answer.await.unwrap().status, 200);
+fn write(cluster: &Cluster, weight: u32) {
+    let weights = serde_json::json!([{ "role": "r", "weight": weight }]);
+    let leader = &cluster.masters[cluster.leader()];
+    leader.api.put("/weights", &weights).expect(200);
 }
 
 /// The weight that the leader returns.
-async fn read(cluster: &Cluster) -> f64 {
-    let (leader, _) = cluster.wait_for_leader(PATIENCE).await.unwrap();
-    let weights = cluster.ask(leader, "/weights").await.unwrap();
+fn read(cluster: &Cluster) -> f64 {
+    let leader = cluster.leader();
+    let weights = cluster.get(leader, "/weights").unwrap();
     weights[0]["weight"].as_f64().unwrap()
 }
 
-async fn until_logged(cluster: &Cluster, text: &str) {
-    let start = Instant::now();
-    while !cluster.logs().contains(text) {
-        assert!(
-            start.elapsed() < PATIENCE,
-            "no '{text}' in {}",
-            cluster.logs()
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+fn until_logged(cluster: &Cluster, text: &str) {
+    until(&format!("'{text}' is logged"), || cluster.logs().find(text));
 }
 
 /// The third master misses twenty writes, and the disk of the first is replaced by a copy without
 /// them. So these two are a majority that lacks acknowledged writes.
-async fn set_back(folder: &Path) -> Cluster {
-    let mut cluster = three(folder);
-    write(&cluster, 1).await;
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
-    cluster.kill(2).unwrap();
-    let (first, saved) = (work_dir(folder, 0), folder.join("saved"));
+fn set_back() -> Cluster {
+    let mut cluster = three();
+    write(&cluster, 1);
+    cluster.until_replicated();
+    cluster.masters[2].kill();
+    let (first, saved) = (cluster.work_dir("master", 0), cluster.path("saved"));
     copy(&first, &saved);
     for weight in 2..=21 {
-        write(&cluster, weight).await;
+        write(&cluster, weight);
     }
-    cluster.kill(0).unwrap();
-    cluster.kill(1).unwrap();
+    cluster.masters[0].kill();
+    cluster.masters[1].kill();
     fs::remove_dir_all(&first).unwrap();
     copy(&saved, &first);
     cluster
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_copy_is_noticed_by_its_mark_and_nothing_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = set_back(folder.path()).await;
-    cluster.restart(0).unwrap();
-    cluster.restart(2).unwrap();
-    until_logged(&cluster, "an older copy was put in its place").await;
+#[test]
+fn an_older_copy_is_noticed_by_its_mark_and_nothing_is_lost() {
+    let mut cluster = set_back();
+    cluster.masters[0].start();
+    cluster.masters[2].start();
+    until_logged(&cluster, "an older copy was put in its place");
     assert_eq!(
-        cluster.leader().await,
+        cluster
+            .masters
+            .iter()
+            .position(|master| leads(&master.api.0)),
         None,
         "nobody leads without the writes"
     );
-    cluster.restart(1).unwrap();
-    assert_eq!(read(&cluster).await, 21.0);
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
+    cluster.masters[1].start();
+    assert_eq!(read(&cluster), 21.0);
+    cluster.until_replicated();
 
     // The first master is a full member again.
-    cluster.kill(1).unwrap();
-    assert_eq!(read(&cluster).await, 21.0);
+    cluster.masters[1].kill();
+    assert_eq!(read(&cluster), 21.0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn without_marks_two_histories_stop_the_leader_until_one_is_discarded() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = set_back(folder.path()).await;
-    fs::remove_dir_all(folder.path().join("state")).unwrap();
-    cluster.restart(0).unwrap();
-    cluster.restart(2).unwrap();
-    assert_eq!(
-        read(&cluster).await,
-        1.0,
-        "nobody is there who could notice"
-    );
-    write(&cluster, 50).await;
-    cluster.restart(1).unwrap();
-    until_logged(&cluster, "two histories of the registry exist").await;
+#[test]
+fn without_marks_two_histories_stop_the_leader_until_one_is_discarded() {
+    let mut cluster = set_back();
+    fs::remove_dir_all(cluster.path("state")).unwrap();
+    cluster.masters[0].start();
+    cluster.masters[2].start();
+    assert_eq!(read(&cluster), 1.0, "nobody is there who could notice");
+    write(&cluster, 50);
+    cluster.masters[1].start();
+    until_logged(&cluster, "two histories of the registry exist");
 
     // As the error message says: discard one of the two histories.
     for master in 0..3 {
-        cluster.kill(master).unwrap();
+        cluster.masters[master].kill();
     }
-    fs::remove_dir_all(work_dir(folder.path(), 1)).unwrap();
+    fs::remove_dir_all(cluster.work_dir("master", 1)).unwrap();
     for master in 0..3 {
-        cluster.restart(master).unwrap();
+        cluster.masters[master].start();
     }
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
-    assert_eq!(read(&cluster).await, 50.0);
+    cluster.until_replicated();
+    assert_eq!(read(&cluster), 50.0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn damage_in_two_masters_is_repaired_from_each_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = three(folder.path());
+#[test]
+fn damage_in_two_masters_is_repaired_from_each_other() {
+    let mut cluster = three();
     for weight in 1..=40 {
-        write(&cluster, weight).await;
+        write(&cluster, weight);
     }
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
+    cluster.until_replicated();
     for master in 0..3 {
-        cluster.kill(master).unwrap();
+        cluster.masters[master].kill();
     }
-    flip(&work_dir(folder.path(), 0), 1, 5);
-    flip(&work_dir(folder.path(), 1), 2, 5);
+    flip(&cluster.work_dir("master", 0), 1, 5);
+    flip(&cluster.work_dir("master", 1), 2, 5);
     // The third, intact master is not needed.
-    cluster.restart(0).unwrap();
-    cluster.restart(1).unwrap();
-    assert_eq!(read(&cluster).await, 40.0);
-    cluster.restart(2).unwrap();
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
+    cluster.masters[0].start();
+    cluster.masters[1].start();
+    assert_eq!(read(&cluster), 40.0);
+    cluster.masters[2].start();
+    cluster.until_replicated();
     assert!(cluster.logs().contains("is repaired from peers"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frame_with_the_highest_ballot_of_all_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = three(folder.path());
-    write(&cluster, 1).await;
-    cluster.wait_for_replicas(PATIENCE).await.unwrap();
+    let mut cluster = three();
+    write(&cluster, 1);
+    cluster.until_replicated();
     let proposer = MasterId(2);
     let prepare = Message::Prepare {
         ballot: Ballot {
@@ -192,11 +160,11 @@ async fn a_frame_with_the_highest_ballot_of_all_changes_nothing() {
         }
     }
     for master in 0..3 {
-        cluster.kill(master).unwrap();
+        cluster.masters[master].kill();
     }
     for master in 0..3 {
-        cluster.restart(master).unwrap();
+        cluster.masters[master].start();
     }
-    write(&cluster, 2).await;
-    assert_eq!(read(&cluster).await, 2.0);
+    write(&cluster, 2);
+    assert_eq!(read(&cluster), 2.0);
 }

@@ -1,43 +1,15 @@
 //! The order of agents and the metrics of what still fits, on a real master.
 
+use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount, task};
-use crate::support::{Running, free_ports, http_json, tepui, until};
+use crate::support::{http_json, tepui};
 use serde_json::{Value, json};
-use std::path::Path;
 
 /// Two agents. The second has too few cpus for its GPUs.
 const AGENTS: [&str; 2] = [
     "cpus:4;mem:1024;disk:512;gpus:2",
     "cpus:1;mem:2048;disk:512;gpus:2",
 ];
-
-fn start(folder: &Path, order: &str) -> (String, Vec<Running>) {
-    let ports = free_ports(1 + AGENTS.len());
-    let address = format!("127.0.0.1:{}", ports[0]);
-    let mut master = tepui();
-    master
-        .args(["master", &format!("--agent_order={order}")])
-        .arg(format!("--port={}", ports[0]))
-        .arg(format!("--work_dir={}", folder.join("master").display()));
-    let mut running = vec![Running::start(&mut master, &folder.join("master.log"))];
-    for (number, resources) in AGENTS.iter().enumerate() {
-        let name = format!("agent-{number}");
-        let mut agent = tepui();
-        agent
-            .arg("agent")
-            .arg(format!("--port={}", ports[1 + number]))
-            .arg(format!("--master={address}"))
-            .arg(format!("--work_dir={}", folder.join(&name).display()))
-            .arg(format!("--resources={resources}"));
-        let log = folder.join(format!("{name}.log"));
-        running.push(Running::start(&mut agent, &log));
-    }
-    until("all agents are there", || {
-        let slaves = http_json(&address, "/slaves")?;
-        (slaves["slaves"].as_array()?.len() == AGENTS.len()).then_some(())
-    });
-    (address, running)
-}
 
 fn cpus(offer: &Value) -> f64 {
     let resources = offer["resources"].as_array().unwrap();
@@ -47,13 +19,16 @@ fn cpus(offer: &Value) -> f64 {
 
 #[test]
 fn offers_come_in_order_and_metrics_say_what_still_fits() {
-    let folder = tempfile::tempdir().unwrap();
-    let (master, _running) = start(folder.path(), "WorstFit");
-    let flags = http_json(&master, "/flags").unwrap();
+    let mut cluster = Cluster::with_masters(1, &["--agent_order=WorstFit"]);
+    for resources in AGENTS {
+        cluster.add_agent(&[&format!("--resources={resources}")]);
+    }
+    let master = cluster.master();
+    let flags = http_json(master, "/flags").unwrap();
     assert_eq!(flags["flags"]["agent_order"], "worstfit", "{flags}");
     let info = json!({ "user": "root", "name": "placement", "roles": ["*"],
                        "capabilities": [{ "type": "MULTI_ROLE" }, { "type": "GPU_RESOURCES" }] });
-    let mut framework = Framework::subscribe(&master, &info);
+    let mut framework = Framework::subscribe(master, &info);
     let event = framework.next("OFFERS");
     let offers = event["offers"]["offers"].as_array().unwrap();
     let order: Vec<f64> = offers.iter().map(cpus).collect();
@@ -73,7 +48,7 @@ fn offers_come_in_order_and_metrics_say_what_still_fits() {
     framework.accept(&offers[0], &json!([launch]));
     framework.until("t", "TASK_RUNNING");
 
-    let metrics = http_json(&master, "/metrics/snapshot").unwrap();
+    let metrics = http_json(master, "/metrics/snapshot").unwrap();
     // What remains is 2.5 cpus with one GPU, where one more task fits, and 1 cpu with two GPUs,
     // where none fits.
     for (name, value) in [

@@ -2,37 +2,13 @@
 
 #![cfg(feature = "tools")]
 
-use crate::support::framework::{Framework, task};
-use crate::support::{Running, free_ports, http_get, http_json, tepui, until};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, task};
+use crate::support::{http_get, tepui};
 use serde_json::{Value, json};
 use std::path::Path;
 
 const SHAPE: &str = "cpus=0.5,mem=64";
-
-/// A master and an agent with room for four tasks.
-fn start(folder: &Path) -> (String, Vec<Running>) {
-    let ports = free_ports(2);
-    let address = format!("127.0.0.1:{}", ports[0]);
-    let mut master = tepui();
-    master
-        .arg("master")
-        .arg(format!("--port={}", ports[0]))
-        .arg(format!("--work_dir={}", folder.join("master").display()));
-    let mut running = vec![Running::start(&mut master, &folder.join("master.log"))];
-    let mut agent = tepui();
-    agent
-        .arg("agent")
-        .arg(format!("--port={}", ports[1]))
-        .arg(format!("--master={address}"))
-        .arg(format!("--work_dir={}", folder.join("agent").display()))
-        .arg("--resources=cpus:2.3;mem:1024;disk:1024;ports:[]");
-    running.push(Running::start(&mut agent, &folder.join("agent.log")));
-    until("the agent is there", || {
-        let slaves = http_json(&address, "/slaves")?;
-        (slaves["slaves"].as_array()?.len() == 1).then_some(())
-    });
-    (address, running)
-}
 
 /// The output of `tepui plan fit`, and its exit status.
 fn fit(master: &str, shape: &str) -> (Value, Option<i32>) {
@@ -45,22 +21,20 @@ fn fit(master: &str, shape: &str) -> (Value, Option<i32>) {
 
 #[test]
 fn as_many_run_as_were_promised() {
-    let folder = tempfile::tempdir().unwrap();
-    let (master, _running) = start(folder.path());
-    let (said, status) = fit(&master, SHAPE);
+    // The agent has room for four tasks.
+    let cluster = Cluster::pair(&[], &["--resources=cpus:2.3;mem:1024;disk:1024;ports:[]"]);
+    let master = cluster.master();
+    let (said, status) = fit(master, SHAPE);
     assert_eq!(status, Some(0), "{said}");
     assert_eq!(said["shapes"][0]["fit_more"], 4, "{said}");
     assert_eq!(said["shapes"][0]["by_totals"], 4, "{said}");
-    assert_eq!(fit(&master, &format!("{SHAPE},count=4")).1, Some(0));
-    assert_eq!(fit(&master, &format!("{SHAPE},count=5")).1, Some(2));
+    assert_eq!(fit(master, &format!("{SHAPE},count=4")).1, Some(0));
+    assert_eq!(fit(master, &format!("{SHAPE},count=5")).1, Some(2));
 
     let info = json!({ "user": "root", "name": "plan", "roles": ["*"],
                        "capabilities": [{ "type": "MULTI_ROLE" }] });
-    let mut framework = Framework::subscribe(&master, &info);
-    let amount = |name: &str, value: f64| {
-        let scalar = json!({ "value": value });
-        json!({ "name": name, "type": "SCALAR", "scalar": scalar })
-    };
+    let mut framework = Framework::subscribe(master, &info);
+
     let resources = [amount("cpus", 0.5), amount("mem", 64.0)];
     let names: Vec<String> = (0..4).map(|number| format!("t{number}")).collect();
     let launched = names
@@ -70,7 +44,7 @@ fn as_many_run_as_were_promised() {
     for name in &names {
         framework.until(name, "TASK_RUNNING");
     }
-    let (said, status) = fit(&master, &format!("{SHAPE},count=1"));
+    let (said, status) = fit(master, &format!("{SHAPE},count=1"));
     assert_eq!(status, Some(2), "{said}");
     assert_eq!(said["shapes"][0]["fit_more"], 0, "{said}");
     assert_eq!(said["shapes"][0]["runs_out"]["cpus"], 1, "{said}");
@@ -81,14 +55,14 @@ fn as_many_run_as_were_promised() {
     );
     // The remaining 0.3 cpus would be enough for more, but only one task may run on each host.
     let unique = "cpus=0.1,constraint=hostname:UNIQUE";
-    let (said, _) = fit(&master, unique);
+    let (said, _) = fit(master, unique);
     assert_eq!(said["shapes"][0]["fit_more"], 1, "{said}");
     assert_eq!(
         said["shapes"][0]["obstacles"]["constraint hostname:UNIQUE"],
         1
     );
-    every_command_takes_a_live_cluster(&master);
-    a_saved_state_is_as_good(&master, folder.path());
+    every_command_takes_a_live_cluster(master);
+    a_saved_state_is_as_good(master, cluster.folder());
 }
 
 /// The output of a command for a live cluster on which four tasks run.

@@ -1,16 +1,16 @@
 //! A busy leader stays the leader, whatever clients do.
 
-use crate::support;
+use crate::support::cluster::Cluster;
 use crate::support::framework::Framework;
-use crate::support::{PATIENCE, until};
-use rustix::process::{Pid, setpriority_pgrp};
+use crate::support::{alone, http_get, until};
+use rustix::process::{Pid, setpriority_process};
 use serde_json::{Value, json};
-use std::io::{Read, Write};
+use std::fs;
+use std::io::Write;
 use std::net::TcpStream;
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
-use tepui_testkit::cluster::{Cluster, Plan};
+use tepui_testkit::client::Api;
 
 /// Schedulers that launch at the same time, each on resources that are reserved for its role.
 const SCHEDULERS: usize = 4;
@@ -31,42 +31,24 @@ const LONG_BYTES: usize = 15 << 20;
 /// Connections that never send a complete request.
 const IDLE_CLIENTS: usize = 3_000;
 
-fn cluster(folder: &Path) -> Cluster {
-    let reserved = (0..SCHEDULERS).map(|n| format!("cpus(role-{n}):100;mem(role-{n}):20000"));
-    let plan = Plan {
-        binary: env!("CARGO_BIN_EXE_tepui").into(),
-        folder: folder.to_owned(),
-        masters: 3,
-        // A leader closes the connection of a paused agent that gets the tasks of two schedulers.
-        agents: SCHEDULERS,
-        resources: reserved.collect::<Vec<_>>().join(";"),
-        // Agents are paused for as long as this host needs, and must not become unreachable.
-        master_flags: vec![String::from("--agent_ping_timeout=10mins")],
-        agent_flags: Vec::new(),
-    };
-    let cluster = Cluster::start(plan).unwrap();
+fn cluster() -> Cluster {
+    // Agents are paused for as long as this host needs, and must not become unreachable.
+    let mut cluster = Cluster::with_masters(3, &["--agent_ping_timeout=10mins"]);
     // Real masters do not share their cores with clients, or with a compiler. All threads of a
     // master get the same priority, so its requests still compete with its heartbeats.
-    for master in 0..cluster.masters().len() {
-        let group = Pid::from_raw(cluster.pid(master).unwrap().cast_signed());
-        if let Err(error) = setpriority_pgrp(group, -20) {
-            println!("other programs may slow down master {master}: its priority stays: {error}");
+    for master in &cluster.masters {
+        let threads = fs::read_dir(format!("/proc/{}/task", master.pid().unwrap()));
+        for thread in threads.unwrap().flatten() {
+            let id = thread.file_name().to_str().unwrap().parse().unwrap();
+            // Only root may do this. For others the test is harder.
+            let _ = setpriority_process(Pid::from_raw(id), -20);
         }
     }
+    let reserved = (0..SCHEDULERS).map(|n| format!("cpus(role-{n}):100;mem(role-{n}):20000"));
+    let resources = format!("--resources={}", reserved.collect::<Vec<_>>().join(";"));
+    // A leader closes the connection of a paused agent that gets the tasks of two schedulers.
+    (0..SCHEDULERS).for_each(|_| cluster.add_agent(&[&resources]));
     cluster
-}
-
-/// Prints the logs of a cluster if the test fails, without the lines about single tasks.
-struct Logs<'a>(&'a Cluster);
-
-impl Drop for Logs<'_> {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            let logs = self.0.logs();
-            let lines = logs.lines().filter(|line| !line.contains(" task task-"));
-            lines.for_each(|line| println!("{line}"));
-        }
-    }
 }
 
 fn info(role: &str) -> Value {
@@ -77,18 +59,9 @@ fn info(role: &str) -> Value {
 
 /// The response to an operator's call.
 fn ask(address: &str, body: &str) -> String {
-    let head = format!(
-        "POST /api/v1 HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
-         Connection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    let mut stream = TcpStream::connect(address).unwrap();
-    // A master may reject the request before all of it was sent.
-    let _ = stream.write_all(head.as_bytes());
-    let _ = stream.write_all(body.as_bytes());
-    let mut answer = String::new();
-    let _ = stream.read_to_string(&mut answer);
-    answer
+    Api(address.to_owned())
+        .send("POST", "/api/v1", &[], body)
+        .text()
 }
 
 /// A long request whose type is unknown to masters.
@@ -153,14 +126,9 @@ fn tasks(offer: &Value) -> Vec<Value> {
 
 #[test]
 fn no_client_can_depose_the_leader() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = cluster(folder.path());
-    let _logs = Logs(&cluster);
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (leader, _) = runtime.block_on(cluster.wait_for_leader(PATIENCE)).unwrap();
-    let agents = cluster.wait_for_agents(leader, PATIENCE);
-    runtime.block_on(agents).unwrap();
-    let address = cluster.address(leader).to_owned();
+    let _alone = alone();
+    let cluster = cluster();
+    let address = cluster.address(cluster.until_agents()).to_owned();
     let since = elected_at(&address);
 
     // The tasks should put load on the leader, not on this host, so the agents are paused.
@@ -171,10 +139,8 @@ fn no_client_can_depose_the_leader() {
         let launch = json!([{ "type": "LAUNCH", "launch": { "task_infos": tasks(&offer) } }]);
         schedulers.push((framework, offer, launch));
     }
-    for agent in cluster.agents() {
-        cluster
-            .signal(agent, nix::sys::signal::Signal::SIGSTOP)
-            .unwrap();
+    for agent in &cluster.agents {
+        agent.signal(nix::sys::signal::Signal::SIGSTOP);
     }
     let idle = idle_clients(&address);
     assert!(
@@ -193,7 +159,7 @@ fn no_client_can_depose_the_leader() {
     });
     until("all tasks are launched", || {
         thread::sleep(Duration::from_millis(100));
-        let state = support::http_get(&address, "/metrics/snapshot")?;
+        let state = http_get(&address, "/metrics/snapshot")?;
         let state: Value = serde_json::from_slice(&state).unwrap();
         (state["master/tasks_staging"] == (SCHEDULERS * TASKS) as f64).then_some(())
     });

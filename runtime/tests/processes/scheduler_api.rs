@@ -1,75 +1,24 @@
 //! The scheduler API of a real master, tested with raw HTTP requests.
 
 use crate::support::client::Exchange;
-use crate::support::{PATIENCE, Running, free_ports, http_json, shared, tepui, until};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, little, task};
+use crate::support::{PATIENCE, shared, until};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::io::Write;
-use std::net::TcpStream;
+use tepui_testkit::http::{Connection, IN_JSON, JSON, Response};
 
 const PATH: &str = "/api/v1/scheduler";
-const JSON: &str = "application/json";
 
-struct Master {
-    _running: Running,
-    _folder: tempfile::TempDir,
-    address: String,
+/// The next event of this type. Other events are skipped.
+fn event_of(stream: &mut Exchange, kind: &str) -> Value {
+    let mut events = std::iter::from_fn(|| stream.event());
+    events
+        .find(|event| event["type"] == kind)
+        .expect("the stream goes on")
 }
 
-fn master() -> Master {
-    let folder = tempfile::tempdir().unwrap();
-    let port = free_ports(1)[0];
-    let mut command = tepui();
-    command
-        .arg("master")
-        .arg(format!("--port={port}"))
-        .arg(format!(
-            "--work_dir={}",
-            folder.path().join("work").display()
-        ));
-    let running = Running::start(&mut command, &folder.path().join("master.log"));
-    let address = format!("127.0.0.1:{port}");
-    until("the master leads", || {
-        let metrics = http_json(&address, "/metrics/snapshot")?;
-        (metrics["master/elected"] == 1.0).then_some(())
-    });
-    Master {
-        _running: running,
-        _folder: folder,
-        address,
-    }
-}
-
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    headers: BTreeMap<String, String>,
-    body: String,
-}
-
-impl Exchange {
-    fn answer(mut self) -> Answer {
-        let body = String::from_utf8(self.rest()).unwrap();
-        Answer {
-            status: self.status,
-            headers: self.headers,
-            body,
-        }
-    }
-
-    /// The next event of this type. Other events are skipped.
-    fn event_of(&mut self, kind: &str) -> Value {
-        loop {
-            let event = self.event().expect("the stream goes on");
-            if event["type"] == kind {
-                return event;
-            }
-        }
-    }
-}
-
-fn ask(address: &str, method: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-    Exchange::begin(address, method, PATH, headers, body).answer()
+fn ask(address: &str, method: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+    Exchange::begin(address, method, PATH, headers, body).finish()
 }
 
 /// A subscribed scheduler.
@@ -86,31 +35,29 @@ impl Scheduler {
         if let Some(id) = info.get("id") {
             call["framework_id"] = id.clone();
         }
-        let headers = [("Content-Type", JSON), ("Accept", JSON)];
-        let body = call.to_string();
-        let mut stream = Exchange::begin(address, "POST", PATH, &headers, body.as_bytes());
+        let mut stream = Exchange::call(address, PATH, &call);
         assert_eq!(stream.status, 200);
-        assert_eq!(stream.headers["transfer-encoding"], "chunked");
-        assert_eq!(stream.headers["content-type"], JSON);
+        assert_eq!(stream.header("transfer-encoding").unwrap(), "chunked");
+        assert_eq!(stream.header("content-type").unwrap(), JSON);
         let first = stream.event().unwrap();
         assert_eq!(first["type"], "SUBSCRIBED");
         let id = &first["subscribed"]["framework_id"]["value"];
         Scheduler {
             address: address.to_owned(),
-            stream_id: stream.headers["mesos-stream-id"].clone(),
+            stream_id: stream.header("mesos-stream-id").unwrap().to_owned(),
             framework_id: id.as_str().unwrap().to_owned(),
             stream,
         }
     }
 
-    fn call(&self, mut call: Value) -> Answer {
+    fn call(&self, mut call: Value) -> Response {
         call["framework_id"] = json!({ "value": self.framework_id });
         let headers = [("Content-Type", JSON), ("Mesos-Stream-Id", &self.stream_id)];
         ask(&self.address, "POST", &headers, call.to_string().as_bytes())
     }
 
     /// Reconciles tasks that do not exist. Each causes an update.
-    fn reconcile(&self, count: usize) -> Answer {
+    fn reconcile(&self, count: usize) -> Response {
         let task = |n: usize| json!({ "task_id": { "value": format!("unknown-{n}") } });
         let tasks: Vec<Value> = (0..count).map(task).collect();
         self.call(json!({ "type": "RECONCILE", "reconcile": { "tasks": tasks } }))
@@ -132,8 +79,8 @@ fn malformed_calls_are_answered_as_captured() {
         return;
     };
     let text = std::fs::read_to_string(golden.join("scheduler.calls.json")).unwrap();
-    let master = master();
-    let scheduler = Scheduler::subscribe(&master.address, &info("golden"));
+    let cluster = Cluster::with_masters(1, &[]);
+    let scheduler = Scheduler::subscribe(cluster.master(), &info("golden"));
     let text = text
         .replace(GOLDEN_FRAMEWORK, &scheduler.framework_id)
         .replace(GOLDEN_STREAM, &scheduler.stream_id);
@@ -160,13 +107,13 @@ fn malformed_calls_are_answered_as_captured() {
             Value::String(raw) => raw.trim_matches('\'').to_owned(),
             value => value.to_string(),
         };
-        let answer = ask(&master.address, method, &headers, body.as_bytes());
+        let answer = ask(cluster.master(), method, &headers, body.as_bytes());
         let expected = (
             call["status"].as_u64().unwrap(),
             call["body"].as_str().unwrap(),
         );
         assert_eq!(
-            (u64::from(answer.status), answer.body.as_str()),
+            (u64::from(answer.status), answer.text().as_str()),
             expected,
             "{label}"
         );
@@ -178,7 +125,7 @@ fn malformed_calls_are_answered_as_captured() {
                 "content-length" => expected.1.len().to_string(),
                 _ => pair[1].as_str().unwrap().to_owned(),
             };
-            assert_eq!(answer.headers[&name], value, "{label}");
+            assert_eq!(answer.header(&name), Some(&*value), "{label}");
         }
         tried += 1;
     }
@@ -187,22 +134,22 @@ fn malformed_calls_are_answered_as_captured() {
 
 #[test]
 fn a_subscription_streams_one_record_in_each_chunk() {
-    let master = master();
-    let mut scheduler = Scheduler::subscribe(&master.address, &info("stream"));
+    let cluster = Cluster::with_masters(1, &[]);
+    let mut scheduler = Scheduler::subscribe(cluster.master(), &info("stream"));
     assert_eq!(
         scheduler.stream.event().unwrap(),
         json!({ "type": "HEARTBEAT" })
     );
     assert_eq!(scheduler.reconcile(2).status, 202);
-    let update = scheduler.stream.event_of("UPDATE");
+    let update = event_of(&mut scheduler.stream, "UPDATE");
     assert_eq!(update["update"]["status"]["state"], "TASK_LOST");
 
     // The same framework subscribes again, through another connection.
     let mut again = info("stream");
     again["id"] = json!({ "value": scheduler.framework_id });
-    let taker = Scheduler::subscribe(&master.address, &again);
+    let mut taker = Scheduler::subscribe(cluster.master(), &again);
     assert_eq!(taker.framework_id, scheduler.framework_id);
-    let error = scheduler.stream.event_of("ERROR");
+    let error = event_of(&mut scheduler.stream, "ERROR");
     assert_eq!(error["error"]["message"], "Framework failed over");
     assert_eq!(scheduler.stream.event(), None, "the old stream ends");
     assert_eq!(
@@ -211,64 +158,52 @@ fn a_subscription_streams_one_record_in_each_chunk() {
         "the old stream takes no calls"
     );
 
-    let mut stream = taker.stream;
-    let taker = Scheduler {
-        stream: stream_of_nothing(&master.address),
-        ..taker
-    };
     let torn = taker.call(json!({ "type": "TEARDOWN" }));
-    assert_eq!((torn.status, torn.body.as_str()), (202, ""));
-    while let Some(event) = stream.event() {
+    assert_eq!((torn.status, torn.text().as_str()), (202, ""));
+    while let Some(event) = taker.stream.event() {
         assert_ne!(
             event["type"], "ERROR",
             "a teardown ends the stream without an event"
         );
     }
-    let headers = [("Content-Type", JSON), ("Accept", JSON)];
+
     let call = json!({ "type": "SUBSCRIBE", "framework_id": again["id"],
                        "subscribe": { "framework_info": again } });
-    let body = call.to_string();
-    let mut refused = Exchange::begin(&master.address, "POST", PATH, &headers, body.as_bytes());
+    let mut refused = Exchange::call(cluster.master(), PATH, &call);
     assert_eq!(refused.status, 200);
     let error = refused.event().unwrap();
     assert_eq!(error["error"]["message"], "Framework has been removed");
     assert_eq!(refused.event(), None);
 }
 
-/// An exchange that has already ended.
-fn stream_of_nothing(address: &str) -> Exchange {
-    Exchange::begin(address, "GET", PATH, &[], b"")
-}
-
 #[test]
 fn a_slow_reader_is_cut_off_and_delays_nobody() {
-    let master = master();
-    let slow = Scheduler::subscribe(&master.address, &info("slow"));
-    let mut quick = Scheduler::subscribe(&master.address, &info("quick"));
+    let cluster = Cluster::with_masters(1, &[]);
+    let slow = Scheduler::subscribe(cluster.master(), &info("slow"));
+    let mut quick = Scheduler::subscribe(cluster.master(), &info("quick"));
     let refused = until("the slow reader is cut off", || {
         let answer = slow.reconcile(10_000);
         // Other schedulers are not affected.
         assert_eq!(quick.reconcile(1).status, 202);
-        quick.stream.event_of("UPDATE");
+        event_of(&mut quick.stream, "UPDATE");
         (answer.status != 202).then_some(answer)
     });
     assert_eq!(
-        (refused.status, refused.body.as_str()),
+        (refused.status, refused.text().as_str()),
         (403, "Framework is not subscribed")
     );
     // It may subscribe again.
     let mut again = info("slow");
     again["id"] = json!({ "value": slow.framework_id });
-    let back = Scheduler::subscribe(&master.address, &again);
+    let back = Scheduler::subscribe(cluster.master(), &again);
     assert_eq!(back.reconcile(1).status, 202);
 }
 
 #[test]
 fn a_chunked_body_and_a_large_one() {
-    let master = master();
+    let cluster = Cluster::with_masters(1, &[]);
     let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info("chunked") } });
-    let mut stream = TcpStream::connect(&master.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut stream = Connection::open(cluster.master(), PATIENCE).unwrap();
     let body = call.to_string();
     let (first, second) = body.split_at(body.len() / 2);
     let request = format!(
@@ -282,8 +217,7 @@ fn a_chunked_body_and_a_large_one() {
     assert_eq!(exchange.status, 200);
     assert_eq!(exchange.event().unwrap()["type"], "SUBSCRIBED");
 
-    let mut stream = TcpStream::connect(&master.address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut stream = Connection::open(cluster.master(), PATIENCE).unwrap();
     let head = format!(
         "POST {PATH} HTTP/1.1\r\nHost: x\r\nContent-Type: {JSON}\r\nContent-Length: {}\r\n\r\n",
         1_u64 << 40
@@ -294,22 +228,22 @@ fn a_chunked_body_and_a_large_one() {
 
 #[test]
 fn schedulers_built_on_libmesos_are_refused_with_the_reason() {
-    let master = master();
+    let cluster = Cluster::with_masters(1, &[]);
     let path = "/master/mesos.scheduler.Call";
-    let answer = Exchange::begin(&master.address, "POST", path, &[], b"").answer();
+    let answer = Exchange::begin(cluster.master(), "POST", path, &[], b"").finish();
     assert_eq!(answer.status, 400);
     assert!(
-        answer.body.contains("only Mesos' v1 HTTP API"),
+        answer.text().contains("only Mesos' v1 HTTP API"),
         "{answer:?}"
     );
 }
 
 #[test]
 fn operators_hear_of_a_framework_once_and_then_of_its_changes() {
-    let master = master();
-    let headers = [("Content-Type", JSON), ("Accept", JSON)];
+    let cluster = Cluster::with_masters(1, &[]);
+
     let body = br#"{"type":"SUBSCRIBE"}"#;
-    let mut heard = Exchange::begin(&master.address, "POST", "/api/v1", &headers, body);
+    let mut heard = Exchange::begin(cluster.master(), "POST", "/api/v1", IN_JSON, body);
     assert_eq!(heard.event().unwrap()["type"], "SUBSCRIBED");
     let mut next = || loop {
         let event = heard.event().expect("the stream goes on");
@@ -319,15 +253,104 @@ fn operators_hear_of_a_framework_once_and_then_of_its_changes() {
             return (kind.clone(), name(&kind.to_lowercase()));
         }
     };
-    let first = Scheduler::subscribe(&master.address, &info("first"));
+    let first = Scheduler::subscribe(cluster.master(), &info("first"));
     assert_eq!(next(), ("FRAMEWORK_ADDED".to_owned(), json!("first")));
     let mut again = info("second");
     again["id"] = json!({ "value": first.framework_id });
-    let second = Scheduler::subscribe(&master.address, &again);
+    let second = Scheduler::subscribe(cluster.master(), &again);
     assert_eq!(next(), ("FRAMEWORK_UPDATED".to_owned(), json!("second")));
     again["name"] = json!("third");
     let call = json!({ "type": "UPDATE_FRAMEWORK",
                        "update_framework": { "framework_info": again } });
     assert_eq!(second.call(call).status, 200);
     assert_eq!(next(), ("FRAMEWORK_UPDATED".to_owned(), json!("third")));
+}
+
+#[test]
+fn malformed_calls_are_rejected_with_their_reason() {
+    let cluster = Cluster::with_masters(1, &[]);
+    let scheduler = Scheduler::subscribe(cluster.master(), &info("malformed"));
+    let rejected = |headers: &[(&str, &str)], body: &str, status: u16, reason: &str| {
+        let answer = ask(cluster.master(), "POST", headers, body.as_bytes()).expect(status);
+        assert!(answer.text().contains(reason), "{body}: {}", answer.text());
+    };
+    let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info("x") } });
+    let (json, text) = (("Content-Type", JSON), subscribe.to_string());
+    rejected(&[], &text, 400, "'Content-Type' to be present");
+    rejected(&[("Content-Type", "text/csv")], &text, 415, JSON);
+    rejected(&[json, ("Accept", "text/csv")], &text, 406, "'Accept'");
+    for body in ["", "{\"type\""] {
+        rejected(&[json], body, 400, "Failed to parse body into JSON");
+    }
+    let get = ask(cluster.master(), "GET", &[], b"").expect(405);
+    assert_eq!(get.header("allow"), Some("POST"));
+
+    let own = json!({ "value": scheduler.framework_id });
+    let revive = json!({ "type": "REVIVE", "framework_id": own }).to_string();
+    rejected(
+        &[json],
+        &revive,
+        400,
+        "should include the 'Mesos-Stream-Id'",
+    );
+    rejected(
+        &[json, ("Mesos-Stream-Id", "7")],
+        &revive,
+        400,
+        "didn't match",
+    );
+    let mut named = subscribe.clone();
+    named["framework_id"] = own.clone();
+    rejected(&[json], &named.to_string(), 400, "'framework_id' differs");
+    for (call, reason) in [
+        (subscribe, "should not include the 'Mesos-Stream-Id'"),
+        (json!({ "framework_id": own }), "'type' to be present"),
+        (json!({ "type": "DANCE" }), "'type' to be present"),
+        (json!({ "type": "REVIVE" }), "'framework_id' to be present"),
+        (
+            json!({ "type": "KILL", "framework_id": own }),
+            "'kill' to be",
+        ),
+    ] {
+        let headers = [json, ("Mesos-Stream-Id", &scheduler.stream_id)];
+        rejected(&headers, &call.to_string(), 400, reason);
+    }
+    assert_eq!(scheduler.reconcile(1).status, 202, "it is still subscribed");
+}
+
+/// What clients of Mesos do that have the address of only one master.
+#[test]
+fn a_scheduler_follows_redirects_and_keeps_its_tasks_when_the_leader_dies() {
+    let mut cluster = Cluster::start(3, 1);
+    let subscribe = |cluster: &Cluster, info: &Value| {
+        let leader = cluster.leader();
+        let mut others = cluster.masters.iter().enumerate();
+        let follower = others.find(|(index, node)| *index != leader && node.running.is_some());
+        let api = &follower.unwrap().1.api;
+        let call = json!({ "type": "REVIVE", "framework_id": { "value": "any" } });
+        let location = format!("//{}{PATH}", cluster.address(leader));
+        until("the follower redirects to the leader", || {
+            let answer = api.post(PATH, &call);
+            (answer.status == 307 && answer.header("location")? == location).then_some(())
+        });
+        Framework::subscribe(cluster.address(leader), info)
+    };
+    let mut info = info("moves");
+    let mut first = subscribe(&cluster, &info);
+    let go = cluster.path("go");
+    let line = format!("until [ -e {} ]; do sleep 0.05; done", go.display());
+    first.launch(&[task("before", &line, &little())]);
+    first.until("before", "TASK_RUNNING");
+
+    let leader = cluster.leader();
+    cluster.masters[leader].kill();
+    cluster.until_agents();
+    info["id"] = json!({ "value": first.id });
+    let mut second = subscribe(&cluster, &info);
+    assert_eq!(second.call("RECONCILE", json!({ "tasks": [] })), 202);
+    second.until("before", "TASK_RUNNING");
+    second.launch(&[task("after", "true", &little())]);
+    second.until("after", "TASK_FINISHED");
+    std::fs::write(go, "").unwrap();
+    second.until("before", "TASK_FINISHED");
 }

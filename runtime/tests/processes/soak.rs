@@ -1,14 +1,16 @@
 //! A few rounds of random faults on real processes, from a fixed seed: what `tepui-reports soak`
 //! does for hours.
 
+use crate::support::Folder;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tepui_check::skip;
 use tepui_testkit::soak::{self, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_few_rounds_of_faults_break_no_promise() {
-    let folder = tempfile::tempdir().unwrap();
+    let mut folder = Folder::new();
     let options = Options {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
         folder: folder.path().to_owned(),
@@ -24,9 +26,7 @@ async fn a_few_rounds_of_faults_break_no_promise() {
     };
     let outcome = soak::run(&options, &mut |seen| println!("{seen:?}")).await;
     let outcome = outcome.unwrap();
-    for why in &outcome.left_out {
-        println!("left out: {why}");
-    }
+    outcome.left_out.iter().for_each(skip);
     if let Some(failure) = &outcome.failure {
         panic!("{failure:?}; the logs are in {}", folder.keep().display());
     }

@@ -1,11 +1,11 @@
 //! Answers and streams that were captured from a real Mesos.
 //!
 //! They are not part of the repository. They are searched for in the folder `TEPUI_SHARED`, and
-//! beside the workspace. A test that does not find them prints a message and passes.
+//! beside the workspace. A test that does not find them is skipped.
 
 use serde_json::Value;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The captures.
 pub struct Golden {
@@ -41,18 +41,9 @@ impl Exchange {
 }
 
 impl Golden {
-    /// The captures. If they are missing, prints a message and returns `None`.
+    /// The captures. If they are missing, the test is skipped.
     pub fn find() -> Option<Golden> {
-        let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let beside = package.ancestors().map(|folder| folder.join("shared"));
-        let named = std::env::var_os("TEPUI_SHARED").map(PathBuf::from);
-        let folders = named.into_iter().chain(beside);
-        let mut folders = folders.map(|folder| folder.join("golden"));
-        let found = folders.find(|folder| folder.is_dir());
-        if found.is_none() {
-            println!("skipped: no captures of a real Mesos; TEPUI_SHARED can name their folder");
-        }
-        found.map(|folder| Golden { folder })
+        tepui_check::shared("golden").map(|folder| Golden { folder })
     }
 
     /// The names of all exchanges that start with `prefix`, sorted.

@@ -5,8 +5,6 @@ use super::client::Exchange;
 use super::until;
 use serde_json::Value;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 use tepui_mesos::json;
 use tepui_mesos::media::Codec;
 use tepui_mesos::reflect::Message;
@@ -114,16 +112,7 @@ impl Table {
             let [call, case, outcome] = row;
             writeln!(table, "| {call} | {case} | {outcome} |").unwrap();
         }
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("docs")
-            .join(file);
-        if std::env::var_os("TEPUI_REWRITE").is_some() {
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(&path, &table).unwrap();
-        }
-        let kept = fs::read_to_string(&path).unwrap_or_default();
-        let path = path.display();
-        assert_eq!(kept, table, "{path} is old: TEPUI_REWRITE=1 writes it anew");
+        super::table::kept(file, &table);
     }
 }
 
@@ -159,21 +148,8 @@ pub fn kinds(codec: Codec) -> [(&'static str, &'static str); 2] {
     ["Content-Type", "Accept"].map(|name| (name, codec.media_type()))
 }
 
-impl Exchange {
-    /// The next record of a stream, as JSON; `None` at the end.
-    pub fn record<R: Message>(&mut self, codec: Codec) -> Option<Value> {
-        loop {
-            if let Some(at) = self.records.iter().position(|byte| *byte == b'\n') {
-                let length = std::str::from_utf8(&self.records[..at]).unwrap();
-                let end = at + 1 + length.parse::<usize>().unwrap();
-                if self.records.len() >= end {
-                    let read: R = codec.decode(&self.records[at + 1..end]).unwrap();
-                    self.records.drain(..end);
-                    return serde_json::from_slice(&json::encode(&read)).ok();
-                }
-            }
-            let chunk = self.chunk()?;
-            self.records.extend(chunk);
-        }
-    }
+/// The next record of a stream, as JSON; `None` at the end.
+pub fn record<R: Message>(stream: &mut Exchange, codec: Codec) -> Option<Value> {
+    let read: R = codec.decode(&stream.next_record()?).unwrap();
+    serde_json::from_slice(&json::encode(&read)).ok()
 }

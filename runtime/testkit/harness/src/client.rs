@@ -1,22 +1,21 @@
-//! A small HTTP client whose requests can start in another network namespace.
+//! Whole requests, each on a connection of its own.
 
+use crate::http::{Connection, IN_JSON, JSON, Response};
 use crate::network::Namespace;
+use crate::{PATIENCE, until};
 use serde_json::Value;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpSocket;
 
 /// How many redirects are followed.
 const REDIRECTS_MAX: usize = 5;
 
-/// Sends requests to nodes.
+/// Sends requests to nodes, wherever they run, and follows redirects.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// The namespace in which connections start; `None` for that of this process.
-    pub(crate) from: Option<Namespace>,
-    /// How long a request may take, redirects included.
+    pub from: Option<Namespace>,
+    /// How long a node may be silent.
     pub timeout: Duration,
 }
 
@@ -29,133 +28,119 @@ impl Default for Client {
     }
 }
 
-/// A response.
-#[derive(Clone, Debug)]
-pub struct Response {
-    /// The HTTP status, such as 200 or 503.
-    pub status: u16,
-    /// The body as it was received.
-    pub body: Vec<u8>,
-    location: Option<String>,
-}
-
-impl Response {
-    /// The body as JSON; `Null` if it is not JSON.
-    #[must_use]
-    pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_default()
-    }
-}
-
 impl Client {
-    /// GET, following redirects.
-    ///
-    /// # Errors
-    /// When no complete response comes in time.
-    pub async fn get(&self, address: &str, path: &str) -> io::Result<Response> {
-        self.request("GET", address, path, "").await
-    }
-
-    /// Sends a POST request with a JSON body, and follows redirects.
+    /// Sends a GET request or, with a body, a POST request.
     ///
     /// # Errors
     /// When no complete response arrives in time. The request may have been handled nevertheless,
     /// or may still be handled later.
-    pub async fn post(&self, address: &str, path: &str, body: &Value) -> io::Result<Response> {
-        self.request("POST", address, path, &body.to_string()).await
-    }
-
-    /// Sends a request with any method, and follows redirects.
-    ///
-    /// # Errors
-    /// As [`Client::post`].
-    pub async fn request(
-        &self,
-        method: &str,
-        address: &str,
-        path: &str,
-        body: &str,
-    ) -> io::Result<Response> {
-        let following = async {
-            let (mut address, mut path) = (address.to_owned(), path.to_owned());
-            for _ in 0..REDIRECTS_MAX {
-                let response = self.once(method, &address, &path, body).await?;
-                let Some(location) = &response.location else {
-                    return Ok(response);
-                };
-                let rest = location.trim_start_matches("http:").trim_start_matches('/');
-                let (host, tail) = rest.split_once('/').unwrap_or((rest, ""));
-                (address, path) = (host.to_owned(), format!("/{tail}"));
+    pub fn ask(&self, address: &str, path: &str, body: Option<&Value>) -> io::Result<Response> {
+        let (mut address, mut path) = (address.to_owned(), path.to_owned());
+        for _ in 0..REDIRECTS_MAX {
+            let open = || Connection::open(&address, self.timeout);
+            let mut connection = self.from.as_ref().map_or_else(open, |at| at.enter(open))?;
+            let response = match body {
+                Some(body) => connection.ask("POST", &path, IN_JSON, body.to_string().as_bytes()),
+                None => connection.ask("GET", &path, &[], b""),
+            }?;
+            let (300..400, Some(location)) = (response.status, response.header("location")) else {
+                return Ok(response);
+            };
+            match location.split_once("//") {
+                Some((_, rest)) => {
+                    let (host, tail) = rest.split_once('/').unwrap_or((rest, ""));
+                    (address, path) = (host.to_owned(), format!("/{tail}"));
+                }
+                None => path = location.to_owned(),
             }
-            Err(io::Error::other(format!("{address} redirects in a circle")))
-        };
-        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("{address}: no response"));
-        let response = tokio::time::timeout(self.timeout, following).await;
-        response.unwrap_or_else(|_| Err(late()))
+        }
+        Err(io::Error::other(format!("{address} redirects in a circle")))
     }
 
-    async fn once(
+    /// As [`Client::ask`], for asynchronous callers.
+    pub async fn get(&self, address: &str, path: &str) -> io::Result<Response> {
+        self.in_thread(address, path, None).await
+    }
+
+    /// As [`Client::ask`], for asynchronous callers.
+    pub async fn post(&self, address: &str, path: &str, body: &Value) -> io::Result<Response> {
+        self.in_thread(address, path, Some(body.clone())).await
+    }
+
+    async fn in_thread(&self, at: &str, path: &str, body: Option<Value>) -> io::Result<Response> {
+        let (client, at, path) = (self.clone(), at.to_owned(), path.to_owned());
+        tokio::task::spawn_blocking(move || client.ask(&at, &path, body.as_ref())).await?
+    }
+}
+
+/// The JSON API at `host:port`. It follows no redirect. If a connection fails, the status is 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Api(pub String);
+
+impl Api {
+    /// Sends a request, and does not wait for the response. `headers` are lines such as
+    /// `Accept: text/plain`.
+    pub fn begin(
         &self,
         method: &str,
-        address: &str,
         path: &str,
+        headers: &[&str],
         body: &str,
-    ) -> io::Result<Response> {
-        let target: SocketAddr = address.parse().map_err(io::Error::other)?;
-        let socket = match &self.from {
-            Some(namespace) => namespace.enter(TcpSocket::new_v4)?,
-            None => TcpSocket::new_v4()?,
-        };
-        let mut stream = socket.connect(target).await?;
-        // With HTTP/1.0 the response has no chunks: its body ends when the server closes the
-        // connection.
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\n\
-             Accept: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        stream.write_all(request.as_bytes()).await?;
-        let mut bytes = Vec::new();
-        stream.read_to_end(&mut bytes).await?;
-        parse(&bytes).ok_or_else(|| {
-            let kind = io::ErrorKind::UnexpectedEof;
-            io::Error::new(kind, format!("{address} closed before it had responded"))
-        })
+    ) -> io::Result<Connection> {
+        let mut all = vec![("Content-Type", JSON), ("Connection", "close")];
+        all.extend(headers.iter().filter_map(|line| line.split_once(": ")));
+        let mut connection = Connection::open(&self.0, PATIENCE)?;
+        connection.send(method, path, &all, body.as_bytes());
+        Ok(connection)
     }
-}
 
-/// Parses a response; `None` if it is incomplete.
-fn parse(bytes: &[u8]) -> Option<Response> {
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&bytes[..end]).ok()?;
-    let body = &bytes[end + 4..];
-    let status = head.split(' ').nth(1)?.parse().ok()?;
-    let header = |name: &str| {
-        let mut lines = head.lines().filter_map(|line| line.split_once(": "));
-        lines.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
-    };
-    let length = header("content-length").and_then(|length| length.parse().ok());
-    if length.is_some_and(|length: usize| body.len() < length) {
-        return None;
+    /// As [`Api::begin`], and reads the response.
+    pub fn send(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Response {
+        let begun = self.begin(method, path, headers, body);
+        begun.and_then(|mut it| it.response()).unwrap_or_default()
     }
-    let redirected = (300..400).contains(&status);
-    Some(Response {
-        status,
-        body: body.to_vec(),
-        location: header("location").filter(|_| redirected).map(str::to_owned),
-    })
-}
 
-#[cfg(test)]
-mod tests {
-    use super::parse;
+    /// Sends a GET request.
+    pub fn get(&self, path: &str) -> Response {
+        self.send("GET", path, &[], "")
+    }
 
-    #[test]
-    fn a_response_that_was_cut_off_is_none() {
-        let whole = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-        assert_eq!(parse(whole).unwrap().body, b"ok");
-        for end in 0..whole.len() {
-            assert!(parse(&whole[..end]).is_none(), "{end}");
+    /// Sends a POST request.
+    pub fn post(&self, path: &str, body: &Value) -> Response {
+        self.send("POST", path, &[], &body.to_string())
+    }
+
+    /// Sends a PUT request.
+    pub fn put(&self, path: &str, body: &Value) -> Response {
+        self.send("PUT", path, &[], &body.to_string())
+    }
+
+    /// Sends a DELETE request.
+    pub fn delete(&self, path: &str) -> Response {
+        self.send("DELETE", path, &[], "")
+    }
+
+    /// Waits until the JSON at `path` satisfies `holds`, and returns it.
+    pub fn until(&self, path: &str, what: &str, mut holds: impl FnMut(&Value) -> bool) -> Value {
+        /// Shows the last response if the wait fails.
+        struct Last(Response);
+        impl Drop for Last {
+            fn drop(&mut self) {
+                if std::thread::panicking() {
+                    eprintln!("the last response: {} {}", self.0.status, self.0.text());
+                }
+            }
         }
+        let mut last = Last(Response::default());
+        until(what, || {
+            last.0 = self.get(path);
+            let found = (last.0.status == 200).then(|| last.0.json());
+            let found = found.filter(|json| holds(json));
+            if found.is_none() {
+                // Large lists are expensive, and the server has other work.
+                std::thread::sleep(Duration::from_millis(40));
+            }
+            found
+        })
     }
 }

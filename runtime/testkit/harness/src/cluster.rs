@@ -5,15 +5,17 @@ mod wait;
 
 use crate::client::Client;
 use crate::network::Network;
+use crate::node::Node;
+use crate::node::Running;
 use crate::ports::free_ports;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
-use std::fs::OpenOptions;
+use std::ffi::OsStr;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// The pause between two checks, while waiting for a node.
@@ -44,15 +46,6 @@ pub struct Plan {
     pub agent_flags: Vec<String>,
 }
 
-/// One process.
-#[derive(Debug)]
-struct Node {
-    name: String,
-    arguments: Vec<String>,
-    address: String,
-    child: Option<Child>,
-}
-
 /// A cluster. Its nodes are numbered: masters first, then agents, then schedulers. When this value
 /// is dropped, all nodes are stopped.
 #[derive(Debug)]
@@ -75,7 +68,7 @@ impl Cluster {
     }
 
     /// Starts all masters and agents of the plan, each in its own network namespace, so that
-    /// [`Cluster::cut`] works.
+    /// [`Network::cut`] works.
     ///
     /// # Errors
     /// When the host does not allow it, for example because this process is not root.
@@ -116,20 +109,18 @@ impl Cluster {
         let index = self.nodes.len();
         let name = format!("scheduler-{}", index + 1 - self.agents().end);
         let address = self.network.as_mut().map(Network::add).transpose()?;
-        let arguments = vec![
-            String::from("measure"),
-            String::from("scheduler"),
+        let ledger = self.plan.folder.join(name);
+        let mut process = self::command(&self.plan, "measure");
+        process.arg("scheduler").args([
             format!("--master={}", self.masters().join(",")),
-            format!("--ledger={}", self.plan.folder.join(&name).display()),
+            format!("--ledger={}", ledger.display()),
             format!("--resources={resources}"),
             format!("--command={command}"),
-        ];
-        self.nodes.push(Node {
-            name,
-            arguments,
-            address: address.unwrap_or_default(),
-            child: None,
-        });
+        ]);
+        // A scheduler reads its commands from standard input.
+        process.stdin(Stdio::piped());
+        self.nodes
+            .push(Node::new(process, &address.unwrap_or_default(), &ledger));
         self.restart(index)?;
         Ok(index)
     }
@@ -140,8 +131,7 @@ impl Cluster {
     /// # Errors
     /// When the scheduler does not run.
     pub fn launch(&mut self, scheduler: usize, more: usize) -> io::Result<()> {
-        let child = self.nodes[scheduler].child.as_mut();
-        let stdin = child.and_then(|child| child.stdin.as_mut());
+        let stdin = self.running(scheduler)?.child.stdin.as_mut();
         writeln!(stdin.ok_or(io::ErrorKind::NotFound)?, "{more}")
     }
 
@@ -151,9 +141,10 @@ impl Cluster {
     /// When it does not end in time.
     pub async fn teardown(&mut self, scheduler: usize) -> Result<(), String> {
         let name = self.name(scheduler).to_owned();
-        let child = self.nodes[scheduler].child.as_mut();
-        let child = child.ok_or_else(|| format!("{name} does not run"))?;
-        if let Some(stdin) = &mut child.stdin {
+        let running = self
+            .running(scheduler)
+            .map_err(|_| format!("{name} does not run"))?;
+        if let Some(stdin) = &mut running.child.stdin {
             writeln!(stdin, "teardown").map_err(|error| format!("{name}: {error}"))?;
         }
         let start = Instant::now();
@@ -176,7 +167,7 @@ impl Cluster {
     /// The file in which a scheduler records what it does and receives.
     #[must_use]
     pub fn ledger(&self, scheduler: usize) -> PathBuf {
-        self.plan.folder.join(&self.nodes[scheduler].name)
+        self.work_dir(scheduler)
     }
 
     /// Starts a node that does not run, with the same flags as before.
@@ -184,28 +175,17 @@ impl Cluster {
     /// # Errors
     /// When the host refuses.
     pub fn restart(&mut self, index: usize) -> io::Result<()> {
-        let node = &mut self.nodes[index];
-        assert!(node.child.is_none(), "{} runs", node.name);
-        let log = self.plan.folder.join(format!("{}.log", node.name));
-        let log = OpenOptions::new().create(true).append(true).open(log)?;
-        let mut command = Command::new(&self.plan.binary);
-        command
-            .arg0("tepui")
-            .args(&node.arguments)
-            .stdin(if index < self.plan.masters + self.plan.agents {
-                Stdio::null()
-            } else {
-                // A scheduler reads its commands from standard input.
-                Stdio::piped()
-            })
-            .stdout(Stdio::null())
-            .stderr(log)
-            .process_group(0);
-        node.child = Some(match &self.network {
-            Some(network) => network.node(index).enter(|| command.spawn())?,
-            None => command.spawn()?,
-        });
-        Ok(())
+        assert!(self.pid(index).is_none(), "{} runs", self.name(index));
+        let network = self.network.as_ref();
+        self.nodes[index].namespace = network.map(|network| network.node(index).clone());
+        self.nodes[index].try_start()
+    }
+
+    fn running(&mut self, index: usize) -> io::Result<&mut Running> {
+        Ok(self.nodes[index]
+            .running
+            .as_mut()
+            .ok_or(io::ErrorKind::NotFound)?)
     }
 
     /// Sends SIGKILL. Returns the time at which it was sent.
@@ -213,13 +193,9 @@ impl Cluster {
     /// # Errors
     /// When the node does not run.
     pub fn kill(&mut self, index: usize) -> io::Result<Instant> {
-        let mut child = self.nodes[index]
-            .child
-            .take()
-            .ok_or(io::ErrorKind::NotFound)?;
+        self.running(index)?;
         let at = Instant::now();
-        child.kill()?;
-        child.wait()?;
+        self.nodes[index].kill();
         Ok(at)
     }
 
@@ -228,10 +204,9 @@ impl Cluster {
     /// # Errors
     /// When the node does not run.
     pub fn signal(&self, index: usize, signal: Signal) -> io::Result<Instant> {
-        let child = self.nodes[index].child.as_ref();
-        let child = child.ok_or(io::ErrorKind::NotFound)?;
+        let pid = self.pid(index).ok_or(io::ErrorKind::NotFound)?;
         let at = Instant::now();
-        kill(Pid::from_raw(child.id().cast_signed()), signal)?;
+        kill(Pid::from_raw(pid.cast_signed()), signal)?;
         Ok(at)
     }
 
@@ -243,15 +218,13 @@ impl Cluster {
         // A paused process only receives the signal once it is continued.
         self.signal(index, Signal::SIGTERM)?;
         self.signal(index, Signal::SIGCONT)?;
-        let node = &mut self.nodes[index];
-        let mut child = node.child.take().ok_or(io::ErrorKind::NotFound)?;
+
         let start = Instant::now();
-        while child.try_wait()?.is_none() {
+        while self.ended(index)?.is_none() {
             if start.elapsed() > END_TIMEOUT {
-                child.kill()?;
-                child.wait()?;
+                self.nodes[index].kill();
                 let seconds = END_TIMEOUT.as_secs();
-                let why = format!("{} did not end {seconds} s after SIGTERM", node.name);
+                let why = format!("{} did not end {seconds} s after SIGTERM", self.name(index));
                 return Err(io::Error::new(io::ErrorKind::TimedOut, why));
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -264,31 +237,14 @@ impl Cluster {
     /// # Errors
     /// When the host does not report it.
     pub fn ended(&mut self, index: usize) -> io::Result<Option<ExitStatus>> {
-        let Some(child) = &mut self.nodes[index].child else {
+        let Ok(running) = self.running(index) else {
             return Ok(None);
         };
-        let status = child.try_wait()?;
+        let status = running.child.try_wait()?;
         if status.is_some() {
-            self.nodes[index].child = None;
+            self.nodes[index].running = None;
         }
         Ok(status)
-    }
-
-    /// Drops all packets from one node to another. Neither node is notified: their connections stay
-    /// open.
-    ///
-    /// # Errors
-    /// When the cluster was not started with [`Cluster::start_apart`].
-    pub fn cut(&mut self, from: usize, to: usize) -> io::Result<()> {
-        self.network()?.cut(&[(from, to)])
-    }
-
-    /// Lets packets pass again after [`Cluster::cut`].
-    ///
-    /// # Errors
-    /// When the packets were not dropped.
-    pub fn heal(&mut self, from: usize, to: usize) -> io::Result<()> {
-        self.network()?.heal(&[(from, to)])
     }
 
     /// All pairs of `node` and another node, in both directions. To isolate the node, pass them to
@@ -319,26 +275,27 @@ impl Cluster {
     /// A node's process id, while it runs.
     #[must_use]
     pub fn pid(&self, index: usize) -> Option<u32> {
-        self.nodes[index].child.as_ref().map(Child::id)
+        self.nodes[index].pid()
     }
 
     /// A node's name, such as `master-1`. Its folder and its log have this name too.
     #[must_use]
     pub fn name(&self, index: usize) -> &str {
-        &self.nodes[index].name
+        let name = self.nodes[index].work_dir.file_name();
+        name.and_then(OsStr::to_str).unwrap_or_default()
     }
 
     /// A node's `--work_dir`.
     #[must_use]
     pub fn work_dir(&self, index: usize) -> PathBuf {
-        self.plan.folder.join(&self.nodes[index].name)
+        self.nodes[index].work_dir.clone()
     }
 
     /// The masters' addresses.
     #[must_use]
     pub fn masters(&self) -> Vec<String> {
         let masters = &self.nodes[..self.plan.masters];
-        masters.iter().map(|node| node.address.clone()).collect()
+        masters.iter().map(|node| node.api.0.clone()).collect()
     }
 
     /// The agents' indices.
@@ -356,7 +313,7 @@ impl Cluster {
     /// A node's address.
     #[must_use]
     pub fn address(&self, index: usize) -> &str {
-        &self.nodes[index].address
+        &self.nodes[index].api.0
     }
 
     /// The node's metrics, if it runs and answers.
@@ -366,9 +323,8 @@ impl Cluster {
 
     /// The node's response as JSON, if it runs and answers with 200.
     pub async fn ask(&self, index: usize, path: &str) -> Option<Value> {
-        let node = &self.nodes[index];
-        node.child.as_ref()?;
-        let response = self.client.get(&node.address, path).await.ok()?;
+        self.pid(index)?;
+        let response = self.client.get(self.address(index), path).await.ok()?;
         if response.status != 200 {
             return None;
         }
@@ -378,13 +334,10 @@ impl Cluster {
     /// The logs of all nodes, for error messages.
     #[must_use]
     pub fn logs(&self) -> String {
-        let mut text = String::new();
-        for node in &self.nodes {
-            let path = self.plan.folder.join(format!("{}.log", node.name));
-            let log = std::fs::read_to_string(path).unwrap_or_default();
-            text.push_str(&format!("--- {} ---\n{log}", node.name));
-        }
-        text
+        let log = |(index, node): (usize, &Node)| {
+            format!("--- {} ---\n{}", self.name(index), node.log_text())
+        };
+        self.nodes.iter().enumerate().map(log).collect()
     }
 }
 
@@ -392,7 +345,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         // Stop the agents before the masters, so that they end their tasks.
         for index in (0..self.nodes.len()).rev() {
-            if self.nodes[index].child.is_some() {
+            if self.pid(index).is_some() {
                 // Errors do not matter here: the node may have ended already, and if it hangs, it
                 // was killed.
                 let _ = self.stop(index);
@@ -401,48 +354,40 @@ impl Drop for Cluster {
     }
 }
 
+/// The binary in a process group of its own, so that Ctrl-C reaches only this program.
+fn command(plan: &Plan, role: &str) -> Command {
+    let mut command = Command::new(&plan.binary);
+    command.arg0("tepui").arg(role).process_group(0);
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+    command
+}
+
 /// Describes the processes of all masters and agents, with the flags by which they find each other.
 fn nodes(plan: &Plan, addresses: &[String]) -> Vec<Node> {
     let (masters, agents) = addresses.split_at(plan.masters);
     let members = (1..).zip(masters).map(|(id, at)| format!("{id}={at}"));
     let members: Vec<String> = members.collect();
-    let node = |name: String, address: &String, role: Vec<String>| {
-        let (ip, port) = address.rsplit_once(':').expect("an address has a port");
-        let mut arguments = role;
-        arguments.push(format!("--ip={ip}"));
-        arguments.push(format!("--port={port}"));
-        let folder = plan.folder.join(&name);
-        arguments.push(format!("--work_dir={}", folder.display()));
-        Node {
-            name,
-            arguments,
-            address: address.clone(),
-            child: None,
-        }
-    };
     let mut nodes = Vec::new();
     for (id, address) in (1..).zip(masters) {
-        let mut arguments = vec![
-            String::from("master"),
+        let mut master = command(plan, "master");
+        master.args(&plan.master_flags).args([
             format!("--id={id}"),
             format!("--masters={}", members.join(",")),
-        ];
-        let state = plan.folder.join("state");
-        arguments.push(format!("--state_dir={}", state.display()));
-        arguments.extend(plan.master_flags.iter().cloned());
-        nodes.push(node(format!("master-{id}"), address, arguments));
+            format!("--state_dir={}", plan.folder.join("state").display()),
+        ]);
+        let work_dir = plan.folder.join(format!("master-{id}"));
+        nodes.push(Node::daemon(master, address, &work_dir));
     }
     for (id, address) in (1..).zip(agents) {
-        let mut arguments = vec![
-            String::from("agent"),
-            format!("--master={}", masters.join(",")),
-            format!("--resources={}", plan.resources),
-            String::from("--kill_on_exit"),
-            // Tests of frameworks run their tasks as the user of the test, who may be root.
-            String::from("--task_users=root"),
-        ];
-        arguments.extend(plan.agent_flags.iter().cloned());
-        nodes.push(node(format!("agent-{id}"), address, arguments));
+        let mut agent = command(plan, "agent");
+        agent.arg(format!("--master={}", masters.join(",")));
+        agent.arg(format!("--resources={}", plan.resources));
+        // Tests of frameworks run their tasks as the user of the test, who may be root.
+        agent
+            .args(["--kill_on_exit", "--task_users=root"])
+            .args(&plan.agent_flags);
+        let work_dir = plan.folder.join(format!("agent-{id}"));
+        nodes.push(Node::daemon(agent, address, &work_dir));
     }
     nodes
 }

@@ -1,12 +1,140 @@
-//! A framework that speaks Mesos' v1 scheduler API in JSON, over two connections: one for events,
-//! and one for calls.
+//! A client of Mesos' v1 scheduler API: one connection for events, and others for calls.
+//! [`Subscription`] and [`Calls`] carry bytes in any codec, and serve executors too.
 
+use crate::PATIENCE;
+use crate::http::{Connection, JSON, Response, read_record, request_head};
 use serde_json::{Value, json};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufReader};
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::Sender;
 
-const PATH: &str = "/api/v1/scheduler";
+/// An endpoint of the API.
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    /// `host:port`.
+    pub address: String,
+    /// The path of all calls.
+    pub path: &'static str,
+    /// The media type of calls and events.
+    pub media: &'static str,
+    /// Set by [`Subscription::open`]. Executors have none.
+    pub stream_id: Option<String>,
+}
+
+impl Endpoint {
+    /// The scheduler API of the master at `address`.
+    #[must_use]
+    pub fn scheduler(address: &str, media: &'static str) -> Endpoint {
+        Endpoint {
+            address: address.to_owned(),
+            path: "/api/v1/scheduler",
+            media,
+            stream_id: None,
+        }
+    }
+
+    fn append_request(&self, call: &[u8], out: &mut Vec<u8>) {
+        let mut headers = vec![("Content-Type", self.media), ("Accept", self.media)];
+        headers.extend(self.stream_id.as_deref().map(|id| ("Mesos-Stream-Id", id)));
+        let head = request_head(&self.address, "POST", self.path, &headers, Some(call.len()));
+        out.extend_from_slice(head.as_bytes());
+        out.extend_from_slice(call);
+    }
+
+    /// Sends a call on a new connection.
+    fn begin(&self, call: &[u8]) -> io::Result<Connection> {
+        let (mut connection, mut out) = (Connection::open(&self.address, PATIENCE)?, Vec::new());
+        self.append_request(call, &mut out);
+        connection.write_all(&out)?;
+        Ok(connection)
+    }
+}
+
+/// A stream of events.
+#[derive(Debug)]
+pub struct Subscription {
+    reader: BufReader<TcpStream>,
+    /// Where the calls of this subscription are sent.
+    pub endpoint: Endpoint,
+}
+
+impl Subscription {
+    /// Sends a SUBSCRIBE call. Fails if it is rejected.
+    pub fn open(mut endpoint: Endpoint, call: &[u8]) -> io::Result<Subscription> {
+        let stream = endpoint.begin(call)?.reader.into_inner();
+        let mut reader = BufReader::with_capacity(1 << 20, stream);
+        let head = Response::read_head(&mut reader)?;
+        if head.status != 200 {
+            let why = format!("refused with status {}", head.status);
+            return Err(io::Error::other(why));
+        }
+        reader.get_ref().set_read_timeout(None)?;
+        endpoint.stream_id = head.header("mesos-stream-id").map(str::to_owned);
+        Ok(Subscription { reader, endpoint })
+    }
+
+    /// The next event. Fails when the stream ends.
+    pub fn read(&mut self) -> io::Result<Vec<u8>> {
+        read_record(&mut self.reader)
+    }
+
+    /// Whether another event may be read from the buffer at once.
+    #[must_use]
+    pub fn has_more(&self) -> bool {
+        !self.reader.buffer().is_empty()
+    }
+
+    /// Opens a connection for calls.
+    pub fn calls(&self) -> io::Result<Calls> {
+        Calls::open(&self.endpoint)
+    }
+}
+
+/// A connection for calls. Many calls are sent at once.
+#[derive(Debug)]
+pub struct Calls {
+    endpoint: Endpoint,
+    connection: Connection,
+    out: Vec<u8>,
+}
+
+impl Calls {
+    fn open(endpoint: &Endpoint) -> io::Result<Calls> {
+        Ok(Calls {
+            endpoint: endpoint.clone(),
+            connection: Connection::open(&endpoint.address, PATIENCE)?,
+            out: Vec::new(),
+        })
+    }
+
+    /// Sends all these calls, and waits for all responses. Fails if a call is rejected.
+    pub fn make(&mut self, calls: &[Vec<u8>]) -> io::Result<()> {
+        self.send(calls)?;
+        self.receive(calls)
+    }
+
+    /// Sends all these calls. [`Calls::receive`] must follow with the same ones.
+    pub fn send<'a>(&mut self, calls: impl IntoIterator<Item = &'a Vec<u8>>) -> io::Result<()> {
+        self.out.clear();
+        for call in calls {
+            self.endpoint.append_request(call, &mut self.out);
+        }
+        self.connection.write_all(&self.out)
+    }
+
+    /// Waits for the responses to all these calls. Fails if a call is rejected.
+    pub fn receive<'a>(&mut self, calls: impl IntoIterator<Item = &'a Vec<u8>>) -> io::Result<()> {
+        for call in calls {
+            let response = self.connection.response()?;
+            if response.status != 202 {
+                let call = String::from_utf8_lossy(call);
+                let why = format!("{}: {}, to {call}", response.status, response.text());
+                return Err(io::Error::other(why));
+            }
+        }
+        Ok(())
+    }
+}
 
 /// An event, with the number of the framework that received it.
 pub type Received = (usize, Value);
@@ -17,22 +145,25 @@ pub fn amount(name: &str, value: f64) -> Value {
     json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
 }
 
-/// A subscribed framework.
+/// The part of the call that acknowledges a status, if the status requires that.
+#[must_use]
+pub fn acknowledgement(status: &Value) -> Option<Value> {
+    let uuid = status.get("uuid")?;
+    Some(json!({ "agent_id": status["agent_id"], "task_id": status["task_id"], "uuid": uuid }))
+}
+
+/// A subscribed framework that speaks JSON. It disconnects when it is dropped.
 #[derive(Debug)]
 pub struct Framework {
-    /// Its id.
+    /// The id that the master gave it.
     pub id: String,
-    address: String,
-    stream_id: String,
+    endpoint: Endpoint,
     events: TcpStream,
-    calls: BufReader<TcpStream>,
+    calls: Option<Calls>,
 }
 
 impl Framework {
     /// Subscribes. All later events are sent to `events`, with the framework's `number`.
-    ///
-    /// # Errors
-    /// When the master does not accept the subscription.
     pub fn subscribe(
         address: &str,
         number: usize,
@@ -46,55 +177,64 @@ impl Framework {
             "failover_timeout": 600.0,
             "capabilities": [{ "type": "PARTITION_AWARE" }],
         });
-        let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
-        let mut stream = BufReader::new(TcpStream::connect(address)?);
-        send(&mut stream, address, None, &call)?;
-        let head = Head::read(&mut stream)?;
-        head.expect(200, "SUBSCRIBE")?;
-        let subscribed = event(&mut stream)?;
-        let id = &subscribed["subscribed"]["framework_id"]["value"];
+        Framework::subscribe_as(address, &info, number, events)
+    }
+
+    /// As [`Framework::subscribe`], with this `FrameworkInfo`.
+    pub fn subscribe_as(
+        address: &str,
+        info: &Value,
+        number: usize,
+        events: Sender<Received>,
+    ) -> io::Result<Framework> {
+        let call = json!({
+            "type": "SUBSCRIBE",
+            "framework_id": info.get("id"),
+            "subscribe": { "framework_info": info },
+        });
+        let endpoint = Endpoint::scheduler(address, JSON);
+        let mut stream = Subscription::open(endpoint, call.to_string().as_bytes())?;
+        let first: Value = serde_json::from_slice(&stream.read()?)?;
+        let id = first["subscribed"]["framework_id"]["value"].as_str();
+        let id = id.ok_or_else(|| io::Error::other(format!("not subscribed: {first}")))?;
         let framework = Framework {
-            id: id.as_str().unwrap_or_default().to_owned(),
-            address: address.to_owned(),
-            stream_id: head.stream_id,
-            events: stream.get_ref().try_clone()?,
-            calls: BufReader::new(TcpStream::connect(address)?),
+            id: id.to_owned(),
+            endpoint: stream.endpoint.clone(),
+            events: stream.reader.get_ref().try_clone()?,
+            calls: None,
         };
         std::thread::spawn(move || {
-            while let Ok(event) = event(&mut stream) {
-                if events.send((number, event)).is_err() {
-                    return;
-                }
-            }
+            let mut next = || serde_json::from_slice(&stream.read().ok()?).ok();
+            while next().is_some_and(|event| events.send((number, event)).is_ok()) {}
         });
         Ok(framework)
     }
 
-    /// Sends a call. `part` is the field that has the name of its type.
-    ///
-    /// # Errors
-    /// When the master rejects it, or does not answer.
-    pub fn call(&mut self, kind: &str, part: Value) -> io::Result<()> {
+    fn encode(&self, kind: &str, part: Value) -> Vec<u8> {
         let mut call = json!({ "type": kind, "framework_id": { "value": self.id } });
-        call[kind.to_lowercase()] = part;
-        send(&mut self.calls, &self.address, Some(&self.stream_id), &call)?;
-        Head::read(&mut self.calls)?.expect(202, kind)
+        if !part.is_null() {
+            call[kind.to_lowercase()] = part;
+        }
+        call.to_string().into_bytes()
+    }
+
+    /// Sends a call. `part` is the field that has the name of its type. Fails if it is rejected.
+    pub fn call(&mut self, kind: &str, part: Value) -> io::Result<()> {
+        let call = self.encode(kind, part);
+        match &mut self.calls {
+            Some(calls) => calls.make(&[call]),
+            none => none.insert(Calls::open(&self.endpoint)?).make(&[call]),
+        }
+    }
+
+    /// As [`Framework::call`], on a connection of its own. A rejection is not an error here.
+    pub fn ask(&self, kind: &str, part: Value) -> io::Result<Response> {
+        self.endpoint.begin(&self.encode(kind, part))?.response()
     }
 
     /// Acknowledges a status, if it requires that.
-    ///
-    /// # Errors
-    /// As for [`Framework::call`].
     pub fn acknowledge(&mut self, status: &Value) -> io::Result<()> {
-        if status["uuid"].is_null() {
-            return Ok(());
-        }
-        let part = json!({
-            "agent_id": status["agent_id"],
-            "task_id": status["task_id"],
-            "uuid": status["uuid"],
-        });
-        self.call("ACKNOWLEDGE", part)
+        acknowledgement(status).map_or(Ok(()), |part| self.call("ACKNOWLEDGE", part))
     }
 }
 
@@ -103,80 +243,4 @@ impl Drop for Framework {
         // This ends the thread that reads. The connection may be closed already.
         let _ = self.events.shutdown(Shutdown::Both);
     }
-}
-
-fn send(
-    to: &mut BufReader<TcpStream>,
-    address: &str,
-    stream_id: Option<&str>,
-    call: &Value,
-) -> io::Result<()> {
-    let body = call.to_string();
-    let stream_id = stream_id.map(|id| format!("Mesos-Stream-Id: {id}\r\n"));
-    let request = format!(
-        "POST {PATH} HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
-         Accept: application/json\r\nContent-Length: {}\r\n{}\r\n{body}",
-        body.len(),
-        stream_id.unwrap_or_default()
-    );
-    to.get_mut().write_all(request.as_bytes())
-}
-
-/// The head of a response, and the body unless it is a stream.
-struct Head {
-    status: u16,
-    stream_id: String,
-    body: String,
-}
-
-impl Head {
-    fn read(from: &mut BufReader<TcpStream>) -> io::Result<Head> {
-        let first = line(from)?;
-        let status = first.split(' ').nth(1).and_then(|text| text.parse().ok());
-        let mut head = Head {
-            status: status.ok_or(io::ErrorKind::InvalidData)?,
-            stream_id: String::new(),
-            body: String::new(),
-        };
-        let mut length = 0;
-        while let Some((name, value)) = line(from)?.split_once(": ") {
-            match name.to_ascii_lowercase().as_str() {
-                "mesos-stream-id" => value.clone_into(&mut head.stream_id),
-                "content-length" => length = value.parse().map_err(io::Error::other)?,
-                _ => {}
-            }
-        }
-        from.take(length).read_to_string(&mut head.body)?;
-        Ok(head)
-    }
-
-    fn expect(&self, status: u16, kind: &str) -> io::Result<()> {
-        match self.status == status {
-            true => Ok(()),
-            false => {
-                let why = format!("{kind} was rejected: {} {}", self.status, self.body);
-                Err(io::Error::other(why))
-            }
-        }
-    }
-}
-
-/// The next line without its end.
-fn line(from: &mut impl BufRead) -> io::Result<String> {
-    let mut line = String::new();
-    if from.read_line(&mut line)? == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    line.truncate(line.trim_end().len());
-    Ok(line)
-}
-
-/// The next event. The master sends each in a chunk of its own, after its length.
-fn event(from: &mut impl BufRead) -> io::Result<Value> {
-    let length = usize::from_str_radix(&line(from)?, 16).map_err(io::Error::other)?;
-    let mut chunk = vec![0; length + 2];
-    from.read_exact(&mut chunk)?;
-    let start = chunk.iter().position(|byte| *byte == b'\n');
-    let start = start.ok_or(io::ErrorKind::InvalidData)? + 1;
-    Ok(serde_json::from_slice(&chunk[start..length])?)
 }

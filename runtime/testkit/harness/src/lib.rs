@@ -6,6 +6,26 @@
 pub mod client;
 pub mod cluster;
 pub mod framework;
+pub mod http;
 pub mod ledger;
 pub mod network;
+pub mod node;
 pub mod ports;
+
+use std::time::{Duration, Instant};
+
+/// Generous: the host may be busy with something else.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Calls `ask` until it returns a value. Panics after [`PATIENCE`].
+#[track_caller]
+pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+    let start = Instant::now();
+    loop {
+        if let Some(answer) = ask() {
+            return answer;
+        }
+        assert!(start.elapsed() < PATIENCE, "waited in vain until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}

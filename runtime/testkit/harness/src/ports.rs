@@ -34,11 +34,12 @@ mod tests {
 
     #[test]
     fn no_other_process_is_given_a_free_port() {
-        if !nix::unistd::getuid().is_root() {
-            println!("skipped: to limit the ports of a network needs root");
-            return;
-        }
-        let network = Network::new().unwrap();
+        let network = match Network::new() {
+            Ok(network) => network,
+            Err(error) => {
+                return tepui_check::skip(format!("needs root and the program ip: {error}"));
+            }
+        };
         let tried = network.hub().enter(|| {
             fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40003")?;
             let port = free_ports(1)?[0];

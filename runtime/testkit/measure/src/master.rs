@@ -3,10 +3,11 @@
 use super::cluster::own_binary;
 use nix::sys::resource::{Resource as Limit, getrlimit, setrlimit};
 use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tepui_base::http::client;
+use tepui_harness::client::Client;
+use tepui_harness::node::Node;
 use tepui_harness::ports::free_ports;
 
 /// How long the master may take until a metric has the expected value.
@@ -18,17 +19,8 @@ const TICKS_PER_SECOND: u64 = 100;
 /// A master with an empty disk. Its process ends when this value is dropped.
 #[derive(Debug)]
 pub struct Master {
-    process: Child,
-    address: String,
+    node: Node,
     _folder: TempDir,
-}
-
-impl Drop for Master {
-    fn drop(&mut self) {
-        // The master may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Master {
@@ -47,22 +39,14 @@ impl Master {
 
     fn spawn() -> std::io::Result<Master> {
         let folder = tempfile::tempdir()?;
-        let port = free_ports(1)?[0];
-        let log = fs::File::create(folder.path().join("master.log"))?;
-        let work_dir = folder.path().join("master");
-        let process = Command::new(own_binary())
-            .arg("master")
-            .arg(format!("--port={port}"))
-            .arg(format!("--work_dir={}", work_dir.display()))
-            .arg("--logging_level=ERROR")
-            .arg("--end_with_parent")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()?;
+        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
+        let mut command = Command::new(own_binary());
+        command.args(["master", "--logging_level=ERROR", "--end_with_parent"]);
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let mut node = Node::daemon(command, &address, &folder.path().join("master"));
+        node.try_start()?;
         Ok(Master {
-            process,
-            address: format!("127.0.0.1:{port}"),
+            node,
             _folder: folder,
         })
     }
@@ -70,7 +54,7 @@ impl Master {
     /// The master's `host:port`.
     #[must_use]
     pub fn address(&self) -> &str {
-        &self.address
+        &self.node.api.0
     }
 
     /// The master's resident memory, in bytes.
@@ -86,7 +70,7 @@ impl Master {
     }
 
     fn status(&self, field: &str) -> u64 {
-        let path = format!("/proc/{}/status", self.process.id());
+        let path = format!("/proc/{}/status", self.node.pid().unwrap_or_default());
         let status = fs::read_to_string(path).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix(field));
         let kib = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
@@ -96,7 +80,7 @@ impl Master {
     /// The CPU time that the master has used.
     #[must_use]
     pub fn cpu(&self) -> Duration {
-        cpu_of(&self.process.id().to_string())
+        cpu_of(&self.node.pid().unwrap_or_default().to_string())
     }
 
     /// Waits until a metric has this value.
@@ -106,11 +90,10 @@ impl Master {
     pub async fn wait_for(&self, metric: &str, value: f64) -> Result<(), String> {
         let start = Instant::now();
         loop {
-            let answer = client::get(&self.address, "/metrics/snapshot").await;
-            let metrics = answer.ok().and_then(|answer| {
-                let metrics: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
-                metrics[metric].as_f64()
-            });
+            let answer = Client::default()
+                .get(self.address(), "/metrics/snapshot")
+                .await;
+            let metrics = answer.unwrap_or_default().json()[metric].as_f64();
             if metrics == Some(value) {
                 return Ok(());
             }

@@ -2,14 +2,14 @@
 //! are open.
 
 use super::Figures;
-use super::state::{call, get};
+use super::state::{ask, call};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tepui_harness::http::Connection;
 
 /// How many pages are open. Each receives the stream of changes.
 const OPEN: usize = 50;
@@ -53,10 +53,9 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
         std::thread::sleep(Duration::from_millis(1));
     }
     let start = Instant::now();
-    get(address, "GET /ui/ HTTP/1.1", "")?;
+    ask(address, "GET", "/ui/", "")?;
     let first_ms = start.elapsed().as_secs_f64() * 1e3;
-    let open: io::Result<Vec<TcpStream>> = (0..OPEN).map(|_| listen(address)).collect();
-    let open = open?;
+    (0..OPEN).try_for_each(|_| listen(address))?;
     let done = Arc::new(AtomicBool::new(false));
     let (at, until) = (address.to_owned(), Arc::clone(&done));
     let calls = std::thread::spawn(move || {
@@ -69,10 +68,9 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
     });
     let mut pages = BTreeMap::new();
     for (name, path) in PAGES {
-        let line = format!("GET {path} HTTP/1.1");
         let read = |_| {
             let start = Instant::now();
-            get(address, &line, "")?;
+            ask(address, "GET", path, "")?;
             Ok(start.elapsed())
         };
         let times: io::Result<Vec<Duration>> = (0..reads).map(read).collect();
@@ -81,7 +79,7 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
     done.store(true, Ordering::Release);
     let during = calls.join();
     let during = during.map_err(|_| io::Error::other("a reader panicked"))??;
-    drop(open);
+
     Ok(Pages {
         first_ms,
         pages,
@@ -90,15 +88,10 @@ pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
     })
 }
 
-/// Opens the stream of changes, and reads it in the background.
-fn listen(address: &str) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect(address)?;
-    let head = format!("GET /tepui/v1/events HTTP/1.1\r\nHost: {address}\r\n\r\n");
-    stream.write_all(head.as_bytes())?;
-    let mut reader = stream.try_clone()?;
-    std::thread::spawn(move || {
-        let mut bytes = [0; 4096];
-        while reader.read(&mut bytes).is_ok_and(|count| count > 0) {}
-    });
-    Ok(stream)
+/// Opens the stream of changes, and reads it in the background until the master ends.
+fn listen(address: &str) -> io::Result<()> {
+    let mut stream = Connection::open(address, tepui_harness::PATIENCE)?;
+    stream.send("GET", "/tepui/v1/events", &[], b"");
+    std::thread::spawn(move || io::copy(&mut stream.reader, &mut io::sink()));
+    Ok(())
 }

@@ -6,11 +6,9 @@
 
 use super::Figures;
 use super::agents::{self, Agent};
-use super::launch::spoken::{Place, Subscription};
 use super::master::Master;
 use super::pages::{self, Pages};
 use serde::Serialize;
-use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -25,7 +23,8 @@ use tepui_core::model::{
 };
 use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Wall;
-use tepui_mesos::media::Codec;
+use tepui_harness::framework::{Endpoint, Subscription};
+use tepui_harness::http::{Connection, JSON};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -294,11 +293,6 @@ impl Reporter {
 }
 
 fn subscribe(plan: &Plan, address: &str) -> Result<Vec<Subscription>, String> {
-    let place = Place {
-        address: address.to_owned(),
-        path: "/api/v1/scheduler".to_owned(),
-        codec: Codec::Json,
-    };
     let open = |index: usize| {
         let call = serde_json::json!({
             "type": "SUBSCRIBE",
@@ -312,7 +306,10 @@ fn subscribe(plan: &Plan, address: &str) -> Result<Vec<Subscription>, String> {
                 "suppressed_roles": ["idle"],
             },
         });
-        let mut stream = Subscription::open(&place, call.to_string().as_bytes())?;
+        let mut stream = Subscription::open(
+            Endpoint::scheduler(address, JSON),
+            call.to_string().as_bytes(),
+        )?;
         stream.read()?;
         Ok(stream)
     };
@@ -342,7 +339,7 @@ fn read(address: &str, reads: usize) -> std::io::Result<Read4> {
     let mut bytes = 0;
     for _ in 0..reads {
         let start = Instant::now();
-        bytes = get(address, "GET /state HTTP/1.1", "")?;
+        bytes = ask(address, "GET", "/state", "")?;
         state.push(start.elapsed());
     }
     done.store(true, Ordering::Release);
@@ -359,30 +356,17 @@ fn read(address: &str, reads: usize) -> std::io::Result<Read4> {
 /// Times a small call that the master's state machine answers.
 pub(super) fn call(address: &str) -> std::io::Result<Duration> {
     let start = Instant::now();
-    get(
-        address,
-        "POST /api/v1 HTTP/1.1",
-        r#"{"type":"GET_WEIGHTS"}"#,
-    )?;
+    ask(address, "POST", "/api/v1", r#"{"type":"GET_WEIGHTS"}"#)?;
     Ok(start.elapsed())
 }
 
 /// Sends a request and reads the whole response. Returns the length of its body.
-pub(super) fn get(address: &str, line: &str, body: &str) -> std::io::Result<usize> {
-    let mut stream = std::net::TcpStream::connect(address)?;
-    stream.set_nodelay(true)?;
-    let head = format!(
-        "{line}\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(head.as_bytes())?;
-    let mut bytes = Vec::new();
-    stream.read_to_end(&mut bytes)?;
-    let ok = bytes.starts_with(b"HTTP/1.1 200");
-    let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
-    match end {
-        Some(end) if ok => Ok(bytes.len() - end - 4),
-        _ => Err(std::io::Error::other("refused")),
+pub(super) fn ask(address: &str, method: &str, path: &str, body: &str) -> std::io::Result<usize> {
+    let headers = [("Connection", "close"), ("Content-Type", JSON)];
+    let mut connection = Connection::open(address, tepui_harness::PATIENCE)?;
+    let response = connection.ask(method, path, &headers, body.as_bytes())?;
+    match response.status {
+        200 => Ok(response.body.len()),
+        status => Err(std::io::Error::other(format!("{path} answers {status}"))),
     }
 }

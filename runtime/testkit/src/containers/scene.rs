@@ -122,7 +122,7 @@ impl Scene {
     fn add_images(&mut self) {
         if !available(&["docker-registry", "umoci", "skopeo", "busybox"]) {
             self.left_out
-                .push(String::from("images: the tools that make one are missing"));
+                .push(String::from("needs the programs that make an image"));
             return;
         }
         let registry = Registry::start();
@@ -133,10 +133,10 @@ impl Scene {
                 self.allowed.docker = true;
                 self.engine = Some(engine);
             }
-            Some(Err(error)) => self.left_out.push(error.to_string()),
+            Some(Err(error)) => self.left_out.push(format!("needs Docker Engine: {error}")),
             None => self
                 .left_out
-                .push(String::from("Docker Engine: dockerd is missing")),
+                .push(String::from("needs the program dockerd")),
         }
     }
 
@@ -147,7 +147,7 @@ impl Scene {
             Path::new(PLUGINS).join("bridge").exists() && available(&["iptables"]);
         if !self.allowed.network {
             self.left_out
-                .push(format!("networks: {PLUGINS}/bridge or iptables is missing"));
+                .push(format!("needs the programs {PLUGINS}/bridge and iptables"));
             return Ok(());
         }
         let config = format!(

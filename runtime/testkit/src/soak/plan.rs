@@ -161,18 +161,12 @@ impl Allowed {
     #[must_use]
     pub fn left_out(self) -> Vec<String> {
         let reasons = [
-            (
-                self.cuts,
-                "no packets are dropped: network namespaces need root and `ip`",
-            ),
+            (self.cuts, "needs root and the program ip, to drop packets"),
             (
                 self.losses,
-                "no packets are lost at random: that needs `nft`",
+                "needs the program nft, to lose packets at random",
             ),
-            (
-                self.small_disks,
-                "no disk is filled: mounting a small one needs root",
-            ),
+            (self.small_disks, "needs root, to fill a small disk"),
         ];
         let missing = reasons.iter().filter(|(allowed, _)| !allowed);
         missing.map(|(_, why)| (*why).to_owned()).collect()

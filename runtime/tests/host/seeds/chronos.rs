@@ -3,7 +3,8 @@
 //! Only the fields that decide what a single run consists of are read. The others, such as
 //! `schedule`, decide when the job runs.
 
-use super::place::{Place, amount, variables};
+use super::place::{Place, variables};
+use crate::support::framework::amount;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -3,7 +3,8 @@
 //! Only the fields that decide what a single task consists of are read. The others, such as
 //! `constraints` and `upgradeStrategy`, decide where and when tasks are launched.
 
-use super::place::{Place, amount, range, variables};
+use super::place::{Place, range, variables};
+use crate::support::framework::amount;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

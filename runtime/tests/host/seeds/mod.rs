@@ -6,11 +6,11 @@ mod images;
 mod marathon;
 mod place;
 
-use super::installed::{Registry, available, run};
-use super::networks::{apart, is_apart};
-use super::support::framework::Framework;
-use super::support::{Running, free_ports, http_get, shared, until};
-use super::{Host, is_root, sandboxes};
+use super::installed::{Registry, run};
+use super::{Host, sandboxes};
+use crate::support::framework::Framework;
+use crate::support::needs::{apart, available, is_root};
+use crate::support::{Running, free_ports, http_get, shared, until};
 use chronos::Job;
 use marathon::App;
 use place::Place;
@@ -70,20 +70,12 @@ fn definitions_that_users_post_first_run() {
         "skopeo",
         "busybox",
         "curl",
-        "ip",
     ];
-    if shared("seeds").is_some() && is_root() && available(&programs) {
-        apart("seeds::within_namespaces");
-    }
-}
-
-#[test]
-#[ignore = "runs as part of definitions_that_users_post_first_run"]
-fn within_namespaces() {
-    if !is_apart() {
+    let name = "definitions_that_users_post_first_run";
+    let is_possible = |_: &_| is_root() && available(&programs) && apart(module_path!(), name, "");
+    let Some(seeds) = shared("seeds").filter(is_possible) else {
         return;
-    }
-    let seeds = shared("seeds").unwrap();
+    };
     let read = |name: String| fs::read_to_string(seeds.join(name)).unwrap();
     let registry = Registry::start();
     images::push(&registry, &seeds);

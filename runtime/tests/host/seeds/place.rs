@@ -34,11 +34,6 @@ impl Place {
     }
 }
 
-/// A scalar resource.
-pub fn amount(name: &str, value: f64) -> Value {
-    json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
-}
-
 /// One port, as a resource.
 pub fn range(port: u16) -> Value {
     let range = json!([{ "begin": port, "end": port }]);

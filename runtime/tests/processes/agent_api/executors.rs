@@ -1,8 +1,10 @@
 //! The v1 executor API.
 
-use super::{Agent, Connection, Request};
-use crate::support::fake_master::{FakeMaster, executor_task, framework_id, task};
-use crate::support::{Folder, PATIENCE, until};
+use super::start;
+use crate::support::client::Exchange;
+use crate::support::cluster::Cluster;
+use crate::support::fake_master::{executor_task, framework_id, task};
+use crate::support::until;
 use serde_json::{Value, json};
 use std::fs;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use tepui_core::message::agent::{ToAgent, ToMaster};
 use tepui_core::model::{Reason, ResourceOperation, TaskInfo, TaskState};
 use tepui_core::resources::{Disk, Reservation, ReservationType, Resources, Role, Volume};
 use tepui_mesos::{protobuf, v1};
-use tokio::time::timeout;
+use tepui_testkit::http::Response;
 
 const PATH: &str = "/api/v1/executor";
 
@@ -47,80 +49,52 @@ fn update(status: &Value) -> String {
     .to_string()
 }
 
-async fn listen(agent: &Agent, unacknowledged: &[Value]) -> Connection {
-    let body = subscribe(unacknowledged);
-    until_answered(agent, &body).await
+fn post(cluster: &Cluster, path: &str, body: &str) -> Response {
+    cluster.agents[0].api.send("POST", path, &[], body)
 }
 
-/// Subscribes, and tries again while the agent does not have the executor yet.
-async fn until_answered(agent: &Agent, body: &str) -> Connection {
-    for _ in 0..1_000 {
-        let mut connection = agent.connect().await;
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Connection", "close"),
-        ];
-        connection
-            .say(&Request {
-                method: "POST",
-                path: PATH,
-                headers: &headers,
-                body,
-            })
-            .await;
-        let answer = connection.head().await;
-        if answer.status == 200 {
-            assert_eq!(answer.header("content-type"), Some("application/json"));
-            return connection;
-        }
-        assert_eq!(answer.status, 400);
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    panic!("the agent does not take the subscription");
+/// Subscribes, and tries again while the agent does not listen, or does not have the executor yet.
+fn listen(cluster: &Cluster, unacknowledged: &[Value]) -> Exchange {
+    let (api, body) = (&cluster.agents[0].api, subscribe(unacknowledged));
+    let stream = until("the agent takes the subscription", || {
+        let answer = Exchange::answered(api.begin("POST", PATH, &[], &body).ok()?);
+        assert!([200, 400].contains(&answer.status), "{answer:?}");
+        (answer.status == 200).then_some(answer)
+    });
+    assert_eq!(stream.header("content-type"), Some("application/json"));
+    stream
 }
 
-async fn next(stream: &mut Connection) -> Value {
-    let record = timeout(PATIENCE, stream.record())
-        .await
-        .expect("an event comes");
-    record.expect("the stream goes on")
+fn next(stream: &mut Exchange) -> Value {
+    stream.event().expect("the stream goes on")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_is_told_and_tells() {
-    let folder = Folder::new();
-    let (mut master, address) = FakeMaster::start().await;
-    let mut agent = Agent::start(&address, folder.path());
-    let mut connection = master.registered().await;
+    let (mut cluster, mut master, mut connection) = start().await;
     connection
         .run(vec![executor_task("t1", "e1", "sleep 1000")])
         .await;
 
-    let mut stream = listen(&agent, &[]).await;
-    let subscribed = next(&mut stream).await;
+    let mut stream = listen(&cluster, &[]);
+    let subscribed = next(&mut stream);
     assert_eq!(subscribed["type"], "SUBSCRIBED");
     let told = &subscribed["subscribed"];
     assert_eq!(told["executor_info"]["executor_id"]["value"], "e1");
     assert_eq!(told["framework_info"]["id"]["value"], "f1");
     assert_eq!(told["agent_info"]["id"]["value"], "agent-1");
     assert!(told["container_id"]["value"].is_string());
-    let launch = next(&mut stream).await;
+    let launch = next(&mut stream);
     assert_eq!(launch["launch"]["task"]["task_id"]["value"], "t1");
     // The executor's own process may start later than the test subscribes in its place.
-    let mut seen = false;
-    for _ in 0..1_000 {
-        let listed = agent.post("/api/v1", r#"{"type":"GET_CONTAINERS"}"#).await;
-        seen = String::from_utf8_lossy(&listed.body).contains("executor_pid");
-        if seen {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    assert!(seen, "the process never starts");
+    until("the process has started", || {
+        let listed = post(&cluster, "/api/v1", r#"{"type":"GET_CONTAINERS"}"#);
+        listed.text().contains("executor_pid").then_some(())
+    });
 
     let running = status("t1", "TASK_RUNNING", "AAAAAAAAQACAAAAAAAAAAQ==");
-    assert_eq!(agent.post(PATH, &update(&running)).await.status, 202);
-    let acknowledged = next(&mut stream).await;
+    assert_eq!(post(&cluster, PATH, &update(&running)).status, 202);
+    let acknowledged = next(&mut stream);
     assert_eq!(
         acknowledged["acknowledged"]["uuid"],
         "AAAAAAAAQACAAAAAAAAAAQ=="
@@ -131,16 +105,14 @@ async fn an_executor_is_told_and_tells() {
     let container = more.container_status.unwrap();
     assert!(container.executor_pid.is_some(), "{container:?}");
 
-    messages_pass(&agent, &mut connection, &mut stream).await;
+    messages_pass(&cluster, &mut connection, &mut stream).await;
 
     // After the agent's restart the executor sends its unacknowledged updates again.
-    let port = agent.port;
-    drop(agent);
-    agent = Agent::start_on(&address, folder.path(), port);
+    cluster.agents[0].start();
     let finished = status("t1", "TASK_FINISHED", "AAAAAAAAQACAAAAAAAAAAg==");
-    let mut stream = listen(&agent, &[json!({ "status": finished })]).await;
-    assert_eq!(next(&mut stream).await["type"], "SUBSCRIBED");
-    assert_eq!(next(&mut stream).await["type"], "ACKNOWLEDGED");
+    let mut stream = listen(&cluster, &[json!({ "status": finished })]);
+    assert_eq!(next(&mut stream)["type"], "SUBSCRIBED");
+    assert_eq!(next(&mut stream)["type"], "ACKNOWLEDGED");
     let mut connection = master.registered().await;
     connection.until("t1", TaskState::Finished).await;
 
@@ -150,13 +122,13 @@ async fn an_executor_is_told_and_tells() {
             executor_id: ExecutorId::new("e1").unwrap(),
         })
         .await;
-    assert_eq!(next(&mut stream).await["type"], "SHUTDOWN");
+    assert_eq!(next(&mut stream)["type"], "SHUTDOWN");
 }
 
 async fn messages_pass(
-    agent: &Agent,
+    cluster: &Cluster,
     connection: &mut crate::support::fake_master::Connection,
-    stream: &mut Connection,
+    stream: &mut Exchange,
 ) {
     let call = json!({
         "type": "MESSAGE",
@@ -164,7 +136,7 @@ async fn messages_pass(
         "executor_id": { "value": "e1" },
         "message": { "data": "cGluZw==" },
     });
-    assert_eq!(agent.post(PATH, &call.to_string()).await.status, 202);
+    assert_eq!(post(cluster, PATH, &call.to_string()).status, 202);
     loop {
         if let ToMaster::ExecutorMessage { data, .. } = connection.hear().await {
             assert_eq!(&*data, b"ping");
@@ -178,7 +150,7 @@ async fn messages_pass(
             data: Arc::from(*b"pong"),
         })
         .await;
-    assert_eq!(next(stream).await["message"]["data"], "cG9uZw==");
+    assert_eq!(next(stream)["message"]["data"], "cG9uZw==");
     connection
         .say(ToAgent::Kill {
             framework_id: framework_id(),
@@ -186,16 +158,13 @@ async fn messages_pass(
             grace: None,
         })
         .await;
-    assert_eq!(next(stream).await["kill"]["task_id"]["value"], "t1");
+    assert_eq!(next(stream)["kill"]["task_id"]["value"], "t1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_make_no_sense_change_nothing() {
-    let folder = Folder::new();
-    let (mut master, address) = FakeMaster::start().await;
-    let agent = Agent::start(&address, folder.path());
-    let mut connection = master.registered().await;
-    let unknown = agent.post(PATH, &subscribe(&[])).await;
+    let (cluster, _master, mut connection) = start().await;
+    let unknown = post(&cluster, PATH, &subscribe(&[]));
     assert_eq!(
         (unknown.status, unknown.text().as_str()),
         (400, "Framework cannot be found")
@@ -205,18 +174,16 @@ async fn calls_that_make_no_sense_change_nothing() {
         .await;
     let running = status("t1", "TASK_RUNNING", "AAAAAAAAQACAAAAAAAAAAQ==");
     let early = until("the executor is known", || {
-        let answer = tokio::task::block_in_place(|| {
-            tokio::runtime::Handle::current().block_on(agent.post(PATH, &update(&running)))
-        });
+        let answer = post(&cluster, PATH, &update(&running));
         (answer.status != 400).then_some(answer)
     });
     assert_eq!(
         (early.status, early.text().as_str()),
         (403, "Executor is not subscribed")
     );
-    let mut stream = listen(&agent, &[]).await;
-    next(&mut stream).await;
-    next(&mut stream).await;
+    let mut stream = listen(&cluster, &[]);
+    next(&mut stream);
+    next(&mut stream);
     let staging = status("t1", "TASK_STAGING", "AAAAAAAAQACAAAAAAAAAAQ==");
     let short = status("t1", "TASK_RUNNING", "AAAA");
     for (body, text) in [
@@ -229,21 +196,18 @@ async fn calls_that_make_no_sense_change_nothing() {
             "Executor cannot be found",
         ),
     ] {
-        let answer = agent.post(PATH, &body).await;
+        let answer = post(&cluster, PATH, &body);
         assert_eq!(answer.status, 400, "{body}");
         assert!(answer.text().contains(text), "{body}: {}", answer.text());
     }
-    assert_eq!(agent.post(PATH, &update(&running)).await.status, 202);
+    assert_eq!(post(&cluster, PATH, &update(&running)).status, 202);
     connection.until("t1", TaskState::Running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_fetched_before_a_task_starts() {
-    let folder = Folder::new();
-    let (mut master, address) = FakeMaster::start().await;
-    let _agent = Agent::start(&address, folder.path());
-    let mut connection = master.registered().await;
-    let source = folder.path().join("script.sh");
+    let (cluster, _master, mut connection) = start().await;
+    let source = cluster.path("script.sh");
     fs::write(&source, "echo fetched").unwrap();
     let mut info = (*task("t1", "cat some/where/run.sh; ./some/where/run.sh")).clone();
     let uri = v1::command_info::Uri {
@@ -269,10 +233,7 @@ async fn files_are_fetched_before_a_task_starts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_that_cannot_be_decoded_reaches_no_executor() {
-    let folder = Folder::new();
-    let (mut master, address) = FakeMaster::start().await;
-    let agent = Agent::start(&address, folder.path());
-    let mut connection = master.registered().await;
+    let (cluster, _master, mut connection) = start().await;
     let cut_off = |task: Arc<TaskInfo>| {
         let whole = protobuf::encode(&tepui_mesos::convert::task::to_v1(&task));
         Arc::new(TaskInfo {
@@ -285,7 +246,7 @@ async fn a_task_that_cannot_be_decoded_reaches_no_executor() {
     assert!(failed.message.contains("cannot be decoded"), "{failed:?}");
     let custom = executor_task("t2", "e1", "sleep 1000");
     connection.run(vec![cut_off(custom)]).await;
-    let _stream = listen(&agent, &[]).await;
+    let _stream = listen(&cluster, &[]);
     let lost = connection.until("t2", TaskState::Lost).await;
     assert!(lost.message.contains("cannot be decoded"), "{lost:?}");
 }
@@ -311,10 +272,7 @@ fn disk(mib: u32, volume: Option<(&str, &str)>) -> Resources {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_task_of_a_running_executor_finds_its_volume() {
-    let folder = Folder::new();
-    let (mut master, address) = FakeMaster::start().await;
-    let agent = Agent::start(&address, folder.path());
-    let mut connection = master.registered().await;
+    let (cluster, _master, mut connection) = start().await;
     let volumes = [("v2", "data"), ("v3", "data")].map(|volume| disk(16, Some(volume)));
     let reserve = ResourceOperation::Reserve {
         source: Resources::default(),
@@ -350,17 +308,17 @@ async fn a_later_task_of_a_running_executor_finds_its_volume() {
         })
     };
     connection.run(vec![first]).await;
-    let mut stream = listen(&agent, &[]).await;
-    assert_eq!(next(&mut stream).await["type"], "SUBSCRIBED");
-    assert_eq!(next(&mut stream).await["type"], "LAUNCH");
+    let mut stream = listen(&cluster, &[]);
+    assert_eq!(next(&mut stream)["type"], "SUBSCRIBED");
+    assert_eq!(next(&mut stream)["type"], "LAUNCH");
     let runs = "agent/slaves/agent-1/frameworks/f1/executors/e1/runs/latest";
-    let sandbox = folder.path().join(runs);
+    let sandbox = cluster.path(runs);
     // The test subscribes in the place of the executor's own process, which may start later.
     until("the executor has its sandbox", || {
         sandbox.join("stdout").exists().then_some(())
     });
     connection.run(vec![of_first(second)]).await;
-    let launch = next(&mut stream).await;
+    let launch = next(&mut stream);
     assert_eq!(launch["launch"]["task"]["task_id"]["value"], "t2");
     let link = fs::read_link(sandbox.join("data")).unwrap();
     assert!(link.ends_with("volumes/roles/web/v2"), "{link:?}");

@@ -1,8 +1,10 @@
 //! Tasks on an agent are checked, ended and reported as frameworks expect.
 
-use super::{Cluster, little};
-use crate::support::framework::{Framework, amount, task};
+use super::little;
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, default_executor, task};
 use crate::support::outcomes::speak;
+use crate::support::{free_ports, http_json, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read, Write};
@@ -39,7 +41,7 @@ fn check(more: &Value) -> Value {
 }
 
 /// The next status of this task for which `fits` holds.
-fn until(framework: &mut Framework, task: &str, fits: impl Fn(&Value) -> bool) -> Value {
+fn status_where(framework: &mut Framework, task: &str, fits: impl Fn(&Value) -> bool) -> Value {
     for _ in 0..1_000 {
         let status = framework.until_any(task);
         if fits(&status) {
@@ -73,23 +75,23 @@ fn server() -> (u16, Arc<AtomicU16>) {
 
 #[test]
 fn a_task_whose_health_check_fails_is_killed() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     let flag = cluster.folder().join("well");
     fs::write(&flag, "").unwrap();
     let line = format!("test -e {}", flag.display());
     let mut runner = task("t", "sleep 1000", &little());
     runner["health_check"] = health(&json!({ "type": "COMMAND", "command": { "value": line } }));
     framework.launch(&[runner]);
-    let well = until(&mut framework, "t", |status| status["healthy"] == true);
+    let well = status_where(&mut framework, "t", |status| status["healthy"] == true);
     assert_eq!(well["state"], "TASK_RUNNING");
     assert_eq!(well["reason"], "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED");
     assert!(well["container_status"]["container_id"].is_object());
     fs::remove_file(&flag).unwrap();
-    until(&mut framework, "t", |status| {
+    status_where(&mut framework, "t", |status| {
         status["state"] == "TASK_KILLING"
     });
-    let over = until(&mut framework, "t", |status| {
+    let over = status_where(&mut framework, "t", |status| {
         status["state"] == "TASK_KILLED"
     });
     assert_eq!(over["healthy"], false);
@@ -97,20 +99,20 @@ fn a_task_whose_health_check_fails_is_killed() {
 
 #[test]
 fn health_is_looked_at_over_http_and_tcp() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     let (port, status) = server();
     let mut web = task("web", "sleep 1000", &little());
     let http = json!({ "type": "HTTP", "http": { "port": port, "path": "/health" } });
     web["health_check"] = health(&http);
     framework.launch(&[web]);
-    until(&mut framework, "web", |status| status["healthy"] == true);
+    status_where(&mut framework, "web", |status| status["healthy"] == true);
     status.store(503, Ordering::Relaxed);
-    until(&mut framework, "web", |status| {
+    status_where(&mut framework, "web", |status| {
         status["state"] == "TASK_KILLED"
     });
 
-    let closed = crate::support::free_ports(1)[0];
+    let closed = free_ports(1)[0];
     for (name, port, state) in [
         ("open", port, "TASK_RUNNING"),
         ("closed", closed, "TASK_KILLED"),
@@ -119,7 +121,7 @@ fn health_is_looked_at_over_http_and_tcp() {
         runner["health_check"] = health(&json!({ "type": "TCP", "tcp": { "port": port } }));
         framework.launch(&[runner]);
         let healthy = state == "TASK_RUNNING";
-        until(&mut framework, name, |status| {
+        status_where(&mut framework, name, |status| {
             status["state"] == state && status["healthy"] == healthy
         });
     }
@@ -127,8 +129,8 @@ fn health_is_looked_at_over_http_and_tcp() {
 
 #[test]
 fn checks_tell_what_they_see() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     let (port, _) = server();
     let flag = cluster.folder().join("code");
     fs::write(&flag, "7").unwrap();
@@ -143,31 +145,31 @@ fn checks_tell_what_they_see() {
         json!({ "type": "COMMAND", "command": {} })
     );
     let code = |status: &Value| status["check_status"]["command"]["exit_code"].clone();
-    let seven = until(&mut framework, "c", |status| code(status) == 7);
+    let seven = status_where(&mut framework, "c", |status| code(status) == 7);
     assert_eq!(seven["reason"], "REASON_TASK_CHECK_STATUS_UPDATED");
     fs::write(&flag, "0").unwrap();
-    until(&mut framework, "c", |status| code(status) == 0);
+    status_where(&mut framework, "c", |status| code(status) == 0);
 
     let mut runner = task("h", "sleep 1000", &little());
     runner["check"] = check(&json!({ "type": "HTTP", "http": { "port": port } }));
     framework.launch(&[runner]);
     let seen = |status: &Value| status["check_status"]["http"]["status_code"] == 200;
-    until(&mut framework, "h", seen);
+    status_where(&mut framework, "h", seen);
     let mut runner = task("p", "sleep 1000", &little());
     runner["check"] = check(&json!({ "type": "TCP", "tcp": { "port": port } }));
     framework.launch(&[runner]);
     let seen = |status: &Value| status["check_status"]["tcp"]["succeeded"] == true;
-    until(&mut framework, "p", seen);
+    status_where(&mut framework, "p", seen);
 }
 
 #[test]
 fn a_task_ends_when_its_time_is_over() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     let mut runner = task("long", "sleep 1000", &little());
     runner["max_completion_time"] = json!({ "nanoseconds": 300_000_000_u64 });
     framework.launch(&[runner]);
-    let over = until(&mut framework, "long", |status| {
+    let over = status_where(&mut framework, "long", |status| {
         status["state"] == "TASK_FAILED"
     });
     assert_eq!(over["reason"], "REASON_MAX_COMPLETION_TIME_REACHED");
@@ -175,13 +177,9 @@ fn a_task_ends_when_its_time_is_over() {
 
 #[test]
 fn a_group_ends_with_its_first_failure_and_knows_its_health() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "default" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
+    let executor = default_executor("default");
     let flag = cluster.folder().join("fail");
     let line = format!(
         "while [ ! -e {} ]; do sleep 0.05; done; exit 3",
@@ -193,10 +191,10 @@ fn a_group_ends_with_its_first_failure_and_knows_its_health() {
     framework.until("fails", "TASK_RUNNING");
     framework.until("stays", "TASK_RUNNING");
     fs::write(&flag, "").unwrap();
-    until(&mut framework, "fails", |status| {
+    status_where(&mut framework, "fails", |status| {
         status["state"] == "TASK_FAILED"
     });
-    until(&mut framework, "stays", |status| {
+    status_where(&mut framework, "stays", |status| {
         status["state"] == "TASK_KILLED"
     });
     framework.next("FAILURE");
@@ -207,15 +205,15 @@ fn a_group_ends_with_its_first_failure_and_knows_its_health() {
     let well = task("well", "sleep 1000", &little());
     framework.launch_group(&executor, &[ill, well]);
     for name in ["ill", "well"] {
-        let over = until(&mut framework, name, |s| s["state"] == "TASK_KILLED");
+        let over = status_where(&mut framework, name, |s| s["state"] == "TASK_KILLED");
         assert_eq!(over["healthy"], false, "{over}");
     }
 }
 
 #[test]
 fn a_kill_policy_says_how_long_a_task_may_take() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     let deaf = cluster.folder().join("deaf");
     let stubborn = format!(
         "trap '' TERM; touch {}; while true; do sleep 0.05; done",
@@ -225,7 +223,7 @@ fn a_kill_policy_says_how_long_a_task_may_take() {
     runner["kill_policy"] = json!({ "grace_period": { "nanoseconds": 3_600_000_000_000_u64 } });
     framework.launch(&[runner]);
     framework.until("stubborn", "TASK_RUNNING");
-    super::until("the task ignores SIGTERM", || deaf.exists().then_some(()));
+    until("the task ignores SIGTERM", || deaf.exists().then_some(()));
     let kill = |framework: &Framework, nanoseconds: u64| {
         let part = json!({
             "task_id": { "value": "stubborn" },
@@ -243,9 +241,9 @@ fn a_kill_policy_says_how_long_a_task_may_take() {
 
 /// The environment variables that a custom executor receives.
 fn environment(cluster: &Cluster, checkpoint: bool) -> Vec<(String, String)> {
-    let mut info = cluster.info();
+    let mut info = super::info();
     info["checkpoint"] = checkpoint.into();
-    let mut framework = Framework::subscribe(&cluster.master, &info);
+    let mut framework = Framework::subscribe(cluster.master(), &info);
     let mut runner = task("t", "", &little());
     runner.as_object_mut().unwrap().remove("command");
     let variables = json!([{ "name": "FOO", "type": "VALUE", "value": "bar" }]);
@@ -259,9 +257,9 @@ fn environment(cluster: &Cluster, checkpoint: bool) -> Vec<(String, String)> {
         "shutdown_grace_period": { "nanoseconds": 7_000_000_000_u64 },
     });
     framework.launch(&[runner]);
-    let executor = cluster.executor();
+    let executor = super::only_executor(cluster);
     let sandbox = executor["directory"].as_str().unwrap().to_owned();
-    let text = super::until("the executor wrote its environment", || {
+    let text = until("the executor wrote its environment", || {
         fs::read_to_string(Path::new(&sandbox).join("env.txt")).ok()
     });
     let id = framework.id.clone();
@@ -276,12 +274,12 @@ fn environment(cluster: &Cluster, checkpoint: bool) -> Vec<(String, String)> {
         })
         .map(|(name, value)| {
             let value = value.replace(&sandbox, "SANDBOX").replace(&id, "FRAMEWORK");
-            (name.to_owned(), value.replace(&cluster.agent, "AGENT"))
+            (name.to_owned(), value.replace(cluster.agent(), "AGENT"))
         })
         .collect();
     found.sort();
-    super::until("the framework is over", || {
-        let state = super::http_json(&cluster.agent, "/state")?;
+    until("the framework is over", || {
+        let state = http_json(cluster.agent(), "/state")?;
         state["frameworks"].as_array()?.is_empty().then_some(())
     });
     found
@@ -289,8 +287,8 @@ fn environment(cluster: &Cluster, checkpoint: bool) -> Vec<(String, String)> {
 
 #[test]
 fn executors_find_what_they_expect_in_their_environment() {
-    let cluster = Cluster::start();
-    let slaves = super::http_json(&cluster.master, "/slaves").unwrap();
+    let cluster = super::start();
+    let slaves = http_json(cluster.master(), "/slaves").unwrap();
     let agent_id = slaves["slaves"][0]["id"].as_str().unwrap();
     let always = [
         ("FOO", "bar"),
@@ -323,8 +321,8 @@ fn executors_find_what_they_expect_in_their_environment() {
 
 #[test]
 fn what_ends_because_its_agent_is_drained_says_so() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     framework.launch(&[task("t", "sleep 1000", &little())]);
     framework.until("t", "TASK_RUNNING");
     let drain = json!({
@@ -332,10 +330,10 @@ fn what_ends_because_its_agent_is_drained_says_so() {
         "drain_agent": { "agent_id": framework.agent_id },
     });
     let drain = drain.to_string();
-    let (status, body) = speak::<Call, Response>(&cluster.master, "/api/v1", Codec::Json, &drain);
+    let (status, body) = speak::<Call, Response>(cluster.master(), "/api/v1", Codec::Json, &drain);
     assert_eq!(status, 200, "{body}");
     for state in ["TASK_KILLING", "TASK_KILLED"] {
-        let said = until(&mut framework, "t", |status| status["state"] == state);
+        let said = status_where(&mut framework, "t", |status| status["state"] == state);
         assert_eq!(said["reason"], "REASON_AGENT_DRAINING");
     }
 }

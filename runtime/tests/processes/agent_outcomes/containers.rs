@@ -2,13 +2,12 @@
 
 use super::operator::PATH;
 use crate::support::client::Exchange;
-use crate::support::outcomes::{Step, Table, encoded, kinds, settles, speak, step};
+use crate::support::outcomes::{Step, Table, encoded, kinds, record, settles, speak, step};
 use serde_json::{Value, json};
-use std::io::Write;
-use std::net::TcpStream;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tepui_mesos::v1::agent::{Call, ProcessIo, Response};
+use tepui_testkit::http::Connection;
 
 const RECORDIO: &str = "application/recordio";
 
@@ -156,7 +155,7 @@ pub fn alone() -> Vec<Step> {
 
 /// A request whose body is a stream of records.
 struct Input {
-    stream: TcpStream,
+    stream: Connection,
     codec: Codec,
 }
 
@@ -191,7 +190,7 @@ impl Input {
 fn output(stream: &mut Exchange, codec: Codec, kind: &str, enough: usize) -> String {
     let mut text = Vec::new();
     while text.len() < enough {
-        let record = stream.record::<ProcessIo>(codec).expect("more output");
+        let record = record::<ProcessIo>(stream, codec).expect("more output");
         assert_eq!(record["type"], "DATA");
         assert_eq!(record["data"]["type"], kind, "{record}");
         let data: ProcessIo = tepui_mesos::json::decode(record.to_string().as_bytes()).unwrap();
@@ -245,7 +244,10 @@ pub fn streams(table: &mut Table, address: &str, codec: Codec, container: &str) 
         "a session: its input, until an empty record",
         &end.status.to_string(),
     );
-    assert!(session.record::<ProcessIo>(codec).is_none(), "it goes on");
+    assert!(
+        record::<ProcessIo>(&mut session, codec).is_none(),
+        "it goes on"
+    );
     table.row(
         codec,
         "`LAUNCH_NESTED_CONTAINER_SESSION`",

@@ -1,10 +1,10 @@
 //! The executor API. The test sends the calls of executors whose own programs only sleep.
 
-use super::{Cluster, amount, little};
+use super::little;
 use crate::support::client::Exchange;
-use crate::support::framework::{Framework, task};
-use crate::support::outcomes::{CODECS, Table, encoded, kinds};
-use crate::support::until;
+use crate::support::framework::{Framework, amount, task};
+use crate::support::outcomes::{CODECS, Table, encoded, kinds, record};
+use crate::support::{http_json, until};
 use serde_json::{Value, json};
 use tepui_mesos::media::Codec;
 use tepui_mesos::v1::executor::{Call, Event};
@@ -86,7 +86,7 @@ impl Speaker<'_> {
 
     fn next(&self, stream: &mut Exchange, kind: &str) -> Value {
         loop {
-            let event = stream.record::<Event>(self.codec).expect("an event");
+            let event = record::<Event>(stream, self.codec).expect("an event");
             if event["type"] == kind {
                 return event;
             }
@@ -254,7 +254,7 @@ fn alone(speaker: &mut Speaker<'_>, framework: &mut Framework) {
     speaker
         .table
         .row(speaker.codec, "`SUBSCRIBE`", "a second time", former);
-    while let Some(event) = stream.record::<Event>(speaker.codec) {
+    while let Some(event) = record::<Event>(&mut stream, speaker.codec) {
         assert_eq!(event["type"], "HEARTBEAT", "{event}");
     }
     speaker.next(&mut again, "SUBSCRIBED");
@@ -323,6 +323,8 @@ fn executor_info(name: &str) -> Value {
     json!({
         "executor_id": { "value": name },
         "command": { "value": "sleep 1000" },
+        // Its program ignores SHUTDOWN, so the test waits this long for each of its ends.
+        "shutdown_grace_period": { "nanoseconds": 1_000_000_000 },
         // The smallest resources with which the executor of a group is accepted.
         "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 1.0)],
     })
@@ -330,28 +332,28 @@ fn executor_info(name: &str) -> Value {
 
 #[test]
 fn every_call_and_event_of_executors_has_its_outcomes_in_both_codecs() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let mut table = Table::new(HEAD);
     for codec in CODECS {
-        let mut framework = cluster.framework();
+        let mut framework = super::subscribe(&cluster);
         let mut first = task("t1", "", &little());
         first.as_object_mut().unwrap().remove("command");
         first["executor"] = executor_info("e1");
         framework.launch(&[first]);
         let mut speaker = Speaker {
             table: &mut table,
-            agent: &cluster.agent,
+            agent: cluster.agent(),
             codec,
             framework: framework.id.clone(),
             executor: "e1",
         };
-        cluster.executor();
+        super::only_executor(&cluster);
         early(&mut speaker);
         alone(&mut speaker, &mut framework);
         speaker.executor = "e2";
         group(&mut speaker, &mut framework);
         until("the framework is over", || {
-            let state = super::http_json(&cluster.agent, "/state")?;
+            let state = http_json(cluster.agent(), "/state")?;
             state["frameworks"].as_array()?.is_empty().then_some(())
         });
     }

@@ -7,60 +7,38 @@ mod containers;
 mod executor;
 mod operator;
 
+use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount};
-use crate::support::pair::Pair;
 use crate::support::{http_json, until};
 use serde_json::{Value, json};
-use std::path::Path;
 
 /// A master and an agent.
-struct Cluster {
-    master: String,
-    agent: String,
-    _running: Pair,
-    folder: tempfile::TempDir,
+fn start() -> Cluster {
+    let resources = "--resources=cpus:2;mem:512;disk:512";
+    Cluster::pair(&[], &[resources, "--executor_heartbeat_interval=500ms"])
 }
 
-impl Cluster {
-    fn start() -> Cluster {
-        let folder = tempfile::tempdir().unwrap();
-        let resources = "--resources=cpus:2;mem:512;disk:512";
-        let agent = [resources, "--executor_heartbeat_interval=500ms"];
-        let pair = Pair::start(folder.path(), &[], &agent);
-        Cluster {
-            master: pair.master.clone(),
-            agent: pair.agent.clone(),
-            _running: pair,
-            folder,
-        }
-    }
+/// The `FrameworkInfo` of the test's frameworks.
+fn info() -> Value {
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap();
+    json!({
+        "user": user.map(|user| user.name),
+        "name": "outcomes",
+        "capabilities": [{ "type": "TASK_KILLING_STATE" }, { "type": "PARTITION_AWARE" }],
+    })
+}
 
-    fn folder(&self) -> &Path {
-        self.folder.path()
-    }
+fn subscribe(cluster: &Cluster) -> Framework {
+    Framework::subscribe(cluster.master(), &info())
+}
 
-    /// The `FrameworkInfo` of the test's frameworks.
-    fn info(&self) -> Value {
-        let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap();
-        json!({
-            "user": user.map(|user| user.name),
-            "name": "outcomes",
-            "capabilities": [{ "type": "TASK_KILLING_STATE" }, { "type": "PARTITION_AWARE" }],
-        })
-    }
-
-    fn framework(&self) -> Framework {
-        Framework::subscribe(&self.master, &self.info())
-    }
-
-    /// The only executor on the agent, as `/state` shows it.
-    fn executor(&self) -> Value {
-        until("the executor is there", || {
-            let state = http_json(&self.agent, "/state")?;
-            let executor = &state["frameworks"][0]["executors"][0];
-            executor.is_object().then(|| executor.clone())
-        })
-    }
+/// The only executor on the agent, as `/state` shows it.
+fn only_executor(cluster: &Cluster) -> Value {
+    until("the executor is there", || {
+        let state = http_json(cluster.agent(), "/state")?;
+        let executor = &state["frameworks"][0]["executors"][0];
+        executor.is_object().then(|| executor.clone())
+    })
 }
 
 /// The resources of a small task.

@@ -1,8 +1,9 @@
 //! The agent's operator API.
 
-use super::{Cluster, containers, little, until};
+use super::{containers, little};
 use crate::support::framework::task;
 use crate::support::outcomes::{CODECS, Step, Table, step};
+use crate::support::until;
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -159,11 +160,11 @@ fn providers() -> Vec<Step> {
 
 #[test]
 fn every_call_of_operators_has_its_outcomes_in_both_codecs() {
-    let cluster = Cluster::start();
-    let mut framework = cluster.framework();
+    let cluster = super::start();
+    let mut framework = super::subscribe(&cluster);
     framework.launch(&[task("runner", "echo running; sleep 1000", &little())]);
     framework.until("runner", "TASK_RUNNING");
-    let executor = cluster.executor();
+    let executor = super::only_executor(&cluster);
     let sandbox = executor["directory"].as_str().unwrap();
     // A task may be running before its command has printed anything.
     let stdout = Path::new(sandbox).join("stdout");
@@ -174,14 +175,14 @@ fn every_call_of_operators_has_its_outcomes_in_both_codecs() {
     let mut table = Table::new(HEAD);
     let general = |text: &str| text.trim().replace(container, "CONTAINER");
     for codec in CODECS {
-        let at = (cluster.agent.as_str(), PATH);
+        let at = (cluster.agent(), PATH);
         let mut run = |steps: &[Step]| table.steps::<Call, Response>(at, codec, steps, &general);
         run(&reads());
         run(&files(sandbox));
         run(&containers::nested(container));
         run(&containers::of_executor(container));
         run(&containers::alone());
-        containers::streams(&mut table, &cluster.agent, codec, container);
+        containers::streams(&mut table, cluster.agent(), codec, container);
         table.steps::<Call, Response>(at, codec, &providers(), &general);
     }
     table.finish("agent-api.md");

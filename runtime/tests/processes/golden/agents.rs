@@ -1,14 +1,17 @@
 //! Compares agents. Their tasks come from frameworks that use the v1 scheduler API, as in the
 //! captures.
 
-use super::differences::{Kind, agent::DIFFERENCES};
-use super::{Answer, Capture, Cluster, Request, ask, captures, compare, here, is_listed};
-use crate::support::framework::{Framework, amount, task};
+use super::differences::Kind;
+use super::differences::agent::DIFFERENCES;
+use super::{Capture, Request, ask, captures, compare, here, is_listed};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, default_executor, task};
 use crate::support::{http_json, shared, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tepui_testkit::http::Response;
 
 /// All captures of agents, and what was found.
 struct Comparison {
@@ -19,7 +22,7 @@ struct Comparison {
 }
 
 impl Comparison {
-    fn compare(&mut self, capture: &Capture, answer: &Answer) {
+    fn compare(&mut self, capture: &Capture, answer: &Response) {
         self.compared += 1;
         for (kind, what) in compare(capture, answer) {
             self.judge(&capture.name, kind, &what);
@@ -52,7 +55,7 @@ impl Comparison {
 
     fn one(&mut self, cluster: &Cluster, name: &str) {
         if let Some(capture) = Capture::read(&self.folder, name) {
-            let answer = ask(&cluster.agent, &capture.request);
+            let answer = ask(cluster.agent(), &capture.request);
             self.compare(&capture, &answer);
         }
     }
@@ -60,13 +63,13 @@ impl Comparison {
     /// Sends a captured request to the master, with the id of our agent.
     fn replay(&self, cluster: &Cluster, name: &str) {
         let capture = Capture::read(&self.folder, name).expect("a capture is missing");
-        let slaves = http_json(&cluster.master, "/slaves").unwrap();
+        let slaves = http_json(cluster.master(), "/slaves").unwrap();
         let id = slaves["slaves"][0]["id"].as_str().unwrap();
         let mut request = capture.request;
         let body = String::from_utf8(request.body).unwrap();
         let at = body.find("-S0").expect("it names an agent") - 36;
         request.body = body.replace(&body[at..at + 39], id).into();
-        let answer = ask(&cluster.master, &request);
+        let answer = ask(cluster.master(), &request);
         let text = String::from_utf8_lossy(&answer.body);
         assert_eq!(answer.status, capture.status, "{name}: {text}");
     }
@@ -106,7 +109,7 @@ fn info() -> Value {
 }
 
 fn state(cluster: &Cluster) -> Value {
-    http_json(&cluster.agent, "/state").unwrap()
+    http_json(cluster.agent(), "/state").unwrap()
 }
 
 /// Two frameworks whose tasks have ended, and one whose task runs.
@@ -115,7 +118,7 @@ fn run_commands(cluster: &Cluster) -> Framework {
         .iter()
         .enumerate()
     {
-        let mut over = Framework::subscribe(&cluster.master, &info());
+        let mut over = Framework::subscribe(cluster.master(), &info());
         // The framework ends without acknowledging the end of its task, like the frameworks in the
         // captures.
         over.acknowledges = false;
@@ -127,12 +130,12 @@ fn run_commands(cluster: &Cluster) -> Framework {
         over.until(name, "TASK_FINISHED");
         assert_eq!(over.call("TEARDOWN", Value::Null), 202);
         until("the framework is over", || {
-            let state = http_json(&cluster.agent, "/state")?;
+            let state = http_json(cluster.agent(), "/state")?;
             let over = state["completed_frameworks"].as_array()?.len();
             (over == at + 1).then_some(())
         });
     }
-    let mut framework = Framework::subscribe(&cluster.master, &info());
+    let mut framework = Framework::subscribe(cluster.master(), &info());
     let mut ports = json!({ "name": "ports", "type": "RANGES" });
     ports["ranges"] = json!({ "range": [{ "begin": 31500, "end": 31501 }] });
     let resources = [amount("cpus", 0.5), amount("mem", 64.0), ports];
@@ -142,7 +145,7 @@ fn run_commands(cluster: &Cluster) -> Framework {
     framework.launch(&[runner]);
     framework.until("runner", "TASK_RUNNING");
     until("it has said something", || {
-        let state = http_json(&cluster.agent, "/state")?;
+        let state = http_json(cluster.agent(), "/state")?;
         let folder = &state["frameworks"][0]["executors"][0]["directory"];
         let written = fs::read_to_string(Path::new(folder.as_str()?).join("stdout"));
         written.ok().filter(|text| !text.is_empty())
@@ -167,9 +170,9 @@ fn call_here(body: &[u8], sandbox: &str) -> Vec<u8> {
 }
 
 fn commands(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     let _framework = run_commands(&cluster);
-    let sandbox = cluster.sandbox();
+    let sandbox = super::sandbox(&cluster);
     let mut captures = captures(&comparison.folder);
     let of_agent = |name: &str| name.starts_with("agent.") || name.starts_with("err.agent");
     captures.retain(|capture| of_agent(&capture.name));
@@ -182,13 +185,13 @@ fn commands(comparison: &mut Comparison) {
             },
             ..capture.request.clone()
         };
-        comparison.compare(capture, &ask(&cluster.agent, &request));
+        comparison.compare(capture, &ask(cluster.agent(), &request));
     }
 }
 
 /// A group of two tasks that run until the file `stop` exists.
 fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
-    let mut framework = Framework::subscribe(&cluster.master, &info());
+    let mut framework = Framework::subscribe(cluster.master(), &info());
     framework.acknowledges = false;
     let stop = stop.display();
     let line = format!("trap '' TERM; while [ ! -e {stop} ]; do sleep 0.1; done; kill -9 $$");
@@ -200,11 +203,7 @@ fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
     });
     let [a, mut b] = group;
     b["labels"] = json!({ "labels": [{ "key": "x", "value": "y" }] });
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "default-executor" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("default-executor");
     framework.launch_group(&executor, &[a, b]);
     for task in ["tg-a", "tg-b"] {
         for state in ["TASK_STARTING", "TASK_RUNNING"] {
@@ -216,12 +215,12 @@ fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
 }
 
 fn groups(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
-    let stop = cluster.folder.path().join("stop");
+    let cluster = super::start(&[]);
+    let stop = cluster.path("stop");
     let mut framework = run_group(&cluster, &stop);
     comparison.scene(&cluster, "taskgroup");
 
-    let slaves = http_json(&cluster.master, "/slaves").unwrap();
+    let slaves = http_json(cluster.master(), "/slaves").unwrap();
     let drain = json!({
         "type": "DRAIN_AGENT",
         "drain_agent": {
@@ -230,7 +229,7 @@ fn groups(comparison: &mut Comparison) {
             "max_grace_period": { "seconds": 1000 },
         },
     });
-    post(&cluster.master, &drain);
+    cluster.masters[0].api.post("/api/v1", &drain);
     for task in ["tg-a", "tg-b"] {
         let status = framework.until(task, "TASK_KILLING");
         assert_eq!(status["reason"], "REASON_AGENT_DRAINING");
@@ -256,7 +255,7 @@ fn groups(comparison: &mut Comparison) {
         "reactivate_agent": { "agent_id": { "value": slaves["slaves"][0]["id"] } },
     });
     until("the agent is drained", || {
-        (post(&cluster.master, &reactivate) == 200).then_some(())
+        (cluster.masters[0].api.post("/api/v1", &reactivate).status == 200).then_some(())
     });
     until("the agent knows of it", || {
         state(&cluster)["drain_config"].is_null().then_some(())
@@ -264,25 +263,13 @@ fn groups(comparison: &mut Comparison) {
     comparison.scene(&cluster, "drain_idle");
 }
 
-fn post(address: &str, call: &Value) -> u16 {
-    let kind = String::from("application/json");
-    let names = ["Content-Type", "Accept"];
-    let request = Request {
-        method: String::from("POST"),
-        path: String::from("/api/v1"),
-        headers: names.map(|name| (name.to_owned(), kind.clone())).into(),
-        body: call.to_string().into_bytes(),
-    };
-    ask(address, &request).status
-}
-
 fn reservations(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     for name in ["RESERVE", "CREATE_VOLUMES", "reserve_http"] {
         comparison.replay(&cluster, &format!("ext.op.{name}"));
         // The next request needs what the agent reports back after this one.
         until("the master knows of it", || {
-            let master = http_json(&cluster.master, "/slaves")?;
+            let master = http_json(cluster.master(), "/slaves")?;
             let (ours, theirs) = (state(&cluster), &master["slaves"][0]);
             let full = "reserved_resources_full";
             let some = ours[full].as_object()?.len() == theirs[full].as_object()?.len();

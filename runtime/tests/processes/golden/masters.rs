@@ -3,15 +3,15 @@
 
 use super::differences::Kind;
 use super::differences::master::{DIFFERENCES, NOT_COMPARED};
-use super::{
-    Answer, Capture, Cluster, Request, ask, captures, compare, is_listed, is_of_agent, streams,
-};
-use crate::support::framework::{Framework, amount, task};
-use crate::support::{http_json, processes_with, shared, until};
+use super::{Capture, Request, ask, captures, compare, is_listed, is_of_agent, streams};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, amount, default_executor, task};
+use crate::support::{http_json, shared, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tepui_testkit::http::Response;
 
 /// The pages that were captured in the different situations. Some situations lack some of them.
 const PAGES: [&str; 14] = [
@@ -40,7 +40,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    fn compare(&mut self, capture: &Capture, answer: &Answer) {
+    fn compare(&mut self, capture: &Capture, answer: &Response) {
         self.compared.insert(capture.name.clone());
         for (kind, what) in compare(capture, answer) {
             self.judge(&capture.name, kind, &what);
@@ -59,7 +59,7 @@ impl Comparison {
         for page in PAGES {
             let name = format!("ext.{scene}.master.{page}");
             if let Some(capture) = Capture::read(&self.folder, &name) {
-                self.compare(&capture, &ask(&cluster.master, &capture.request));
+                self.compare(&capture, &ask(cluster.master(), &capture.request));
             }
         }
     }
@@ -70,14 +70,14 @@ impl Comparison {
         let mut capture = Capture::read(&self.folder, &name).expect("a capture is missing");
         let body = String::from_utf8(capture.request.body).unwrap();
         let at = body.find("-S0").expect("it names an agent") - 36;
-        let (theirs, ours) = (&body[at..at + 39], agent_id(cluster));
+        let (theirs, ours) = (&body[at..at + 39], cluster.agent_id());
         let here = |text: &str| {
             let text = text.replace(theirs, &ours);
-            text.replace("127.0.0.1:19051", &cluster.agent)
+            text.replace("127.0.0.1:19051", cluster.agent())
         };
         capture.text = capture.text.as_deref().map(here);
         capture.request.body = here(&body).into_bytes();
-        self.compare(&capture, &ask(&cluster.master, &capture.request));
+        self.compare(&capture, &ask(cluster.master(), &capture.request));
     }
 
     /// Captures of masters, and of sessions, that were not compared although no reason is listed.
@@ -122,12 +122,6 @@ impl Comparison {
     }
 }
 
-pub fn agent_id(cluster: &Cluster) -> String {
-    let slaves = http_json(&cluster.master, "/slaves").unwrap();
-    let id = &slaves["slaves"][0]["id"];
-    id.as_str().expect("an agent is registered").to_owned()
-}
-
 /// The framework that ran the captured tasks.
 pub fn info() -> Value {
     let kinds = [
@@ -152,7 +146,7 @@ fn leave(cluster: &Cluster, framework: Framework) {
     let id = framework.id.clone();
     drop(framework);
     until("the framework is over", || {
-        let page = http_json(&cluster.master, "/frameworks")?;
+        let page = http_json(cluster.master(), "/frameworks")?;
         let mut over = page["completed_frameworks"].as_array()?.iter();
         over.any(|one| one["id"] == id.as_str()).then_some(())
     });
@@ -166,7 +160,7 @@ pub fn task_of(name: &str, line: &str, cpus: f64, mem: f64) -> Value {
 /// Two frameworks whose tasks have ended, and one whose task runs.
 pub fn run_commands(cluster: &Cluster) -> Framework {
     for (name, line) in [("hi", "echo hi"), ("sleep2", "sleep 0.2")] {
-        let mut over = Framework::subscribe(&cluster.master, &info());
+        let mut over = Framework::subscribe(cluster.master(), &info());
         // The framework ends without acknowledging the end of its task, like the frameworks in the
         // captures.
         over.acknowledges = false;
@@ -174,7 +168,7 @@ pub fn run_commands(cluster: &Cluster) -> Framework {
         over.until(name, "TASK_FINISHED");
         leave(cluster, over);
     }
-    let mut framework = Framework::subscribe(&cluster.master, &info());
+    let mut framework = Framework::subscribe(cluster.master(), &info());
     let mut ports = json!({ "name": "ports", "type": "RANGES" });
     ports["ranges"] = json!({ "range": [{ "begin": 31500, "end": 31501 }] });
     let resources = [amount("cpus", 0.5), amount("mem", 64.0), ports];
@@ -184,7 +178,7 @@ pub fn run_commands(cluster: &Cluster) -> Framework {
 }
 
 fn commands(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     let mut framework = run_commands(&cluster);
     // The framework is offered the remaining resources, and declines them.
     let offer = framework.offer();
@@ -196,12 +190,12 @@ fn commands(comparison: &mut Comparison) {
     let mut captures = captures(&comparison.folder);
     captures.retain(|capture| !is_of_agent(&capture.name));
     for capture in &captures {
-        comparison.compare(capture, &ask(&cluster.master, &capture.request));
+        comparison.compare(capture, &ask(cluster.master(), &capture.request));
     }
 }
 
 fn reservations(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     comparison.replay(&cluster, "RESERVE");
     comparison.replay(&cluster, "RESERVE_too_much");
     comparison.replay(&cluster, "CREATE_VOLUMES");
@@ -216,7 +210,7 @@ fn reservations(comparison: &mut Comparison) {
     comparison.replay(&cluster, "REACTIVATE2");
     comparison.replay(&cluster, "DRAIN_again");
     until("the agent is drained", || {
-        let slaves = http_json(&cluster.master, "/slaves")?;
+        let slaves = http_json(cluster.master(), "/slaves")?;
         let drained = slaves["slaves"][0]["drain_info"]["state"] == "DRAINED";
         drained.then_some(())
     });
@@ -225,13 +219,13 @@ fn reservations(comparison: &mut Comparison) {
 
 /// Drains an agent without tasks.
 fn drains(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     comparison.replay(&cluster, "DRAIN_string");
     comparison.replay(&cluster, "DRAIN_seconds");
     comparison.scene(&cluster, "drain_idle");
     // The agent itself reports that it is drained, which takes a moment.
     until("the agent is drained", || {
-        let agents = http_json(&cluster.master, "/slaves")?;
+        let agents = http_json(cluster.master(), "/slaves")?;
         let state = &agents["slaves"][0]["drain_info"]["state"];
         (state == "DRAINED").then_some(())
     });
@@ -240,7 +234,7 @@ fn drains(comparison: &mut Comparison) {
 
 /// A group of two tasks that run until the file `stop` exists.
 fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
-    let mut framework = Framework::subscribe(&cluster.master, &info());
+    let mut framework = Framework::subscribe(cluster.master(), &info());
     let stop = stop.display();
     let line = format!("trap '' TERM; while [ ! -e {stop} ]; do sleep 0.1; done; kill -9 $$");
     let resources = [amount("cpus", 0.1), amount("mem", 32.0)];
@@ -249,11 +243,7 @@ fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
     a["name"] = "a".into();
     b["name"] = "b".into();
     b["labels"] = json!({ "labels": [{ "key": "x", "value": "y" }] });
-    let executor = json!({
-        "type": "DEFAULT",
-        "executor_id": { "value": "default-executor" },
-        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
-    });
+    let executor = default_executor("default-executor");
     framework.launch_group(&executor, &[a, b]);
     for task in ["tg-a", "tg-b"] {
         framework.until(task, "TASK_RUNNING");
@@ -262,8 +252,8 @@ fn run_group(cluster: &Cluster, stop: &Path) -> Framework {
 }
 
 fn groups(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
-    let stop = cluster.folder.path().join("stop");
+    let cluster = super::start(&[]);
+    let stop = cluster.path("stop");
     let mut framework = run_group(&cluster, &stop);
     comparison.scene(&cluster, "taskgroup");
     // The scene was captured before the agent had reacted. A long grace period preserves that state
@@ -272,12 +262,12 @@ fn groups(comparison: &mut Comparison) {
     let call = json!({
         "type": "DRAIN_AGENT",
         "drain_agent": {
-            "agent_id": { "value": agent_id(&cluster) },
+            "agent_id": { "value": cluster.agent_id() },
             "max_grace_period": { "seconds": 600 },
         },
     });
     capture.request.body = call.to_string().into_bytes();
-    comparison.compare(&capture, &ask(&cluster.master, &capture.request));
+    comparison.compare(&capture, &ask(cluster.master(), &capture.request));
     for task in ["tg-a", "tg-b"] {
         framework.until(task, "TASK_KILLING");
     }
@@ -288,18 +278,18 @@ fn groups(comparison: &mut Comparison) {
 /// An agent with a task disconnects, becomes unreachable, and is marked as gone.
 fn losses(comparison: &mut Comparison) {
     let flags = ["--agent_ping_timeout=2secs", "--max_agent_ping_timeouts=2"];
-    let mut cluster = Cluster::start_with(&flags);
-    let mut framework = Framework::subscribe(&cluster.master, &info());
+    let mut cluster = super::start(&flags);
+    let mut framework = Framework::subscribe(cluster.master(), &info());
     framework.launch(&[task_of("lostme", "sleep 1000", 0.5, 64.0)]);
     framework.until("lostme", "TASK_RUNNING");
     // In the captured cluster, resources had been reserved before.
     comparison.replay(&cluster, "reserve_http");
-    let id = agent_id(&cluster);
-    cluster.running[1].kill();
+    let id = cluster.agent_id();
+    cluster.agents[0].kill();
     leave(&cluster, framework);
     comparison.scene(&cluster, "agent_disconnected");
     until("the agent is unreachable", || {
-        let state = http_json(&cluster.master, "/state")?;
+        let state = http_json(cluster.master(), "/state")?;
         (state["unreachable_slaves"] == 1.0).then_some(())
     });
     comparison.scene(&cluster, "agent_unreachable");
@@ -312,15 +302,8 @@ fn losses(comparison: &mut Comparison) {
         body: call.to_string().into_bytes(),
         ..capture.request
     };
-    comparison.compare(&capture, &ask(&cluster.master, &capture.request));
+    comparison.compare(&capture, &ask(cluster.master(), &capture.request));
     comparison.scene(&cluster, "agent_gone");
-    // The executors on the agent outlive it, and wait for its return. Kill them.
-    let folder = cluster.folder.path().join("agent");
-    for (pid, _) in processes_with(&folder.display().to_string()) {
-        let pid = nix::unistd::Pid::from_raw(pid as i32);
-        // It may have ended already.
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
-    }
 }
 
 #[test]

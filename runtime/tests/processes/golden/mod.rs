@@ -8,18 +8,19 @@
 mod agents;
 mod differences;
 mod masters;
+mod pages;
 mod shape;
 mod streams;
 
-use crate::support::client::{Answer, Request, ask};
-use crate::support::pair::Pair;
-use crate::support::{Running, http_json, until};
+use crate::support::client::Exchange;
+use crate::support::cluster::Cluster;
+use crate::support::{http_json, until};
 use differences::{Difference, Kind};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::Child;
+use tepui_testkit::http::Response;
 
 /// A captured request, and the response to it.
 struct Capture {
@@ -73,59 +74,50 @@ fn body_of(body: &Value) -> Vec<u8> {
     }
 }
 
-/// A master and an agent like the captured ones.
-struct Cluster {
-    master: String,
-    agent: String,
-    folder: tempfile::TempDir,
-    running: Vec<Running>,
-    runner: Option<Child>,
+/// A request, byte for byte.
+#[derive(Clone)]
+struct Request {
+    method: String,
+    path: String,
+    headers: Vec<(String, String)>,
+    body: Vec<u8>,
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if let Some(mut runner) = self.runner.take() {
-            let _ = runner.kill();
-            let _ = runner.wait();
-        }
-    }
+fn ask(address: &str, request: &Request) -> Response {
+    let headers = request.headers.iter();
+    let headers: Vec<_> = headers.map(|(name, value)| (&**name, &**value)).collect();
+    Exchange::begin(
+        address,
+        &request.method,
+        &request.path,
+        &headers,
+        &request.body,
+    )
+    .finish()
 }
 
-impl Cluster {
-    fn start() -> Cluster {
-        Cluster::start_with(&[])
-    }
+/// A master and an agent like the captured ones, with more flags for the master.
+fn start(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::new(1, None);
+    let webui = cluster.path("webui");
+    fs::create_dir(&webui).unwrap();
+    fs::write(webui.join("index.html"), "<html></html>").unwrap();
+    let webui = format!("--webui_dir={}", webui.display());
+    cluster.start_masters(&[&[webui.as_str(), "--cluster=peer"], flags].concat());
+    cluster.add_agent(&[
+        "--resources=cpus:4;mem:4096;disk:10000;ports:[31000-32000]",
+        "--attributes=rack:r1;zone:a",
+    ]);
+    cluster
+}
 
-    /// As [`Cluster::start`], with more flags for the master.
-    fn start_with(flags: &[&str]) -> Cluster {
-        let folder = tempfile::tempdir().unwrap();
-        let webui = folder.path().join("webui");
-        fs::create_dir(&webui).unwrap();
-        fs::write(webui.join("index.html"), "<html></html>").unwrap();
-        let webui = format!("--webui_dir={}", webui.display());
-        let master = [&[webui.as_str(), "--cluster=peer"], flags].concat();
-        let agent = [
-            "--resources=cpus:4;mem:4096;disk:10000;ports:[31000-32000]",
-            "--attributes=rack:r1;zone:a",
-        ];
-        let pair = Pair::start(folder.path(), &master, &agent);
-        Cluster {
-            master: pair.master,
-            agent: pair.agent,
-            folder,
-            running: vec![pair.master_runs, pair.agent_runs],
-            runner: None,
-        }
-    }
-
-    /// The sandbox of the running task.
-    fn sandbox(&self) -> String {
-        until("the agent shows the task's sandbox", || {
-            let state = http_json(&self.agent, "/state")?;
-            let executor = &state["frameworks"][0]["executors"][0];
-            Some(executor["directory"].as_str()?.to_owned())
-        })
-    }
+/// The sandbox of the running task.
+fn sandbox(cluster: &Cluster) -> String {
+    until("the agent shows the task's sandbox", || {
+        let state = http_json(cluster.agent(), "/state")?;
+        let executor = &state["frameworks"][0]["executors"][0];
+        Some(executor["directory"].as_str()?.to_owned())
+    })
 }
 
 /// A captured path, with our task's sandbox in place of the captured one.
@@ -142,22 +134,22 @@ fn here(path: &str, sandbox: &str) -> String {
 }
 
 /// The differences between a capture and our answer: the kind of each, and its place.
-fn compare(capture: &Capture, ours: &Answer) -> BTreeSet<(Kind, String)> {
+fn compare(capture: &Capture, ours: &Response) -> BTreeSet<(Kind, String)> {
     let mut found = BTreeSet::new();
     if ours.status != capture.status {
         let both = format!("{} is {} here", capture.status, ours.status);
         found.insert((Kind::Status, both));
         return found;
     }
-    let kind = |text: &Option<String>| text.clone().unwrap_or_default();
-    let (theirs, our) = (kind(&capture.content_type), kind(&ours.content_type));
+    let theirs = capture.content_type.as_deref().unwrap_or_default();
+    let our = ours.header("content-type").unwrap_or_default();
     if theirs != our && capture.request.method != "HEAD" {
         found.insert((Kind::ContentType, format!("'{theirs}' is '{our}' here")));
     }
-    if capture.allow != ours.allow {
+    if capture.allow.as_deref() != ours.header("allow") {
         found.insert((
             Kind::Allow,
-            format!("{:?} is {:?} here", capture.allow, ours.allow),
+            format!("{:?} is {:?} here", capture.allow, ours.header("allow")),
         ));
     }
     if ours.status >= 400 && capture.request.method != "HEAD" {

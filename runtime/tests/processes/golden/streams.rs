@@ -2,15 +2,16 @@
 //! repeated with our ids, and every response and event is compared.
 
 use super::differences::Kind;
-use super::masters::{Comparison, agent_id, run_commands, task_of};
-use super::{Cluster, Request, ask, shape};
+use super::masters::{Comparison, run_commands, task_of};
+use super::{Request, ask, shape};
 use crate::support::client::{Exchange, event};
+use crate::support::cluster::Cluster;
 use crate::support::framework::Framework;
 use crate::support::{PATIENCE, http_json, until};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 
 const SCHEDULER: &str = "/api/v1/scheduler";
 
@@ -23,19 +24,9 @@ struct Stream {
 
 impl Stream {
     fn open(address: &str, path: &str, call: &Value) -> Stream {
-        let kind = "application/json";
-        let headers = [("Content-Type", kind), ("Accept", kind)];
-        let body = call.to_string();
-        let mut exchange = Exchange::begin(address, "POST", path, &headers, body.as_bytes());
+        let exchange = Exchange::call(address, path, call);
         let id = exchange.header("mesos-stream-id").map(str::to_owned);
-        let (sender, events) = channel();
-        std::thread::spawn(move || {
-            while let Some(event) = exchange.event() {
-                if sender.send(event).is_err() {
-                    return;
-                }
-            }
-        });
+        let events = exchange.events(Exchange::event);
         Stream {
             id,
             events,
@@ -181,7 +172,7 @@ fn subscribe(cluster: &Cluster, id: Option<&str>) -> Stream {
     if let Some(id) = id {
         call["framework_id"] = json!({ "value": id });
     }
-    Stream::open(&cluster.master, SCHEDULER, &call)
+    Stream::open(cluster.master(), SCHEDULER, &call)
 }
 
 /// Repeats one call of the session, and compares the response.
@@ -206,7 +197,7 @@ fn call_again(comparison: &mut Comparison, cluster: &Cluster, ids: &Ids, call: &
             .collect(),
         body: body.into_bytes(),
     };
-    let answer = ask(&cluster.master, &request);
+    let answer = ask(cluster.master(), &request);
     let name = format!("scheduler.calls.{label}");
     if call["status"] != answer.status {
         let what = format!("{} is {} here", call["status"], answer.status);
@@ -246,7 +237,7 @@ fn await_for(call: &Value, stream: &mut Stream, ids: &mut Ids) {
 
 /// The session of a scheduler, its failover and its end.
 pub fn of_schedulers(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     // Suppress the offers of this framework, so that the compared framework receives all offers.
     let runner = run_commands(&cluster);
     assert_eq!(runner.call("SUPPRESS", Value::Null), 202);
@@ -261,8 +252,8 @@ pub fn of_schedulers(comparison: &mut Comparison) {
         framework: id.to_owned(),
         streams: BTreeMap::from([(FIRST, first.id.clone().unwrap())]),
         cluster: BTreeMap::from([
-            (format!("{THEIRS}-S0"), agent_id(&cluster)),
-            ("127.0.0.1:17051".to_owned(), cluster.agent.clone()),
+            (format!("{THEIRS}-S0"), cluster.agent_id()),
+            ("127.0.0.1:17051".to_owned(), cluster.agent().to_owned()),
         ]),
     };
     let mut second = None;
@@ -279,7 +270,10 @@ pub fn of_schedulers(comparison: &mut Comparison) {
             }
             "TEARDOWN" => {
                 let revive = json!({ "type": "REVIVE", "framework_id": { "value": id } });
-                revived(&cluster, &ids.streams[SECOND], &revive);
+                let stream = format!("Mesos-Stream-Id: {}", ids.streams[SECOND]);
+                let api = &cluster.masters[0].api;
+                api.send("POST", SCHEDULER, &[&stream], &revive.to_string())
+                    .expect(202);
                 second.as_mut().unwrap().offer(0);
             }
             _ => {}
@@ -312,32 +306,17 @@ pub fn of_schedulers(comparison: &mut Comparison) {
     );
 }
 
-fn revived(cluster: &Cluster, stream_id: &str, call: &Value) {
-    let kind = "application/json".to_owned();
-    let request = Request {
-        method: "POST".to_owned(),
-        path: SCHEDULER.to_owned(),
-        headers: vec![
-            ("Content-Type".to_owned(), kind.clone()),
-            ("Accept".to_owned(), kind),
-            ("Mesos-Stream-Id".to_owned(), stream_id.to_owned()),
-        ],
-        body: call.to_string().into_bytes(),
-    };
-    assert_eq!(ask(&cluster.master, &request).status, 202);
-}
-
 /// The session of an operator who subscribes while a task runs and its framework leaves.
 pub fn of_operators(comparison: &mut Comparison) {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     let _runner = run_commands(&cluster);
     let call = json!({ "type": "SUBSCRIBE" });
-    let mut stream = Stream::open(&cluster.master, "/api/v1", &call);
+    let mut stream = Stream::open(cluster.master(), "/api/v1", &call);
     stream.until("SUBSCRIBED", |event| event["type"] == "SUBSCRIBED");
-    let mut framework = Framework::subscribe(&cluster.master, &super::masters::info());
+    let mut framework = Framework::subscribe(cluster.master(), &super::masters::info());
     // The task ends only after it was seen running. Otherwise its end may be reported with its
     // start.
-    let go = cluster.folder.path().join("go");
+    let go = cluster.path("go");
     let line = format!(
         "while [ ! -e {} ]; do sleep 0.1; done; echo hi",
         go.display()
@@ -350,7 +329,7 @@ pub fn of_operators(comparison: &mut Comparison) {
     drop(framework);
     stream.until("its end", |event| event["type"] == "FRAMEWORK_REMOVED");
     until("the framework is over", || {
-        let page = http_json(&cluster.master, "/frameworks")?;
+        let page = http_json(cluster.master(), "/frameworks")?;
         (page["completed_frameworks"].as_array()?.len() == 3).then_some(())
     });
     let theirs = captured(comparison, "operator.subscribe.stream");
@@ -367,15 +346,15 @@ pub fn of_operators(comparison: &mut Comparison) {
 /// of that update.
 #[test]
 fn an_end_told_along_with_a_start_comes_with_that_word() {
-    let cluster = Cluster::start();
+    let cluster = super::start(&[]);
     let call = json!({ "type": "SUBSCRIBE" });
-    let mut stream = Stream::open(&cluster.master, "/api/v1", &call);
-    let mut framework = Framework::subscribe(&cluster.master, &super::masters::info());
+    let mut stream = Stream::open(cluster.master(), "/api/v1", &call);
+    let mut framework = Framework::subscribe(cluster.master(), &super::masters::info());
     framework.acknowledges = false;
     framework.launch(&[task_of("quick", "true", 0.5, 64.0)]);
     let starting = framework.until("quick", "TASK_STARTING");
     until("the task is over on its agent", || {
-        let state = http_json(&cluster.agent, "/state")?;
+        let state = http_json(cluster.agent(), "/state")?;
         state.to_string().contains("TASK_FINISHED").then_some(())
     });
     framework.acknowledge(&starting);

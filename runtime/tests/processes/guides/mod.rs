@@ -6,7 +6,8 @@
 //!   succeeds and its output has the same words, because a reader who looks too early looks again.
 //! - Numbers, times and ids differ from run to run, so words with digits are not compared.
 
-use crate::support::{Folder, Running, tepui, until};
+use crate::support::needs::available;
+use crate::support::{Folder, Running, free_stretch, tepui, until};
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;
@@ -40,8 +41,11 @@ const SERVER_PORTS: u16 = 500;
 
 #[test]
 fn the_tutorial_runs_as_it_is_written() {
+    if !available(&["python3", "curl"]) {
+        return;
+    }
     let folder = Folder::new();
-    let first = free_ports_in_a_row();
+    let first = free_stretch(PORTS);
     let guide = with_ports(TUTORIAL, first);
     // Without --port and --master, the tutorial's commands use port 5050.
     let settings = folder.path().join(".config/tepui");
@@ -191,16 +195,6 @@ fn with_ports(guide: &str, first: u16) -> String {
         changed += &part[number.len()..];
     }
     changed
-}
-
-/// The first of so many free ports as the tutorial needs. They are below those that the kernel
-/// gives to clients.
-fn free_ports_in_a_row() -> u16 {
-    let start = 10_000 + (std::process::id() % 250) as u16 * PORTS;
-    (start..20_000)
-        .step_by(PORTS.into())
-        .find(|first| (*first..*first + PORTS).all(|port| is_free(&port)))
-        .expect("free ports")
 }
 
 fn is_free(port: &u16) -> bool {

@@ -1,7 +1,7 @@
 //! Masters that do not lead.
 
-use crate::masters::cluster::{Masters, get};
-use crate::support::until;
+use crate::masters::cluster::Masters;
+use crate::support::{http_json, until};
 
 #[test]
 fn a_master_that_does_not_lead_reports_the_metrics_of_a_leader_as_zero() {
@@ -9,7 +9,7 @@ fn a_master_that_does_not_lead_reports_the_metrics_of_a_leader_as_zero() {
     // Without the other two masters, this one cannot become the leader.
     masters.start(1, &[1, 2, 3]);
     let metrics = until("the master answers", || {
-        get(&masters.address(1), "/metrics/snapshot")
+        http_json(masters.address(1), "/metrics/snapshot")
     });
     for name in [
         "master/elected",

@@ -1,5 +1,6 @@
 use crate::masters::cluster::{Masters, has_weight, set_weight, text};
-use crate::support::{free_ports, journal_of, tepui, until};
+use crate::support::cluster::free_address;
+use crate::support::{journal_of, tepui, until};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,19 +13,21 @@ fn all_masters_may_move_to_other_ports() {
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     masters.set_weight("before");
     (1..=3).for_each(|id| masters.kill(id));
-    masters.ports = free_ports(3);
+    for master in &mut masters.0.masters {
+        master.api.0 = free_address();
+    }
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     assert!(has_weight(&masters.weights(), "before"));
 
     // Only one master moves: the others receive its new address when it connects.
     masters.kill(2);
-    masters.ports[1] = free_ports(1)[0];
+    masters.0.masters[1].api.0 = free_address();
     masters.start(2, &[1, 2, 3]);
     until("the leader has its new address", || {
         let list = masters.masters(&["list", &masters.asked()]);
         let line = list
             .lines()
-            .find(|line| line.contains(&masters.address(2)))?;
+            .find(|line| line.contains(masters.address(2)))?;
         (!line.contains("does not answer")).then_some(())
     });
 }
@@ -50,7 +53,7 @@ fn a_cluster_grows_from_one_to_five_and_back_and_loses_nothing() {
     masters.start(1, &[1]);
     masters.set_weight("first");
     let stop = Arc::new(AtomicBool::new(false));
-    let addresses: Vec<String> = (1..=5).map(|id| masters.address(id)).collect();
+    let addresses: Vec<String> = (1..=5).map(|id| masters.address(id).to_owned()).collect();
     let told = Arc::clone(&stop);
     let writer = std::thread::spawn(move || write_on(&addresses, &told));
 
@@ -59,7 +62,7 @@ fn a_cluster_grows_from_one_to_five_and_back_and_loses_nothing() {
         let asked = masters.asked();
         let [a, b] = new.map(|id| masters.member(id));
         let shown = masters.masters(&["add", &a, &b, &asked]);
-        let flag = format!("--masters={}", masters.members(with));
+        let flag = format!("--masters={}", masters.0.members(with));
         assert!(shown.contains(&flag), "{shown}");
     }
     let asked = masters.asked();
@@ -130,7 +133,7 @@ fn a_wrong_list_is_refused_with_the_right_one() {
     masters.start(3, &[1, 2, 3, 4]);
     let (status, log) = masters.ended(3);
     assert_eq!(status, 2, "{log}");
-    let right = format!("--masters={}", masters.members(&[1, 2, 3]));
+    let right = format!("--masters={}", masters.0.members(&[1, 2, 3]));
     assert!(log.contains(&right), "{log}");
 }
 

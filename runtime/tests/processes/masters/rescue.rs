@@ -1,7 +1,7 @@
 //! The drills of `docs/masters.md`, command by command.
 
 use crate::masters::cluster::{Masters, has_weight, text};
-use crate::support::{Running, tepui, until};
+use crate::support::{tepui, until};
 
 #[test]
 fn one_of_three_disks_is_lost() {
@@ -13,7 +13,7 @@ fn one_of_three_disks_is_lost() {
     masters.start(3, &[1, 2, 3]);
     masters.set_weight("after");
     until("the new disk has a vote", || {
-        let log = masters.running[2].as_ref().unwrap().log_text();
+        let log = masters.0.masters[2].log_text();
         let (_, new_life) = log.split_once("joins as a new incarnation")?;
         new_life.contains("log replica is voting").then_some(())
     });
@@ -29,7 +29,7 @@ fn two_of_three_masters_are_lost() {
     masters.set_weight_on_first("before");
     (1..=2).for_each(|id| masters.kill(id));
 
-    let (old, new) = (masters.work_dir(1), masters.folder.path().join("new"));
+    let (old, new) = (masters.work_dir(1), masters.0.path("new"));
     let from = format!("--from={}", old.display());
     let to = format!("--work_dir={}", new.display());
     let master = format!("--master={}", masters.member(1));
@@ -42,7 +42,7 @@ fn two_of_three_masters_are_lost() {
     // A master of the old cluster returns. It is rejected, and changes nothing.
     masters.start(2, &[1, 2, 3]);
     until("the old master is refused", || {
-        let log = masters.running[0].as_ref().unwrap().log_text();
+        let log = masters.0.masters[0].log_text();
         log.contains("its log is of another cluster").then_some(())
     });
     masters.kill(2);
@@ -61,7 +61,7 @@ fn all_masters_are_lost() {
     let mut masters = Masters::new(3);
     (1..=3).for_each(|id| masters.start(id, &[1, 2, 3]));
     masters.set_weight_on_first("before");
-    let backup = masters.folder.path().join("backup.tepui");
+    let backup = masters.0.path("backup.tepui");
     let backup = backup.display().to_string();
     masters.masters(&["save", &backup, &masters.asked()]);
     (1..=2).for_each(|id| masters.kill(id));
@@ -69,7 +69,7 @@ fn all_masters_are_lost() {
     let stopped = format!("--work_dir={}", masters.work_dir(1).display());
     masters.masters(&["save", &offline, &stopped]);
     for (number, file) in [backup, offline].into_iter().enumerate() {
-        let new = masters.folder.path().join(format!("new-{number}"));
+        let new = masters.0.path(format!("new-{number}"));
         let from = format!("--from={file}");
         let to = format!("--work_dir={}", new.display());
         let master = format!("--master={}", masters.member(1));
@@ -85,39 +85,37 @@ fn all_masters_are_lost() {
 /// have seen. The agents must accept the rescued cluster all the same.
 #[test]
 fn agents_follow_a_rescued_cluster() {
-    let mut masters = Masters::new(2);
+    let mut masters = Masters::new(1);
     masters.start(1, &[1]);
-    let mut agent = tepui();
-    agent
-        .arg("agent")
-        .arg(format!("--port={}", masters.ports[1]))
-        .arg(format!("--master={}", masters.address(1)))
-        .arg(format!("--work_dir={}", masters.work_dir(2).display()));
-    let log = masters.folder.path().join("agent.log");
-    let agent = Running::start(&mut agent, &log);
-    let registrations = |agent: &Running| agent.log_text().matches("registered ").count();
+    masters.0.start_agent(0, &[]);
+    let registrations = |masters: &Masters| {
+        masters.0.agents[0]
+            .log_text()
+            .matches("registered ")
+            .count()
+    };
     until("the agent is registered", || {
-        (registrations(&agent) == 1).then_some(())
+        (registrations(&masters) == 1).then_some(())
     });
     // As in the guide: a file name without a folder.
     let mut save = tepui();
     save.args(["masters", "save", "backup.tepui", &masters.asked()]);
-    let saved = save.current_dir(masters.folder.path()).output().unwrap();
+    let saved = save.current_dir(masters.0.folder()).output().unwrap();
     assert!(saved.status.success(), "{}", text(&saved.stderr));
     for times in 2..4 {
         masters.kill(1);
         masters.start(1, &[1]);
         until("the agent is back", || {
-            (registrations(&agent) == times).then_some(())
+            (registrations(&masters) == times).then_some(())
         });
     }
     masters.kill(1);
 
-    let backup = masters.folder.path().join("backup.tepui");
+    let backup = masters.0.path("backup.tepui");
     // The second time, the first rescued cluster has elected leaders too. The third time the source
     // is a master's own disk, which has no snapshot yet.
     for (times, from) in [(4, &backup), (5, &backup), (6, &masters.work_dir(1))] {
-        let new = masters.folder.path().join(format!("new-{times}"));
+        let new = masters.0.path(format!("new-{times}"));
         masters.masters(&[
             "rescue",
             &format!("--from={}", from.display()),
@@ -126,7 +124,7 @@ fn agents_follow_a_rescued_cluster() {
         ]);
         masters.start_in(1, &[1], &new);
         until("the agent follows", || {
-            (registrations(&agent) == times).then_some(())
+            (registrations(&masters) == times).then_some(())
         });
         masters.kill(1);
     }

@@ -1,7 +1,7 @@
 //! Masters and agents with the flags, or the disks, of another cluster.
 
 use crate::masters::cluster::{Masters, has_weight};
-use crate::support::{Running, tepui, until};
+use crate::support::{state_dir, until};
 use std::path::Path;
 use std::process::Command;
 use tepui_base::disk::SavedMasters;
@@ -25,10 +25,10 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     masters.masters(&["add", &two, &three, &masters.asked()]);
     masters.set_weight("kept");
     // The master writes this file in the background.
-    let marks = Path::new(env!("CARGO_TARGET_TMPDIR")).join("state/marks");
+    let marks = state_dir().join("marks");
     let saved = SavedMasters::new(&marks, &masters.work_dir(1));
     until("the list of masters is saved on the host", || {
-        (saved.read()? == masters.members(&[1, 2, 3])).then_some(())
+        (saved.read()? == masters.0.members(&[1, 2, 3])).then_some(())
     });
     masters.kill(1);
     std::fs::remove_dir_all(masters.work_dir(1)).unwrap();
@@ -37,16 +37,16 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     masters.start(1, &[1]);
     let (status, log) = masters.ended(1);
     assert_eq!(status, 2, "{log}");
-    let right = format!("--masters={}", masters.members(&[1, 2, 3]));
+    let right = format!("--masters={}", masters.0.members(&[1, 2, 3]));
     assert!(log.contains(&right), "{log}");
 
     // Start the master as on another host, which does not have that file.
-    let elsewhere = masters.folder.path().join("elsewhere");
+    let elsewhere = masters.0.path("elsewhere");
     masters.start_in(1, &[1], &elsewhere);
     // Masters that connect before it has a cluster of its own are not refused. After a restart,
     // they connect again.
     until("it has begun", || {
-        let whole = masters.running[0].as_ref().unwrap().log_text();
+        let whole = masters.0.masters[0].log_text();
         let marks = ["leads under ballot", "joins as a new incarnation"];
         let life = whole.get(log.len()..)?;
         marks.iter().any(|mark| life.contains(mark)).then_some(())
@@ -54,7 +54,7 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     masters.kill(1);
     masters.start_in(1, &[1], &elsewhere);
     until("it has met the others", || {
-        let log = masters.running[0].as_ref().unwrap().log_text();
+        let log = masters.0.masters[0].log_text();
         let met = log.contains("refused master") || log.contains("joins as a new incarnation");
         met.then_some(())
     });
@@ -64,7 +64,7 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     for role in ["first", "kept", "after"] {
         assert!(has_weight(&weights, role), "{role}: {weights}");
     }
-    for master in masters.running.iter().flatten() {
+    for master in &masters.0.masters[1..] {
         let log = master.log_text();
         assert!(!log.contains("has learned another value"), "{log}");
     }
@@ -93,7 +93,7 @@ fn a_copy_that_was_tried_out_leaves_the_original_as_it_is() {
     masters.start(1, &[1]);
     masters.set_weight("before");
     masters.kill(1);
-    let tried = masters.folder.path().join("tried");
+    let tried = masters.0.path("tried");
     copy(&masters.work_dir(1), &tried);
     masters.start_in(1, &[1], &tried);
     for role in ["a", "b", "c"] {
@@ -111,7 +111,7 @@ fn a_copy_that_was_tried_out_leaves_the_original_as_it_is() {
 /// An agent with a wrong `--master` is rejected, and returns to its cluster once that is corrected.
 #[test]
 fn an_agent_stays_with_its_cluster() {
-    let mut masters = Masters::new(3);
+    let mut masters = Masters::new(2);
     masters.start(1, &[1]);
     masters.start(2, &[2]);
     // Hold more elections here than in the first cluster. An agent that is rejected here must still
@@ -121,27 +121,15 @@ fn an_agent_stays_with_its_cluster() {
         masters.kill(2);
         masters.start(2, &[2]);
     }
-    let log = masters.folder.path().join("agent.log");
-    let start = |master: usize| {
-        let mut agent = tepui();
-        agent
-            .arg("agent")
-            .arg(format!("--port={}", masters.ports[2]))
-            .arg(format!("--master={}", masters.address(master)))
-            .arg(format!("--work_dir={}", masters.work_dir(3).display()));
-        Running::start(&mut agent, &log)
-    };
-    let logged = |agent: &Running, text: &str, times: usize| {
+    for (master, text, times) in [
+        (1, "registered ", 1),
+        (2, "this agent is of another cluster", 1),
+        (1, "registered ", 2),
+    ] {
+        let flag = format!("--master={}", masters.address(master));
+        masters.0.start_agent(0, &[&flag]);
         until(text, || {
-            (agent.log_text().matches(text).count() >= times).then_some(())
+            (masters.0.agents[0].log_text().matches(text).count() >= times).then_some(())
         });
-    };
-    let mut agent = start(1);
-    logged(&agent, "registered ", 1);
-    agent.kill();
-    let mut agent = start(2);
-    logged(&agent, "this agent is of another cluster", 1);
-    agent.kill();
-    let agent = start(1);
-    logged(&agent, "registered ", 2);
+    }
 }

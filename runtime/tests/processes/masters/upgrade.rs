@@ -1,8 +1,8 @@
 //! A cluster that is upgraded process by process, while tasks run. It begins with the oldest wire
 //! format, because the former release may have the present one.
 
-use crate::masters::cluster::{Masters, get, has_weight};
-use crate::support::{Running, free_ports, journal_of, tepui, until};
+use crate::masters::cluster::{Masters, has_weight};
+use crate::support::{Running, journal_of, tepui, until};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -11,21 +11,16 @@ use tepui_core::wire::{Format, VERSION};
 
 const ALL: [usize; 3] = [1, 2, 3];
 
-struct Cluster {
-    masters: Masters,
-    agents: Vec<(u16, Option<Running>)>,
-}
-
-impl Cluster {
+impl Masters {
     /// Starts a master in this release or, with `former`, in an earlier one. Waits until it votes.
     fn start_master(&mut self, id: usize, former: bool) {
-        self.masters.flags = flags(former);
-        self.masters.start(id, &ALL);
+        self.0.master_flags = flags(former);
+        self.start(id, &ALL);
     }
 
     fn wait_for_masters(&self) {
         until("all masters answer", || {
-            let list = self.masters.try_masters(&["list", &self.masters.asked()]);
+            let list = self.try_masters(&["list", &self.asked()]);
             let list = String::from_utf8_lossy(&list.stdout).into_owned();
             let is_whole = list.contains("leads") && !list.contains("does not answer");
             is_whole.then_some(())
@@ -33,46 +28,32 @@ impl Cluster {
     }
 
     fn replace_master(&mut self, id: usize, former: bool) {
-        self.masters.kill(id);
+        self.kill(id);
         self.start_master(id, former);
         self.wait_for_masters();
     }
 
     fn start_agent(&mut self, place: usize, former: bool) {
-        let folder = self.masters.folder.path();
-        let addresses = ALL.map(|id| self.masters.address(id)).join(",");
-        let (port, running) = &mut self.agents[place];
-        let mut command = tepui();
-        command
-            .arg("agent")
-            .arg(format!("--master={addresses}"))
-            .arg(format!("--port={port}"))
-            .arg(format!(
-                "--work_dir={}",
-                folder.join(format!("agent-{place}")).display()
-            ))
-            .arg("--resources=cpus:1;mem:64;disk:64")
-            .args(flags(former));
-        let log = folder.join(format!("agent-{place}.log"));
-        *running = Some(Running::start(&mut command, &log));
+        let flags = flags(former);
+        let mut all = vec!["--resources=cpus:1;mem:64;disk:64"];
+        all.extend(flags.iter().map(String::as_str));
+        self.0.start_agent(place, &all);
     }
 
     fn replace_agent(&mut self, place: usize, former: bool) {
-        let port = self.agents[place].0;
-        self.agents[place].1.take().unwrap().kill();
+        self.0.agents[place].kill();
         until("the leader misses the agent", || {
             (self.active_agents()? == 1).then_some(())
         });
         self.start_agent(place, former);
-        until(&format!("the agent at {port} is back"), || {
+        until("the agent is back", || {
             (self.active_agents()? == 2).then_some(())
         });
     }
 
     /// How many agents are active, according to the leader.
     fn active_agents(&self) -> Option<usize> {
-        let mut pages = ALL.iter().map(|id| self.masters.address(*id));
-        let page = pages.find_map(|address| get(&address, "/slaves"))?;
+        let page = self.0.ask_masters("/slaves")?;
         let agents = page["slaves"].as_array()?;
         Some(
             agents
@@ -101,18 +82,15 @@ fn versions(work_dir: &Path) -> BTreeSet<u16> {
 
 #[test]
 fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
-    let mut cluster = Cluster {
-        masters: Masters::new(3),
-        agents: free_ports(2).into_iter().map(|port| (port, None)).collect(),
-    };
+    let mut cluster = Masters::new(3);
     ALL.iter().for_each(|id| cluster.start_master(*id, true));
     (0..2).for_each(|place| cluster.start_agent(place, true));
-    cluster.masters.set_weight("before");
+    cluster.set_weight("before");
     until("both agents are active", || {
         (cluster.active_agents()? == 2).then_some(())
     });
 
-    let folder = cluster.masters.folder.path().to_owned();
+    let folder = cluster.0.folder().to_owned();
     let (runs, go) = (folder.join("runs"), folder.join("go"));
     let line = format!(
         "echo run >> {}; while [ ! -e {} ]; do sleep 0.05; done",
@@ -122,7 +100,7 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
     let mut command = tepui();
     command
         .args(["execute", "--instances=2", "--resources=cpus:1;mem:32"])
-        .arg(cluster.masters.asked())
+        .arg(cluster.asked())
         .arg(format!("--command={line}"))
         .args(flags(true));
     let mut scheduler = Running::start(&mut command, &folder.join("execute.log"));
@@ -134,17 +112,17 @@ fn a_cluster_is_upgraded_and_goes_back_while_its_tasks_run() {
     };
     until("both tasks run", || (begun() == 2).then_some(()));
     let former = Format::oldest().version();
-    assert_eq!(versions(&cluster.masters.work_dir(1)), [former].into());
+    assert_eq!(versions(&cluster.work_dir(1)), [former].into());
 
     ALL.iter().for_each(|id| cluster.replace_master(*id, false));
-    cluster.masters.set_weight("upgraded");
+    cluster.set_weight("upgraded");
     (0..2).for_each(|place| cluster.replace_agent(place, false));
-    assert!(versions(&cluster.masters.work_dir(1)).contains(&VERSION));
+    assert!(versions(&cluster.work_dir(1)).contains(&VERSION));
     cluster.replace_master(1, true);
     cluster.replace_agent(0, true);
-    cluster.masters.set_weight("back");
+    cluster.set_weight("back");
 
-    let weights = cluster.masters.weights();
+    let weights = cluster.weights();
     for role in ["before", "upgraded", "back"] {
         assert!(has_weight(&weights, role), "{role}: {weights}");
     }

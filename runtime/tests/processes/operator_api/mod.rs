@@ -4,8 +4,8 @@
 mod script;
 
 use crate::support::client::Exchange;
+use crate::support::cluster::Cluster;
 use crate::support::outcomes::{CODECS, Table};
-use crate::support::pair::Pair;
 use crate::support::until;
 use script::steps;
 use tepui_master::http::operator::events::LISTENERS_MAX;
@@ -26,13 +26,12 @@ fn general(text: &str, agent: &str) -> String {
 
 #[test]
 fn every_call_has_its_outcomes_in_both_codecs() {
-    let folder = tempfile::tempdir().unwrap();
     let agent = ["--resources=cpus:2;mem:512;disk:512"];
-    let pair = Pair::start(folder.path(), &[], &agent);
-    let (master, agent) = (&pair.master, &pair.agent_id);
+    let cluster = Cluster::pair(&[], &agent);
+    let (master, agent) = (cluster.master(), &cluster.agent_id());
     let mut table = Table::new(script::HEAD);
     for codec in CODECS {
-        let at = (master.as_str(), "/api/v1");
+        let at = (master, "/api/v1");
         let general = |text: &str| general(text, agent);
         table.steps::<Call, Response>(at, codec, &steps(agent), &general);
     }
@@ -41,14 +40,9 @@ fn every_call_has_its_outcomes_in_both_codecs() {
 
 #[test]
 fn listeners_that_have_left_take_no_places() {
-    let folder = tempfile::tempdir().unwrap();
-    let pair = Pair::start(folder.path(), &[], &["--resources=cpus:2;mem:512"]);
-    let subscribe = || {
-        let kind = "application/json";
-        let headers = [("Content-Type", kind), ("Accept", kind)];
-        let call = br#"{"type":"SUBSCRIBE"}"#;
-        Exchange::begin(&pair.master, "POST", "/api/v1", &headers, call).status
-    };
+    let cluster = Cluster::pair(&[], &["--resources=cpus:2;mem:512"]);
+    let call = serde_json::json!({ "type": "SUBSCRIBE" });
+    let subscribe = || Exchange::call(cluster.master(), "/api/v1", &call).status;
     // No event is sent meanwhile. The master must notice by itself that the clients have
     // disconnected.
     for _ in 0..LISTENERS_MAX {

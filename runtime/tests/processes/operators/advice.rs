@@ -2,7 +2,7 @@
 
 use super::subscribe;
 use crate::support::cluster::Cluster;
-use crate::support::framework::task;
+use crate::support::framework::{little, task};
 use crate::support::{Running, tepui, until};
 use std::fs;
 
@@ -21,16 +21,16 @@ fn follow_advice(cluster: &Cluster, name: &str, cause: &str) {
 
 #[test]
 fn a_waiting_command_starts_when_the_advice_is_followed() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let limit = ["quota", "set", "batch", "--limit", "cpus=0.5", "--yes"];
     cluster.says(0, &limit);
-    let log = cluster.folder.path().join("execute.log");
+    let log = cluster.path("execute.log");
     let mut execute = tepui();
     execute.args(["execute", "--name=q", "--role=batch", "--command=true"]);
     execute.args([
         "--resources=cpus:0.8;mem:64",
         "--master",
-        &cluster.masters[0],
+        cluster.address(0),
     ]);
     let mut execute = Running::start(&mut execute, &log);
     until("the command says by itself what would help", || {
@@ -43,7 +43,7 @@ fn a_waiting_command_starts_when_the_advice_is_followed() {
 
 #[test]
 fn offers_that_are_held_can_be_taken_back_as_advised() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let mut shop = subscribe(&cluster);
     let offer = shop.offer();
     follow_advice(&cluster, &shop.id, "(B5)");
@@ -52,10 +52,10 @@ fn offers_that_are_held_can_be_taken_back_as_advised() {
 
 #[test]
 fn real_use_and_output_are_shown_as_they_are() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let mut shop = subscribe(&cluster);
     let line = "yes € | head -n 100000 | tr -d '\\n'; echo; echo end; sleep 1000";
-    shop.launch(&[task("-euro", line, &super::little())]);
+    shop.launch(&[task("-euro", line, &little())]);
     shop.until("-euro", "TASK_RUNNING");
     let path = format!("/tepui/v1/tasks/{}/-euro", shop.id);
     until("the task's memory is measured", || {
@@ -77,7 +77,7 @@ fn real_use_and_output_are_shown_as_they_are() {
 
 #[test]
 fn missing_ports_are_not_answered_with_more_agents() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let why = until("the cause is the port", || {
         let why = cluster.says(0, &["why", "--shape", "cpus=0.1,mem=32,ports=80"]);
         why.contains("(E4)").then_some(why)

@@ -5,7 +5,7 @@ mod watching;
 
 use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;
-use crate::support::framework::{Framework, amount, task};
+use crate::support::framework::{Framework, little, task};
 use crate::support::until;
 use serde_json::{Value, json};
 
@@ -16,16 +16,29 @@ fn subscribe(cluster: &Cluster) -> Framework {
         "failover_timeout": 600.0,
         "capabilities": [{ "type": "PARTITION_AWARE" }],
     });
-    Framework::subscribe(&cluster.masters[cluster.leader()], &info)
+    Framework::subscribe(cluster.leading(), &info)
 }
 
-fn little() -> Vec<Value> {
-    vec![amount("cpus", 0.1), amount("mem", 32.0)]
+/// Three masters and an agent. The agent is in use, and the leader shows that all masters answer.
+pub fn start() -> Cluster {
+    // A busy host must not cause an election. A killed leader is still replaced at once.
+    let timeouts = ["--log_lease_timeout=5secs", "--log_election_timeout=6secs"];
+    let mut cluster = Cluster::with_masters(3, &timeouts);
+    cluster.add_agent(&["--resources=cpus:4;mem:1024;disk:1024"]);
+    until("the agent is in use", || {
+        let agents = cluster.get(0, "/tepui/v1/agents")?;
+        (agents["items"][0]["state"] == "in_use").then_some(())
+    });
+    // Two masters are enough to admit the agent. The third may not have started yet.
+    until("all masters answer", || {
+        (cluster.get(0, "/tepui/v1/masters")?["may_fail"] == 1).then_some(())
+    });
+    cluster
 }
 
 #[test]
 fn any_master_shows_the_cluster_and_steers_it() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start();
     let leader = cluster.leader();
     let other = (leader + 1) % 3;
     let mut shop = subscribe(&cluster);
@@ -87,7 +100,7 @@ fn any_master_shows_the_cluster_and_steers_it() {
 
 #[test]
 fn the_lists_show_the_release_of_every_node() {
-    let cluster = Cluster::start();
+    let cluster = start();
     let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TEPUI_COMMIT"));
     let own = crate::support::tepui().arg("--version").output().unwrap();
     let own = String::from_utf8(own.stdout).unwrap();
@@ -121,7 +134,7 @@ fn history_survives(cluster: &mut Cluster) {
             history.contains("quota of role web").then_some(())
         });
     }
-    cluster.running[leader].take().unwrap().kill();
+    cluster.masters[leader].kill();
     let events = until("the next leader shows what happened", || {
         let events = cluster.get(other, "/tepui/v1/timeline")?;
         let text = events["items"].to_string();
@@ -135,11 +148,11 @@ fn history_survives(cluster: &mut Cluster) {
 
 #[test]
 fn the_timeline_names_who_changed_what() {
-    let cluster = Cluster::start();
+    let cluster = start();
     let leader = cluster.leader();
     cluster.says((leader + 1) % 3, &["weights", "set", "web", "2", "--yes"]);
     let weights = br#"[{"role":"db","weight":3}]"#;
-    let sent = Exchange::begin(&cluster.masters[leader], "PUT", "/weights", &[], weights);
+    let sent = Exchange::begin(cluster.address(leader), "PUT", "/weights", &[], weights);
     assert_eq!(sent.status, 200);
     until("both changes are shown", || {
         let events = cluster.says(leader, &["events", "--kind", "operator"]);
@@ -150,8 +163,8 @@ fn the_timeline_names_who_changed_what() {
 
 #[test]
 fn other_sites_can_neither_read_nor_act() {
-    let cluster = Cluster::start();
-    let master = &cluster.masters[cluster.leader()];
+    let cluster = start();
+    let master = cluster.leading();
     let act = br#"{"do":"weight","role":"web","weight":3}"#;
     let json = ("Content-Type", "application/json");
     let ask = |headers: &[(&str, &str)]| {
@@ -173,9 +186,9 @@ fn other_sites_can_neither_read_nor_act() {
 
 #[test]
 fn pages_hear_of_changes() {
-    let cluster = Cluster::start();
+    let cluster = start();
     let follower = (cluster.leader() + 1) % 3;
-    let master = &cluster.masters[follower];
+    let master = cluster.address(follower);
     let mut stream = Exchange::begin(master, "GET", "/tepui/v1/events", &[], b"");
     assert_eq!(stream.header("content-type"), Some("text/event-stream"));
     let first = stream.chunk().unwrap();

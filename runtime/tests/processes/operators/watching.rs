@@ -1,8 +1,9 @@
 //! The programs that people watch clusters with: Prometheus, Grafana and Nagios.
 
-use super::{Cluster, little, subscribe};
-use crate::support::framework::task;
-use crate::support::{self, Running, until};
+use super::subscribe;
+use crate::support::framework::{little, task};
+use crate::support::needs::available;
+use crate::support::{Running, http_get, until};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,7 +12,7 @@ use std::process::Command;
 
 #[test]
 fn prometheus_accepts_the_metrics() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let mut launches = 0;
     // On a loaded host the leader can change, and the next one has not seen the launch.
     let text = until("the leader has timed a launch", || {
@@ -22,12 +23,12 @@ fn prometheus_accepts_the_metrics() {
             &[
                 "execute",
                 "--master",
-                &cluster.masters[0],
+                cluster.address(0),
                 &name,
                 "--command=true",
             ],
         );
-        let text = support::http_get(&cluster.masters[cluster.leader()], "/metrics")?;
+        let text = http_get(cluster.leading(), "/metrics")?;
         let is_zero = String::from_utf8_lossy(&text).contains("task_launch_seconds_count 0");
         (!is_zero).then_some(text)
     });
@@ -37,16 +38,16 @@ fn prometheus_accepts_the_metrics() {
         "{shown}"
     );
     assert!(shown.contains("tepui_master_elected 1"), "{shown}");
+    if !available(&["promtool"]) {
+        return;
+    }
     let mut check = Command::new("promtool");
     let started = check
         .args(["check", "metrics"])
         .stdin(std::process::Stdio::piped())
         .stderr(std::process::Stdio::piped())
         .spawn();
-    let Ok(mut child) = started else {
-        println!("skipped: promtool is not installed");
-        return;
-    };
+    let mut child = started.unwrap();
     std::io::Write::write_all(&mut child.stdin.take().unwrap(), &text).unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(
@@ -64,12 +65,12 @@ const WATCHING: [&str; 2] = [
 
 #[test]
 fn rules_and_dashboard_name_existing_metrics() {
-    let cluster = Cluster::start();
+    let cluster = super::start();
     let mut shop = subscribe(&cluster);
     shop.launch(&[task("t", "sleep 1000", &little())]);
     shop.until("t", "TASK_RUNNING");
-    let leader = &cluster.masters[cluster.leader()];
-    let text = String::from_utf8(support::http_get(leader, "/metrics").unwrap()).unwrap();
+    let leader = cluster.leading();
+    let text = String::from_utf8(http_get(leader, "/metrics").unwrap()).unwrap();
     let known: BTreeSet<&str> = text
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
@@ -89,11 +90,15 @@ fn rules_and_dashboard_name_existing_metrics() {
 #[test]
 fn alerts_come_when_they_should() {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/alerts/tepui.test.yml");
-    let mut promtool = Command::new("promtool");
-    let Ok(output) = promtool.args(["test", "rules"]).arg(rules).output() else {
-        println!("skipped: promtool is not installed");
+    if !available(&["promtool"]) {
         return;
-    };
+    }
+    let mut promtool = Command::new("promtool");
+    let output = promtool
+        .args(["test", "rules"])
+        .arg(rules)
+        .output()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     let shown = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{said}{shown}");
@@ -154,12 +159,11 @@ service_inter_check_delay_method=n
 
 #[test]
 fn nagios_runs_the_check() {
-    if Command::new("nagios4").arg("--version").output().is_err() {
-        println!("skipped: nagios4 is not installed");
+    if !available(&["nagios4"]) {
         return;
     }
-    let cluster = Cluster::start();
-    let (_, port) = cluster.masters[cluster.leader()].rsplit_once(':').unwrap();
+    let cluster = super::start();
+    let (_, port) = cluster.leading().rsplit_once(':').unwrap();
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();
     let owner = fs::metadata(folder.path()).unwrap();

@@ -2,7 +2,9 @@
 
 use super::frameworks::{CAPABILITIES, info};
 use super::session::{Place, Session, accept, shown};
-use super::tasks::{scalar, task};
+use super::tasks::task;
+use crate::support::framework::amount;
+use crate::support::http_json;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -49,7 +51,7 @@ fn reserved(session: &mut Session) -> String {
 }
 
 fn roles(session: &mut Session) -> String {
-    let state = crate::support::http_json(&session.place.address, "/frameworks").unwrap();
+    let state = http_json(&session.place.address, "/frameworks").unwrap();
     let frameworks = state["frameworks"].as_array().unwrap();
     let own = frameworks
         .iter()
@@ -99,7 +101,7 @@ fn killed(session: &mut Session) -> String {
 
 fn shared(session: &mut Session) -> String {
     let offer = session.offer(|_| true);
-    let mut volume = scalar("disk", 16.0);
+    let mut volume = amount("disk", 16.0);
     volume["reservations"] = json!([{ "type": "STATIC", "role": "dev" }]);
     volume["disk"] = json!({ "persistence": { "id": "shared" },
         "volume": { "mode": "RW", "container_path": "data" } });

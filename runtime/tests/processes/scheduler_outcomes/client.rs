@@ -2,15 +2,13 @@
 
 use crate::support::PATIENCE;
 use crate::support::client::Exchange;
+use crate::support::outcomes::{encoded, kinds, record};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
+use tepui_mesos::media::Codec;
 use tepui_mesos::v1::scheduler::{Call, Event};
-use tepui_mesos::{json as codec_json, protobuf, recordio};
-
-pub const JSON: &str = "application/json";
-pub const PROTOBUF: &str = "application/x-protobuf";
 
 /// How long to wait if no event is expected.
 const SILENCE: Duration = Duration::from_millis(100);
@@ -18,45 +16,12 @@ const SILENCE: Duration = Duration::from_millis(100);
 /// Stands for the end of a stream among its events.
 pub const END: &str = "end of stream";
 
-impl Exchange {
-    /// Makes a call.
-    pub fn call(address: &str, codec: &str, stream: Option<&str>, call: &Value) -> Exchange {
-        let body = match codec {
-            JSON => call.to_string().into_bytes(),
-            _ => {
-                let call: Call = codec_json::decode(call.to_string().as_bytes()).unwrap();
-                protobuf::encode(&call)
-            }
-        };
-        let mut headers = vec![("Content-Type", codec), ("Accept", codec)];
-        headers.extend(stream.map(|id| ("Mesos-Stream-Id", id)));
-        Exchange::begin(address, "POST", "/api/v1/scheduler", &headers, &body)
-    }
-
-    /// The text of a response that is not a stream.
-    pub fn text(mut self) -> String {
-        String::from_utf8(self.rest()).unwrap()
-    }
-
-    fn events(mut self, codec: &'static str, tell: &Sender<Value>) {
-        let mut decoder = recordio::Decoder::new(1 << 24);
-        while let Some(bytes) = self.chunk() {
-            let records = decoder.decode(&bytes).unwrap();
-            for record in records {
-                let event: Value = match codec {
-                    JSON => serde_json::from_slice(&record).unwrap(),
-                    _ => {
-                        let event: Event = protobuf::decode(&record).unwrap();
-                        serde_json::from_slice(&codec_json::encode(&event)).unwrap()
-                    }
-                };
-                if tell.send(event).is_err() {
-                    return;
-                }
-            }
-        }
-        let _ = tell.send(json!({ "type": END }));
-    }
+/// Makes a call.
+pub fn send(address: &str, codec: Codec, stream: Option<&str>, call: &Value) -> Exchange {
+    let mut headers = kinds(codec).to_vec();
+    headers.extend(stream.map(|id| ("Mesos-Stream-Id", id)));
+    let body = encoded::<Call>(codec, &call.to_string());
+    Exchange::begin(address, "POST", "/api/v1/scheduler", &headers, &body)
 }
 
 /// A stream of events.
@@ -69,12 +34,14 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub fn open(exchange: Exchange, codec: &'static str) -> Stream {
+    pub fn open(exchange: Exchange, codec: Codec) -> Stream {
         assert_eq!(exchange.status, 200);
-        assert_eq!(exchange.headers["content-type"], codec);
-        let id = exchange.headers["mesos-stream-id"].clone();
-        let (tell, events) = channel();
-        std::thread::spawn(move || exchange.events(codec, &tell));
+        assert_eq!(exchange.header("content-type"), Some(codec.media_type()));
+        let id = exchange.header("mesos-stream-id").unwrap().to_owned();
+        let events = exchange.events(match codec {
+            Codec::Json => Exchange::event,
+            Codec::Protobuf => |stream| record::<Event>(stream, Codec::Protobuf),
+        });
         Stream {
             id,
             events,
@@ -92,7 +59,10 @@ impl Stream {
     }
 
     fn take(&mut self, patience: Duration) -> Option<Value> {
-        let event = self.events.recv_timeout(patience).ok()?;
+        let event = match self.events.recv_timeout(patience) {
+            Err(RecvTimeoutError::Disconnected) => json!({ "type": END }),
+            event => event.ok()?,
+        };
         match event["type"].as_str().unwrap() {
             "OFFERS" => {
                 let offers = event["offers"]["offers"].as_array().unwrap();

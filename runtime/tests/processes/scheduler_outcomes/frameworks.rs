@@ -2,7 +2,6 @@
 
 use super::client::Stream;
 use super::session::{Place, Row, Session, shown};
-use crate::support::client::Exchange;
 use serde_json::{Value, json};
 
 pub const CAPABILITIES: [&str; 8] = [
@@ -44,7 +43,7 @@ fn subscribe(info: &Value, more: Value) -> Value {
 
 /// A call that is rejected, either at once or by an error on its stream.
 fn refused(place: &Place, case: &str, stream: Option<&str>, call: &Value) -> Row {
-    let exchange = Exchange::call(&place.address, place.codec, stream, call);
+    let exchange = super::client::send(&place.address, place.codec, stream, call);
     let status = exchange.status;
     let (answer, events) = if status == 200 {
         let mut stream = Stream::open(exchange, place.codec);
@@ -56,7 +55,10 @@ fn refused(place: &Place, case: &str, stream: Option<&str>, call: &Value) -> Row
         );
         (String::from("200"), events.each_ref().map(shown).join(", "))
     } else {
-        (format!("{status} {}", exchange.text()), String::new())
+        (
+            format!("{status} {}", exchange.finish().text()),
+            String::new(),
+        )
     };
     Row {
         call: call["type"].as_str().unwrap().to_owned(),

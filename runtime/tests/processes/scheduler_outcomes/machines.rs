@@ -1,23 +1,14 @@
 //! Events that schedulers receive without having called, and their answers to them.
 
 use super::session::Session;
-use crate::support::client::{Request, ask};
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_testkit::client::Api;
 
 fn operate(session: &Session, call: &Value) {
-    let headers = [("Content-Type", "application/json")];
-    let request = Request {
-        method: String::from("POST"),
-        path: String::from("/api/v1"),
-        headers: headers
-            .map(|(name, value)| (name.into(), value.into()))
-            .to_vec(),
-        body: call.to_string().into_bytes(),
-    };
-    let answer = ask(&session.place.address, &request);
-    let body = String::from_utf8_lossy(&answer.body).into_owned();
-    assert_eq!(answer.status, 200, "{call}: {body}");
+    Api(session.place.address.clone())
+        .post("/api/v1", call)
+        .expect(200);
 }
 
 /// Schedules maintenance of the agent's machine in this many hours; `None` removes the schedule.

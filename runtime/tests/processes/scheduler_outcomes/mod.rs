@@ -15,12 +15,11 @@ mod operations;
 mod session;
 mod tasks;
 
-use crate::support::pair::Pair;
+use crate::support::cluster::Cluster;
 use crate::support::table;
-use client::{JSON, PROTOBUF};
 use session::{Place, Row};
 use std::fmt::Write as _;
-use std::path::Path;
+use tepui_mesos::media::Codec;
 
 /// The text above the table.
 const HEAD: &str = "\
@@ -39,7 +38,7 @@ the leader's address, or 503.
 const DOMAINS: [&str; 2] = ["near", "far"];
 
 /// A master and an agent of these resources, in different regions if the agent is `far`.
-fn start(folder: &Path, codec: &'static str, resources: &str, far: bool) -> (Place, Pair) {
+fn start(codec: Codec, resources: &str, far: bool) -> (Place, Cluster) {
     let [near, other] = DOMAINS.map(|region| {
         let name = format!(r#"{{"name":"{region}"}}"#);
         let fault = format!(r#"{{"region":{name},"zone":{name}}}"#);
@@ -52,20 +51,19 @@ fn start(folder: &Path, codec: &'static str, resources: &str, far: bool) -> (Pla
         master.push(&near);
         agent.push(&other);
     }
-    let pair = Pair::start(folder, &master, &agent);
+    let pair = Cluster::pair(&master, &agent);
     let place = Place {
-        address: pair.master.clone(),
+        address: pair.master().to_owned(),
         codec,
-        agent: pair.agent_id.clone(),
+        agent: pair.agent_id(),
     };
     (place, pair)
 }
 
 /// The whole script in one codec.
-fn rows(codec: &'static str) -> Vec<Row> {
-    let folder = tempfile::tempdir().unwrap();
+fn rows(codec: Codec) -> Vec<Row> {
     let resources = "cpus:4;mem:2048;disk:1024;ports:[31000-32000]";
-    let (place, mut pair) = start(folder.path(), codec, resources, false);
+    let (place, mut pair) = start(codec, resources, false);
     let mut rows = frameworks::strangers(&place);
     let mut session = frameworks::begin(&place);
     frameworks::wishes(&mut session);
@@ -74,19 +72,18 @@ fn rows(codec: &'static str) -> Vec<Row> {
     machines::maintenance(&mut session);
     machines::gone(&mut session);
     session.stream.is_silent();
-    pair.agent_runs.wait();
+    pair.agents[0].wait();
     rows.extend(frameworks::end(session));
     rows
 }
 
 /// What each capability changes, in one codec.
-fn capabilities(codec: &'static str) -> Vec<capabilities::Row> {
-    let folder = tempfile::tempdir().unwrap();
+fn capabilities(codec: Codec) -> Vec<capabilities::Row> {
     let resources = "cpus:4;mem:2048;disk:1024;disk(dev):64;gpus:1";
-    let (place, mut pair) = start(folder.path(), codec, resources, true);
+    let (place, mut pair) = start(codec, resources, true);
     let rows = capabilities::rows(&place);
-    pair.agent_runs.signal(nix::sys::signal::Signal::SIGTERM);
-    pair.agent_runs.wait();
+    pair.agents[0].signal(nix::sys::signal::Signal::SIGTERM);
+    pair.agents[0].wait();
     rows
 }
 
@@ -102,8 +99,8 @@ master. The framework is in the role `dev` and has all other capabilities.
 
 #[test]
 fn every_call_has_its_outcomes_in_both_codecs() {
-    let found = rows(JSON);
-    let other = rows(PROTOBUF);
+    let found = rows(Codec::Json);
+    let other = rows(Codec::Protobuf);
     for (one, other) in found.iter().zip(&other) {
         assert_eq!(one, other, "the codecs disagree");
     }
@@ -120,8 +117,8 @@ fn every_call_has_its_outcomes_in_both_codecs() {
         };
         writeln!(text, "| {call} | {case} | {answer} | {events} |").unwrap();
     }
-    let found = capabilities(JSON);
-    assert_eq!(found, capabilities(PROTOBUF), "the codecs disagree");
+    let found = capabilities(Codec::Json);
+    assert_eq!(found, capabilities(Codec::Protobuf), "the codecs disagree");
     text.push_str(CAPABILITIES);
     for row in &found {
         let [name, with, without] = row.each_ref().map(|text| table::cell(text));

@@ -1,13 +1,14 @@
 //! Reservations and volumes, with and without an operation id of the scheduler.
 
 use super::session::Session;
-use super::tasks::scalar;
-use crate::support::{client::Exchange, http_json};
+use crate::support::framework::amount;
+use crate::support::http_json;
 use serde_json::{Value, json};
+use tepui_testkit::client::Api;
 
 /// Reserved disk; a volume if it has an id.
-fn disk(amount: f64, role: &str, volume: Option<&str>) -> Value {
-    let mut disk = scalar("disk", amount);
+fn disk(mib: f64, role: &str, volume: Option<&str>) -> Value {
+    let mut disk = amount("disk", mib);
     disk["reservations"] = json!([{ "type": "DYNAMIC", "role": role }]);
     if let Some(id) = volume {
         disk["disk"] = json!({
@@ -85,7 +86,7 @@ fn reserve(session: &mut Session) {
         (
             "what is not reserved",
             Some("bad-3"),
-            scalar("disk", 1.0),
+            amount("disk", 1.0),
             ERROR,
         ),
     ];
@@ -132,11 +133,8 @@ fn shown_to_operators(session: &Session) {
     let agents = http_json(&master, "/slaves").unwrap();
     let port = &agents["slaves"][0]["port"];
     for address in [master, format!("127.0.0.1:{port}")] {
-        let kind = "application/json";
-        let headers = [("Content-Type", kind), ("Accept", kind)];
-        let call = br#"{"type":"GET_OPERATIONS"}"#;
-        let page = Exchange::begin(&address, "POST", "/api/v1", &headers, call).rest();
-        let page: Value = serde_json::from_slice(&page).unwrap();
+        let call = json!({ "type": "GET_OPERATIONS" });
+        let page = Api(address.clone()).post("/api/v1", &call).json();
         let operation = &page["get_operations"]["operations"][0];
         let status = &operation["latest_status"];
         assert_eq!(status["state"], "OPERATION_FINISHED", "{address}: {page}");

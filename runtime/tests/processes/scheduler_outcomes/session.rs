@@ -1,8 +1,8 @@
 //! A subscribed framework whose calls and their outcomes become rows of the table.
 
 use super::client::{END, Stream, kind};
-use crate::support::client::Exchange;
 use serde_json::{Value, json};
+use tepui_mesos::media::Codec;
 
 /// One row of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Row {
 #[derive(Clone, Debug)]
 pub struct Place {
     pub address: String,
-    pub codec: &'static str,
+    pub codec: Codec,
     pub agent: String,
 }
 
@@ -69,7 +69,7 @@ impl Session {
         if let Some(id) = info.get("id") {
             call["framework_id"] = id.clone();
         }
-        let exchange = Exchange::call(&place.address, place.codec, None, &call);
+        let exchange = super::client::send(&place.address, place.codec, None, &call);
         let mut stream = Stream::open(exchange, place.codec);
         let first = stream.first();
         assert_eq!(kind(&first), "SUBSCRIBED");
@@ -89,8 +89,8 @@ impl Session {
             call["framework_id"] = json!({ "value": self.framework_id });
         }
         let Place { address, codec, .. } = &self.place;
-        let exchange = Exchange::call(address, codec, Some(&self.stream.id), &call);
-        (exchange.status, exchange.text())
+        let exchange = super::client::send(address, *codec, Some(&self.stream.id), &call);
+        (exchange.status, exchange.finish().text())
     }
 
     /// Replaces the ids, which differ in each run.
@@ -149,7 +149,7 @@ impl Session {
         let decline = |offer: &Value| {
             let call = json!({ "type": "DECLINE", "framework_id": { "value": id }, "decline": {
                 "offer_ids": [offer["id"]], "filters": { "refuse_seconds": 0 } } });
-            let said = Exchange::call(&place.address, place.codec, Some(&stream), &call);
+            let said = super::client::send(&place.address, place.codec, Some(&stream), &call);
             assert_eq!(said.status, 202);
         };
         let offer = self.stream.offer(good, decline);

@@ -1,11 +1,8 @@
 //! Calls about tasks: valid and invalid launches, kills, and reconciliation.
 
 use super::session::{Session, accept, acknowledgement};
+use crate::support::framework::amount;
 use serde_json::{Value, json};
-
-pub fn scalar(name: &str, value: f64) -> Value {
-    json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
-}
 
 /// A task that sleeps, with `changes`; null removes a field.
 pub fn task(agent: &str, id: &str, changes: Value) -> Value {
@@ -13,7 +10,7 @@ pub fn task(agent: &str, id: &str, changes: Value) -> Value {
         "name": id,
         "task_id": { "value": id },
         "agent_id": { "value": agent },
-        "resources": [scalar("cpus", 0.1), scalar("mem", 32.0)],
+        "resources": [amount("cpus", 0.1), amount("mem", 32.0)],
         "command": { "value": "sleep 1000" },
     });
     for (name, value) in changes.as_object().unwrap() {
@@ -114,12 +111,12 @@ fn descriptions(session: &mut Session) {
     bad(
         "more than is offered",
         "large",
-        json!({ "resources": [scalar("cpus", 1000.0)] }),
+        json!({ "resources": [amount("cpus", 1000.0)] }),
     );
     bad(
         "a negative amount",
         "negative",
-        json!({ "resources": [scalar("cpus", -1.0)] }),
+        json!({ "resources": [amount("cpus", -1.0)] }),
     );
     bad(
         "neither command nor executor",
@@ -153,9 +150,9 @@ fn places(session: &mut Session) {
     let agent = session.place.agent.clone();
     let framework = json!({ "value": session.framework_id });
     let small = vec![
-        scalar("cpus", 0.1),
-        scalar("mem", 32.0),
-        scalar("disk", 8.0),
+        amount("cpus", 0.1),
+        amount("mem", 32.0),
+        amount("disk", 8.0),
     ];
     let executor = |id: &str, framework: Value, resources: &[Value]| {
         json!({ "type": "DEFAULT", "executor_id": { "value": id }, "framework_id": framework,

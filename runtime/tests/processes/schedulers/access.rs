@@ -1,16 +1,16 @@
 //! Who can use the APIs, and at which ports and paths.
 
-use crate::schedulers::api::Api;
-use crate::schedulers::site::Site;
+use crate::support::cluster::{Cluster, local};
 use crate::support::{Folder, Running, free_stretch, tepui, until};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
+use tepui_testkit::client::Api;
 
 #[test]
 fn foreign_pages_and_clients_without_credentials_are_refused() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let flags = ["--http_credentials=me:secret", "--zk_hosts", "zk://a:2181"];
     let instances = [site.cron(&flags), site.cron(&flags)];
     let login = "Authorization: Basic bWU6c2VjcmV0";
@@ -33,7 +33,7 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
         assert_eq!(list.json(), json!([]));
         until("the note is printed", || {
             instance
-                .log()
+                .log_text()
                 .contains("--zk_hosts is not needed")
                 .then_some(())
         });
@@ -51,21 +51,9 @@ fn foreign_pages_and_clients_without_credentials_are_refused() {
 fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
     // If this fails, another program has the port, which serves as well.
     let _taken = [8080, 4400].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)));
-    let (folder, port) = (Folder::new(), free_stretch(2));
-    let mut command = tepui();
-    command.args([
-        "local",
-        "--masters=1",
-        "--agents=1",
-        &format!("--port={port}"),
-    ]);
-    command
-        .arg("--resources=cpus:2;mem:512;disk:512")
-        .env("TMPDIR", folder.path());
-    let log = folder.path().join("local.log");
-    let mut local = Running::start(command.stdout(Stdio::piped()), &log);
-    let mut lines = BufReader::new(local.child.stdout.take().unwrap()).lines();
-    lines.next().expect("it becomes ready").unwrap();
+    let folder = Folder::new();
+    let flags = ["--agents=1", "--resources=cpus:2;mem:512;disk:512"];
+    let (mut local, masters) = local(folder.path(), 1, &flags);
     let [service, cron] = ["service", "cron"].map(|name| {
         let text = local.log_text();
         let (_, rest) = text
@@ -85,12 +73,16 @@ fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
         !service
             .get("/metrics")
             .expect(200)
-            .body
+            .text()
             .contains("jobs.run")
     );
-    assert!(cron.get("/metrics").body.contains("jobs.run.success.once"));
+    assert!(
+        cron.get("/metrics")
+            .text()
+            .contains("jobs.run.success.once")
+    );
     for (api, page) in [(service, "apps"), (cron, "jobs")] {
-        let location = format!("http://127.0.0.1:{port}/ui/{page}");
+        let location = format!("http://{}/ui/{page}", masters[0]);
         assert_eq!(api.get("/").header("location"), Some(&*location));
     }
     local.signal(Signal::SIGTERM);
@@ -99,7 +91,7 @@ fn a_local_cluster_serves_both_apis_also_if_the_usual_ports_are_taken() {
 
 #[test]
 fn the_scheduler_of_jobs_runs_as_an_application() {
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let service = site.service(&[]);
     let app = json!({
         "id": "chronos", "instances": 2, "cpus": 0.1, "mem": 512,

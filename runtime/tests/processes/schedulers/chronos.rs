@@ -1,7 +1,8 @@
 //! Chronos' API with real tasks, as curl and chronos-python use it.
 
-use crate::schedulers::api::{Api, has_curl, python_with};
-use crate::schedulers::site::Site;
+use crate::schedulers::{curl, sandbox_file};
+use crate::support::cluster::Cluster;
+use crate::support::needs::{available, is_root, python_with};
 use crate::support::{shared, until};
 use serde_json::{Value, json};
 use std::fs;
@@ -11,8 +12,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::time::Wall;
+use tepui_testkit::client::Api;
 use tepui_testkit::docker::Engine;
-use tepui_testkit::registry::{Builder, Registry, available};
+use tepui_testkit::registry::{Builder, Registry};
 
 /// The time in `seconds` from now, as schedules write it.
 fn from_now(seconds: i64) -> String {
@@ -31,30 +33,36 @@ fn ended(api: &Api, name: &str, count: usize) -> Value {
     )
 }
 
-fn output(site: &Site, record: &Value) -> String {
-    site.sandbox_file(record["attempts"][0]["taskId"].as_str().unwrap(), "stdout")
+fn output(site: &Cluster, record: &Value) -> String {
+    sandbox_file(
+        site,
+        record["attempts"][0]["taskId"].as_str().unwrap(),
+        "stdout",
+    )
 }
 
 fn post_with_curl(api: &Api, definition: &str) {
     let json = "Content-Type: application/json";
     let arguments = ["-L", "-H", json, "-X", "POST", "-d", definition];
     assert_eq!(
-        api.curl(&arguments, "/scheduler/iso8601").expect(204).body,
+        curl(api, &arguments, "/scheduler/iso8601")
+            .expect(204)
+            .text(),
         ""
     );
 }
 
 #[test]
 fn the_jobs_that_users_post_first_run() {
-    let Some(seeds) = shared("seeds").filter(|_| has_curl()) else {
+    let Some(seeds) = shared("seeds").filter(|_| available(&["curl"])) else {
         return;
     };
     let read = |name: &str| fs::read_to_string(seeds.join(name)).unwrap();
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let cron = site.cron(&[]);
     let service = site.service(&[&format!("--cron={}", cron.api.0)]);
     // Dates, paths and waiting times are replaced.
-    let script = site.path().join("hello-chronos.sh");
+    let script = site.path("hello-chronos.sh");
     fs::write(
         &script,
         read("hello-chronos.sh").replace("sleep 10", "sleep 0.1"),
@@ -64,7 +72,7 @@ fn the_jobs_that_users_post_first_run() {
     let start = from_now(0);
     for name in ["hello-form", "script-now", "script-repeating"] {
         let definition = read(&format!("chronos-job-{name}.json"))
-            .replace("/usr/local/mesos/chronos", site.path().to_str().unwrap())
+            .replace("/usr/local/mesos/chronos", site.folder().to_str().unwrap())
             .replace("2016-05-22T08:50:41Z", &start)
             .replace("2016-05-23T09:30:00.000Z/PT5M", &format!("{start}/PT1S"));
         post_with_curl(&service.api, &definition);
@@ -76,7 +84,7 @@ fn the_jobs_that_users_post_first_run() {
         shown.starts_with("R0/") && !shown.contains(&start[..10]),
         "{shown}"
     );
-    let graph = cron.api.curl(&[], "/scheduler/graph/csv").body;
+    let graph = curl(&cron.api, &[], "/scheduler/graph/csv").text();
     assert!(
         graph.contains("node,hello-chronos,success,idle\n"),
         "{graph}"
@@ -95,7 +103,54 @@ fn the_jobs_that_users_post_first_run() {
 }
 
 #[test]
+fn a_schedule_is_used_up_by_its_runs() {
+    let site = Cluster::start(1, 1);
+    let cron = site.cron(&[]);
+    let service = site.service(&[&format!("--cron={}", cron.api.0)]);
+    let schedule = format!("R3/{}/PT1S", from_now(0));
+    // Forms send numbers as text.
+    let job =
+        json!({ "name": "tick", "command": "echo tock", "schedule": schedule, "cpus": "0.2" });
+    service.api.post("/scheduler/iso8601", &job).expect(204);
+    let status = ended(&cron.api, "tick", 3);
+    assert_eq!(status["job"]["successCount"], 3, "{status}");
+    assert_eq!(status["job"]["cpus"], 0.2);
+    assert!(
+        status["job"]["schedule"]
+            .as_str()
+            .unwrap()
+            .starts_with("R0/")
+    );
+    assert_eq!(status["nextRuns"], json!([]));
+    for record in status["history"].as_array().unwrap() {
+        assert!(output(&site, record).ends_with("tock\n"));
+    }
+    let graph = cron.api.get("/scheduler/graph/csv").text();
+    assert!(graph.contains("node,tick,success,idle\n"), "{graph}");
+}
+
+#[test]
 fn a_job_without_a_command_runs_that_of_its_image() {
+    let job = json!({
+        "name": "hello-chronos-docker", "cpus": 0.5, "mem": 512,
+        "container": { "type": "DOCKER", "image": IMAGE },
+    });
+    runs_its_image("#!/bin/sh\necho Mission complete\n", &job.to_string());
+}
+
+#[test]
+fn the_documents_job_without_a_command_runs() {
+    if let Some(seeds) = shared("seeds") {
+        let read = |name: &str| fs::read_to_string(seeds.join(name)).unwrap();
+        let script = read("hello-chronos.sh").replace("sleep 10", "");
+        runs_its_image(&script, &read("chronos-job-docker.json"));
+    }
+}
+
+const IMAGE: &str = "mesos-in-action/hello-chronos:v1";
+
+/// Posts a job that names [`IMAGE`], whose command is `script`.
+fn runs_its_image(script: &str, job: &str) {
     let programs = [
         "dockerd",
         "docker-registry",
@@ -104,33 +159,28 @@ fn a_job_without_a_command_runs_that_of_its_image() {
         "busybox",
         "curl",
     ];
-    let Some(seeds) = shared("seeds").filter(|_| available(&programs)) else {
+    if !is_root() || !available(&programs) {
         return;
-    };
-    if !nix::unistd::geteuid().is_root() {
-        return println!("skipped: Docker Engine needs root");
     }
-    let read = |name: &str| fs::read_to_string(seeds.join(name)).unwrap();
     let (registry, engine) = (Registry::start(), Engine::start(false).unwrap());
-    let mut site = Site::start(1, 0);
-    let files = site.path().join("bin");
+    let mut site = Cluster::start(1, 0);
+    let files = site.path("bin");
     fs::create_dir(&files).unwrap();
     fs::copy("/usr/bin/busybox", files.join("sh")).unwrap();
-    let script = read("hello-chronos.sh").replace("sleep 10", "");
     fs::write(files.join("hello"), script).unwrap();
     fs::set_permissions(files.join("hello"), fs::Permissions::from_mode(0o755)).unwrap();
-    let (builder, image) = (Builder::new(), "mesos-in-action/hello-chronos:v1");
+    let (builder, image) = (Builder::new(), IMAGE);
     builder
         .insert(&files, "/bin")
         .configure(&["--config.cmd", "/bin/hello"]);
     registry.push(&builder, image, &[]);
-    site.add_agent(&[&format!("--docker_socket={}", engine.socket())]);
+    site.add_agent(&[
+        &format!("--docker_socket={}", engine.socket()),
+        "--host_path_volumes=/",
+    ]);
     let cron = site.cron(&[]);
     let here = format!("{}/{image}", registry.address);
-    post_with_curl(
-        &cron.api,
-        &read("chronos-job-docker.json").replace(image, &here),
-    );
+    post_with_curl(&cron.api, &job.replace(image, &here));
     let status = ended(&cron.api, "hello-chronos-docker", 1);
     assert_eq!(status["job"]["cpus"], 0.5);
     assert_eq!(status["job"]["mem"], 512.0);
@@ -147,7 +197,7 @@ fn chronos_python_works_unmodified() {
     let Some(mut python) = python_with("chronos") else {
         return;
     };
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let instances = [site.cron(&[]), site.cron(&[])];
     python.arg(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/schedulers/chronos_python.py"),
@@ -184,7 +234,7 @@ fn receive(listener: &TcpListener) -> Value {
 
 #[test]
 fn failures_are_retried_and_notified_and_waiting_is_explained() {
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!(
         "--http_notification_url=http://{}",

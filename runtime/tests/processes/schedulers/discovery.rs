@@ -1,18 +1,20 @@
 //! `tepui haproxy` and `tepui dns` in front of a service, while it is upgraded and processes die.
 
-use crate::schedulers::api::{Api, Reply};
-use crate::schedulers::site::{Site, leader_of};
-use crate::support::{Running, free_ports, processes_with, tepui, until};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use crate::support::cluster::{Cluster, leader_of};
+use crate::support::needs::available;
+use crate::support::{Running, free_ports, kill_processes_with, processes_with, tepui, until};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tepui_testkit::client::Api;
+use tepui_testkit::http::Response;
 
 const INSTANCES: usize = 20;
 const CLIENTS: usize = 4;
@@ -40,15 +42,6 @@ while True:
     _thread.start_new_thread(serve, (_socket.socket(fileno=listener._accept()[0]),))
 "#;
 
-fn is_installed(programs: &[&str], flag: &str) -> bool {
-    let runs = |program: &&str| Command::new(program).arg(flag).output().is_ok();
-    let found = programs.iter().any(runs);
-    if !found {
-        println!("skipped: {} is not installed", programs[0]);
-    }
-    found
-}
-
 fn app(version: &str, service_port: u16) -> Value {
     json!({
         "id": "/shop/web", "instances": INSTANCES, "cpus": 0.1, "mem": 64,
@@ -60,12 +53,12 @@ fn app(version: &str, service_port: u16) -> Value {
 }
 
 /// One request: when it began and ended, and its answer.
-type Exchange = (Instant, Instant, Reply);
+type Timed = (Instant, Instant, Response);
 
 /// Clients that send one request after the other. They use POST, which HAProxy does not send again
 /// once an instance has received it.
 struct Load {
-    exchanges: Arc<Mutex<Vec<Exchange>>>,
+    exchanges: Arc<Mutex<Vec<Timed>>>,
     is_over: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
@@ -101,12 +94,14 @@ impl Load {
         until(&format!("{count} instances of {version} answer"), || {
             let exchanges = self.exchanges.lock().unwrap();
             let bodies = exchanges[before..].iter().map(|(_, _, reply)| &reply.body);
-            let found: BTreeSet<_> = bodies.filter(|body| body.starts_with(version)).collect();
+            let found: BTreeSet<_> = bodies
+                .filter(|body| body.starts_with(version.as_bytes()))
+                .collect();
             (found.len() >= count).then_some(())
         });
     }
 
-    fn finish(mut self) -> Vec<Exchange> {
+    fn finish(mut self) -> Vec<Timed> {
         self.is_over.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
             client.join().unwrap();
@@ -121,22 +116,22 @@ impl Drop for Load {
     }
 }
 
-fn start_dns(site: &Site, source: &str, port: u16) -> Running {
+fn start_dns(site: &Cluster, source: &str, port: u16) -> Running {
     let mut command = tepui();
     command.args(["dns", "--ip=127.0.0.1", source, &format!("--port={port}")]);
-    Running::start(&mut command, &site.path().join(format!("dns-{port}.log")))
+    Running::start(&mut command, &site.path(format!("dns-{port}.log")))
 }
 
-fn start_haproxy(site: &Site, source: &str, health_port: u16) -> Running {
+fn start_haproxy(site: &Cluster, source: &str, health_port: u16) -> Running {
     let mut command = tepui();
     command.args(["haproxy", "--ip=127.0.0.1", source]);
     command.arg(format!("--health_port={health_port}"));
-    command.arg("--output").arg(site.path().join("haproxy.cfg"));
-    Running::start(&mut command, &site.path().join("haproxy.log"))
+    command.arg("--output").arg(site.path("haproxy.cfg"));
+    Running::start(&mut command, &site.path("haproxy.log"))
 }
 
 /// Kills the first agent with all its tasks, as the failure of its host would. Returns its id.
-fn kill_agent(site: &mut Site, tasks: &Value) -> Value {
+fn kill_agent(site: &mut Cluster, tasks: &Value) -> Value {
     let mut agent = site.agents.remove(0);
     let state = agent.api.get("/state").json();
     let work_dir = format!("{}/", state["flags"]["work_dir"].as_str().unwrap());
@@ -150,9 +145,7 @@ fn kill_agent(site: &mut Site, tasks: &Value) -> Value {
     // On a busy machine, a killed process accepts connections until it is scheduled again.
     until("the agent's instances have ended", || {
         let processes = processes_with(&work_dir);
-        for (pid, _) in &processes {
-            let _ = kill(Pid::from_raw(*pid as i32), Signal::SIGKILL);
-        }
+        kill_processes_with(work_dir.as_ref());
         let is_closed = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
         (processes.is_empty() && ports.iter().all(is_closed)).then_some(())
     });
@@ -160,13 +153,11 @@ fn kill_agent(site: &mut Site, tasks: &Value) -> Value {
 }
 
 /// Without this, the masters would wait for the agent for minutes.
-fn mark_gone(site: &Site, agent_id: &Value) {
+fn mark_gone(site: &Cluster, agent_id: &Value) {
     let gone = json!({ "type": "MARK_AGENT_GONE",
                        "mark_agent_gone": { "agent_id": { "value": agent_id } } });
     until("the agent is marked as gone", || {
-        let reply = site.masters[site.leading_master()]
-            .api
-            .post("/api/v1", &gone);
+        let reply = site.masters[site.leader()].api.post("/api/v1", &gone);
         (reply.status == 200).then_some(())
     });
 }
@@ -203,11 +194,12 @@ fn upgrade_with_late_reload(api: &Api, haproxy: &Running, app: &Value) {
 
 #[test]
 fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
-    let has_haproxy = is_installed(&["haproxy", "/usr/sbin/haproxy"], "-v");
-    if !has_haproxy || !is_installed(&["/usr/bin/python3"], "-V") {
+    // Debian installs it outside of the `PATH` of ordinary users.
+    let has_haproxy = Path::new("/usr/sbin/haproxy").exists() || available(&["haproxy"]);
+    if !has_haproxy || !available(&["/usr/bin/python3"]) {
         return;
     }
-    let mut site = Site::start(3, 3);
+    let mut site = Cluster::start(3, 3);
     let mut instances = vec![site.service(&[]), site.service(&[])];
     let [service_port, health_port, dns_port, masters_dns_port] = free_ports(4)[..] else {
         unreachable!("four ports were requested");
@@ -236,7 +228,7 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
     let dying_from = Instant::now();
     let agent_id = kill_agent(&mut site, &tasks);
     let dying_until = Instant::now();
-    let leading_master = site.leading_master();
+    let leading_master = site.leader();
     site.masters[leading_master].kill();
     mark_gone(&site, &agent_id);
     api.until("/v2/deployments", "the upgrade is complete", is_done);
@@ -255,7 +247,7 @@ fn an_upgrade_under_load_loses_no_request_while_leaders_and_an_agent_die() {
             "{start:?} is not in {dying_from:?}..{dying_until:?}: {reply:?}"
         );
     }
-    if is_installed(&["dig"], "-v") {
+    if available(&["dig"]) {
         let is_whole = |all: &Value| all["tasks"].as_array().unwrap().len() == INSTANCES;
         let all = api.until("/v2/tasks", "only the new tasks are left", is_whole);
         for port in [dns_port, masters_dns_port] {

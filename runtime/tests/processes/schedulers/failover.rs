@@ -1,15 +1,16 @@
 //! Every instance answers, the leadership moves, and nothing that was acknowledged is lost.
 
-use crate::schedulers::api::{Api, Reply};
-use crate::schedulers::site::{Node, Site, leader_of};
-use crate::support::until;
+use crate::support::cluster::{Cluster, leader_of};
+use crate::support::{alone, until};
 use nix::sys::signal::Signal;
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
+use tepui_testkit::client::Api;
+use tepui_testkit::node::Node;
 
 const POST: &str = "/scheduler/iso8601";
 
@@ -40,7 +41,7 @@ fn depose(instances: &[Node], signal: Signal, name: &str) -> (usize, Duration) {
 
 #[test]
 fn every_instance_answers_and_the_leadership_moves() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let mut instances = [site.cron(&[]), site.cron(&[]), site.cron(&[])];
     for (number, instance) in instances.iter().enumerate() {
         instance
@@ -62,7 +63,7 @@ fn every_instance_answers_and_the_leadership_moves() {
         .api
         .begin("GET", "/scheduler/job/during%20pause", &[], "");
     instances[paused].signal(Signal::SIGCONT);
-    Reply::read(read.unwrap()).expect(200);
+    read.unwrap().response().unwrap().expect(200);
 
     let (stopped, _) = depose(&instances, Signal::SIGTERM, "after stop");
     assert_eq!(instances[stopped].wait(), 0);
@@ -80,7 +81,7 @@ fn every_instance_answers_and_the_leadership_moves() {
 #[test]
 #[ignore = "measures times: run it on an idle host"]
 fn the_leadership_moves_in_time() {
-    let mut site = Site::start(3, 0);
+    let mut site = Cluster::start(3, 0);
     let mut instances = [site.cron(&[]), site.cron(&[]), site.cron(&[])];
     let mut are_in_time = true;
     for (signal, limit_ms) in [(Signal::SIGKILL, 1_000), (Signal::SIGSTOP, 5_000)] {
@@ -88,7 +89,7 @@ fn the_leadership_moves_in_time() {
         for (what, with_master) in [("instance", false), ("instance and master", true)] {
             let mut times = Vec::new();
             for _ in 0..4 {
-                let master = with_master.then(|| site.leading_master());
+                let master = with_master.then(|| site.leader());
                 master.inspect(|master| site.masters[*master].signal(signal));
                 let (former, time) = depose(&instances, signal, "job");
                 times.push(time.as_millis());
@@ -113,7 +114,7 @@ fn the_leadership_moves_in_time() {
 
 #[test]
 fn acknowledged_jobs_survive_the_death_of_all_processes() {
-    let mut site = Site::start(3, 0);
+    let mut site = Cluster::start(3, 0);
     let mut cron = site.cron(&[]);
     let (api, stored) = (cron.api.clone(), AtomicUsize::new(0));
     let post_until_failure = |client: usize| {
@@ -149,13 +150,11 @@ fn acknowledged_jobs_survive_the_death_of_all_processes() {
 #[test]
 fn ten_thousand_posts_at_once_are_all_answered() {
     let count = 10_000;
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    let _ = setrlimit(Resource::Nofile, files);
+    let _alone = alone();
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     // The other tests of this process need files too.
     let at_once = count.min(files as usize / 4 * 3);
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let instances = [site.cron(&[]), site.cron(&[])];
     let leader = leader_of(&instances);
     let began = Instant::now();
@@ -170,8 +169,11 @@ fn ten_thousand_posts_at_once_are_all_answered() {
             api.begin("POST", POST, &[], &job.to_string()).unwrap()
         };
         let streams: Vec<_> = numbers.iter().map(begin).collect();
-        for (number, stream) in numbers.iter().zip(streams) {
-            Reply::read(stream).expect(if number % 100 == 99 { 400 } else { 204 });
+        for (number, mut stream) in numbers.iter().zip(streams) {
+            stream
+                .response()
+                .unwrap()
+                .expect(if number % 100 == 99 { 400 } else { 204 });
         }
     }
     println!("{count} posts, {at_once} at once: {:.1?}", began.elapsed());

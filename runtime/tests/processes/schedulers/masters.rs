@@ -1,11 +1,11 @@
 //! What masters do for schedulers: pass on a password, find their APIs, and forget their states.
 
-use crate::schedulers::site::Site;
+use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use serde_json::json;
 
 /// The exit code, and both outputs.
-fn run(site: &Site, login: &str, words: &[&str]) -> (i32, String) {
+fn run(site: &Cluster, login: &str, words: &[&str]) -> (i32, String) {
     let mut command = tepui();
     command.args(words).arg(site.master_flag());
     let ran = command
@@ -18,7 +18,7 @@ fn run(site: &Site, login: &str, words: &[&str]) -> (i32, String) {
 
 #[test]
 fn pages_and_commands_need_the_password_of_the_scheduler() {
-    let site = Site::start(3, 0);
+    let site = Cluster::start(3, 0);
     let cron = site.cron(&["--http_credentials=me:secret"]);
     let login = ["Authorization: Basic bWU6c2VjcmV0"];
     let job = json!({ "name": "nightly", "command": "true" }).to_string();
@@ -29,14 +29,14 @@ fn pages_and_commands_need_the_password_of_the_scheduler() {
     for master in &site.masters {
         until("the page shows the job", || {
             let page = master.api.send("GET", "/ui/jobs", &login, "");
-            page.body.contains("nightly").then_some(())
+            page.text().contains("nightly").then_some(())
         });
         let page = master.api.get("/ui/jobs").expect(401);
         assert!(page.header("www-authenticate").is_some());
     }
     until("the overview has not passed the password on", || {
         let page = site.masters[0].api.send("GET", "/ui/", &login, "");
-        page.body.contains("requires a password").then_some(())
+        page.text().contains("requires a password").then_some(())
     });
     let disable = ["disable", "nightly", "--yes"];
     let (code, text) = run(&site, "me:wrong", &disable);
@@ -50,7 +50,7 @@ fn pages_and_commands_need_the_password_of_the_scheduler() {
 
 #[test]
 fn only_an_elected_framework_has_pages() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let master = &site.masters[0].api;
     let info = json!({
         "name": "marathon", "user": "me", "webui_url": "http://127.0.0.1:1",
@@ -67,7 +67,7 @@ fn only_an_elected_framework_has_pages() {
 
 #[test]
 fn a_scheduler_is_forgotten_only_after_it_has_ended() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));
     let job = json!({ "name": "nightly", "command": "true" });
     cron.api.post("/scheduler/iso8601", &job).expect(204);

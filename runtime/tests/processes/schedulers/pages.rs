@@ -1,11 +1,11 @@
 //! The commands and pages of apps and jobs, through a master.
 
-use crate::schedulers::site::Site;
-use crate::support::tepui;
+use crate::support::cluster::Cluster;
+use crate::support::{tepui, until};
 use serde_json::{Value, json};
 
 /// The exit code, standard output, and standard error.
-fn run(site: &Site, words: &[&str]) -> (i32, String, String) {
+fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
     let mut command = tepui();
     command.arg(words[0]).arg(site.master_flag());
     let ran = command.args(&words[1..]).output().unwrap();
@@ -18,21 +18,21 @@ fn run(site: &Site, words: &[&str]) -> (i32, String, String) {
 }
 
 #[track_caller]
-fn says(site: &Site, words: &[&str]) -> String {
+fn says(site: &Cluster, words: &[&str]) -> String {
     let (code, out, errors) = run(site, words);
     assert_eq!(code, 0, "{words:?}: {out}{errors}");
     out
 }
 
-fn file(site: &Site, definition: &Value) -> String {
-    let path = site.path().join("definition.json");
+fn file(site: &Cluster, definition: &Value) -> String {
+    let path = site.path("definition.json");
     std::fs::write(&path, definition.to_string()).unwrap();
     path.to_str().unwrap().to_owned()
 }
 
 #[test]
 fn an_app_is_created_changed_rolled_back_and_destroyed() {
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let master = &site.masters[0].api;
     assert!(run(&site, &["apps"]).2.contains("tepui service --master="));
     let service = site.service(&[]);
@@ -45,7 +45,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
     assert!(
         master
             .get("/ui/apps/shop%2Fweb")
-            .body
+            .text()
             .contains("path=stdout")
     );
 
@@ -65,7 +65,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
     let running = master.get("/tepui/v1/apps?status=running,suspended").json();
     assert_eq!(running["total"], 0);
     assert_eq!(running["counts"], json!({ "waiting": 1 }));
-    crate::support::until("the status names the app", || {
+    until("the status names the app", || {
         let status = says(&site, &["status"]);
         status.contains("App /shop/web is waiting").then_some(())
     });
@@ -93,7 +93,7 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
 
 #[test]
 fn jobs_are_created_run_and_shown() {
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));
     master.until("/tepui/v1/jobs", "the scheduler is found", |_| true);
     let (code, out, errors) = run(&site, &["run", "--", "sh", "-c", "echo 'a b'; exit 3"]);
@@ -118,7 +118,7 @@ fn jobs_are_created_run_and_shown() {
     let troubled = master.until(troubled, "a run is missed", |list| list["total"] == 2);
     let counts = json!({ "failure": 1, "fresh": 1, "missed": 1, "success": 1 });
     assert_eq!(troubled["counts"], counts);
-    let graph = master.get("/ui/graph").body;
+    let graph = master.get("/ui/graph").text();
     assert!(graph.contains("report Failed, after export"));
     assert!(graph.contains("alarm Not run yet, after a failure of export"));
     let calendar = master
@@ -138,5 +138,5 @@ fn jobs_are_created_run_and_shown() {
     cron.kill();
     master.get("/ui/").expect(200);
     let page = master.get("/ui/jobs").expect(502);
-    assert!(page.body.contains("chronos does not answer"));
+    assert!(page.text().contains("chronos does not answer"));
 }

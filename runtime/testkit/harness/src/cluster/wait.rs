@@ -4,11 +4,6 @@ use super::{Cluster, LOOK_PAUSE};
 use std::time::{Duration, Instant};
 
 impl Cluster {
-    /// Which master leads, if any reports that it does.
-    pub async fn leader(&self) -> Option<usize> {
-        self.leader_but(&[]).await
-    }
-
     async fn leader_but(&self, without: &[usize]) -> Option<usize> {
         for index in (0..self.plan.masters).filter(|index| !without.contains(index)) {
             if let Some(metrics) = self.metrics(index).await

@@ -1,13 +1,13 @@
 //! The shared executor: every task runs and finishes at once.
 
-use super::spoken::{Calls, Place, Subscription};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::ids::UpdateId;
 use tepui_core::rng::Rng;
-use tepui_mesos::media::Codec;
+use tepui_harness::framework::{Endpoint, Subscription};
+use tepui_harness::http::JSON;
 
 /// Runs until the agent sends SHUTDOWN.
 ///
@@ -15,10 +15,11 @@ use tepui_mesos::media::Codec;
 /// When the variables of an executor are missing from the environment, or the connection breaks.
 pub fn run() -> Result<(), String> {
     let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
-    let place = Place {
+    let endpoint = Endpoint {
         address: variable("MESOS_AGENT_ENDPOINT")?,
-        path: String::from("/slave(1)/api/v1/executor"),
-        codec: Codec::Json,
+        path: "/slave(1)/api/v1/executor",
+        media: JSON,
+        stream_id: None,
     };
     let framework = json!({ "value": variable("MESOS_FRAMEWORK_ID")? });
     let executor = json!({ "value": variable("MESOS_EXECUTOR_ID")? });
@@ -32,8 +33,8 @@ pub fn run() -> Result<(), String> {
     let subscribe = json!({ "subscribe": {
         "unacknowledged_tasks": nothing, "unacknowledged_updates": nothing } });
     let failed = |error: std::io::Error| error.to_string();
-    let mut stream = Subscription::open(&place, &call("SUBSCRIBE", subscribe)).map_err(failed)?;
-    let mut calls = Calls::open(&place, None).map_err(failed)?;
+    let mut stream = Subscription::open(endpoint, &call("SUBSCRIBE", subscribe)).map_err(failed)?;
+    let mut calls = stream.calls().map_err(failed)?;
     let mut rng = tepui_base::node::fresh_rng("executor").map_err(failed)?;
     let mut waiting = Vec::new();
     loop {

@@ -1,16 +1,15 @@
 //! Launches tasks through the v1 scheduler API in JSON and measures how fast they run.
 
 pub mod executor;
-pub mod spoken;
 
 use super::Figures;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use spoken::{Calls, Place, Subscription};
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
-use tepui_mesos::media::Codec;
+use tepui_harness::framework::{Endpoint, Subscription, amount};
+use tepui_harness::http::JSON;
 
 /// How long all tasks together may take.
 const PATIENCE: Duration = Duration::from_secs(400);
@@ -125,16 +124,12 @@ struct Driver {
 /// When a task fails, a call is rejected, or everything takes too long.
 pub fn measure(plan: &Plan) -> Result<Report, String> {
     let failed = |error: std::io::Error| error.to_string();
-    let place = Place {
-        address: plan.master.clone(),
-        path: String::from("/api/v1/scheduler"),
-        codec: Codec::Json,
-    };
+    let endpoint = Endpoint::scheduler(&plan.master, JSON);
     let info = json!({ "user": "root", "name": "launch", "roles": ["*"],
                        "capabilities": [{ "type": "MULTI_ROLE" }] });
     let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
-    let mut stream = Subscription::open(&place, call.to_string().as_bytes()).map_err(failed)?;
-    let mut connection = Calls::open(&place, stream.head.stream_id.clone()).map_err(failed)?;
+    let mut stream = Subscription::open(endpoint, call.to_string().as_bytes()).map_err(failed)?;
+    let mut connection = stream.calls().map_err(failed)?;
     let (calls, queue) = mpsc::channel::<Vec<u8>>();
     let sender = std::thread::spawn(move || {
         while let Ok(first) = queue.recv() {
@@ -253,15 +248,11 @@ impl Driver {
     }
 
     fn task(&self, name: &str, offer: &Offer) -> Value {
-        let scalar = |name: &str, value: f64| {
-            let amount = json!({ "value": value });
-            json!({ "name": name, "type": "SCALAR", "scalar": amount })
-        };
         let mut task = json!({
             "name": name,
             "task_id": { "value": name },
             "agent_id": offer.agent_id,
-            "resources": [scalar("cpus", 0.001), scalar("mem", 1.0)],
+            "resources": [amount("cpus", 0.001), amount("mem", 1.0)],
         });
         match self.plan.mode {
             Mode::Cmd => {
@@ -277,7 +268,7 @@ impl Driver {
                     "framework_id": self.framework_id,
                     "name": "shared",
                     "command": { "shell": true, "value": line },
-                    "resources": [scalar("cpus", 0.1), scalar("mem", 32.0)],
+                    "resources": [amount("cpus", 0.1), amount("mem", 32.0)],
                 });
             }
         }

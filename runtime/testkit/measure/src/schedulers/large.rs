@@ -5,8 +5,7 @@ use super::{Plan, Simulated, Times};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::time::Instant;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use tepui_harness::http::Connection;
 use tokio::task::JoinSet;
 
 const INSTANCES: usize = 10;
@@ -58,11 +57,9 @@ fn path(number: usize) -> String {
 /// Posts each app with a request of its own, while a client of the event stream never reads.
 async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String> {
     times.stage = "posting the apps";
-    let failed = |error: std::io::Error| error.to_string();
-    let mut stalled = TcpStream::connect(&api.0).await.map_err(failed)?;
-    let request = format!("GET /v2/events HTTP/1.1\r\nHost: {}\r\n\r\n", api.0);
-    let written = stalled.write_all(request.as_bytes()).await;
-    written.map_err(failed)?;
+    let stalled = Connection::open(&api.0, tepui_harness::PATIENCE);
+    let mut stalled = stalled.map_err(|error| error.to_string())?;
+    stalled.send("GET", "/v2/events", &[], b"");
     let (start, mut clients) = (Instant::now(), JoinSet::new());
     for first in 0..CLIENTS {
         let api = api.clone();

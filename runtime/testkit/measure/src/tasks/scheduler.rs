@@ -1,6 +1,5 @@
 //! A scheduler that launches tasks through the HTTP API, in protobuf, and acknowledges each.
 
-use crate::launch::spoken::{Calls, Place, Subscription};
 use crate::master::cpu_of;
 use std::collections::VecDeque;
 use std::io;
@@ -8,6 +7,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 use tepui_core::resources::{Resources, Role};
+use tepui_harness::framework::{Calls, Endpoint, Subscription};
 use tepui_mesos::convert::resources::{self, Form};
 use tepui_mesos::media::Codec;
 use tepui_mesos::v1::offer::{Operation, operation};
@@ -65,15 +65,11 @@ struct Scheduler {
 /// When a task does not run, a call is rejected, or everything takes too long.
 pub fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
     let failed = |error: io::Error| error.to_string();
-    let place = Place {
-        address: address.to_owned(),
-        path: String::from("/api/v1/scheduler"),
-        codec: Codec::Protobuf,
-    };
+    let endpoint = Endpoint::scheduler(address, Codec::Protobuf.media_type());
     let subscribe = Codec::Protobuf.encode(&subscribe());
-    let mut stream = Subscription::open(&place, &subscribe).map_err(failed)?;
-    let connect = |_| Calls::open(&place, stream.head.stream_id.clone());
-    let connections: io::Result<Vec<Calls>> = (0..CONNECTIONS).map(connect).collect();
+    let mut stream = Subscription::open(endpoint, &subscribe).map_err(failed)?;
+
+    let connections: io::Result<Vec<Calls>> = (0..CONNECTIONS).map(|_| stream.calls()).collect();
     let mut connections = connections.map_err(failed)?;
     let (calls, queue) = mpsc::channel();
     let sender = thread::spawn(move || {

@@ -26,11 +26,11 @@ fn starts(jobs: &[Job], hosts: &Hosts) -> usize {
 /// Ends the leader of `program`, or pauses it, until another one leads.
 fn depose(hosts: &mut Hosts, program: Program, signal: Signal) {
     let leader = hosts.leader(program, None);
-    hosts.signal(leader, program, signal);
+    hosts.node(leader, program).signal(signal);
     hosts.leader(program, Some(leader));
     match signal {
-        Signal::SIGSTOP => hosts.signal(leader, program, Signal::SIGCONT),
-        _ => hosts.restart(leader, program),
+        Signal::SIGSTOP => hosts.node(leader, program).signal(Signal::SIGCONT),
+        _ => hosts.node(leader, program).start(),
     }
 }
 

@@ -119,9 +119,7 @@ fn run(hosts: &mut Hosts) {
     }
     let has_majority = side.iter().filter(|host| **host < MASTERS).count() * 2 > MASTERS;
     let cut_off = (MASTERS..HOSTS).filter(|host| side.contains(host) != has_majority);
-    let cut_off = cut_off
-        .map(|host| hosts.hostname(host).to_owned())
-        .collect();
+    let cut_off = cut_off.map(super::hosts::hostname).collect();
     let counts = judge(hosts, &jobs, &Split { time, cut_off });
     println!("With the hosts {side:?} on one side: {counts:#?}");
 }

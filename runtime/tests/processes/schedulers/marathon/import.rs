@@ -1,7 +1,7 @@
 //! `tepui import`.
 
 use super::settled;
-use crate::schedulers::site::Site;
+use crate::support::cluster::Cluster;
 use crate::support::tepui;
 use serde_json::{Value, json};
 
@@ -71,11 +71,11 @@ fn assert_rows(rows: &[String], starts: &[&str]) {
 
 #[test]
 fn definitions_are_checked_imported_suspended_and_resumed() {
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let (service, cron) = (site.service(&[]), site.cron(&[]));
     let file = |flag: &str, content: &str| {
-        std::fs::write(site.path().join(flag), content).unwrap();
-        format!("--{flag}={}", site.path().join(flag).display())
+        std::fs::write(site.path(flag), content).unwrap();
+        format!("--{flag}={}", site.path(flag).display())
     };
     let flags = [
         file("marathon", GROUPS),
@@ -140,7 +140,7 @@ fn definitions_are_checked_imported_suspended_and_resumed() {
 
 #[test]
 fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let service = site.service(&[]);
     let app = |id: &str, key: &str, value: Value| json!({ "id": id, "cmd": "x", key: value });
     let own = app("/own", "ports", json!([10000]));
@@ -151,7 +151,7 @@ fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
         app("/api", "dependencies", json!(["/cache"])),
         app("/other", "dependencies", json!(["/own"])),
     ]});
-    let file = site.path().join("apps.json");
+    let file = site.path("apps.json");
     std::fs::write(&file, apps.to_string()).unwrap();
     let from = format!("--marathon={}", file.display());
     let (_, rows) = import(&[&from, &format!("--to_service=http://{}", service.api.0)]);
@@ -168,7 +168,7 @@ fn taken_service_ports_and_refused_dependencies_keep_an_app_out() {
 
 #[test]
 fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let (service, cron) = (site.service(&[]), site.cron(&[]));
     let with = |flag: &str, app: Value, start: &str| {
         let job = |name, start| {
@@ -176,7 +176,7 @@ fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
             json!({ "name": name, "command": "true", "schedule": schedule })
         };
         let jobs = json!([job("a b", start), job("later", "2099-01-01T00:00Z")]);
-        let (apps_file, jobs_file) = (site.path().join("apps"), site.path().join("jobs"));
+        let (apps_file, jobs_file) = (site.path("apps"), site.path("jobs"));
         std::fs::write(&apps_file, json!({ "apps": [app] }).to_string()).unwrap();
         std::fs::write(&jobs_file, jobs.to_string()).unwrap();
         let (code, rows) = import(&[
@@ -207,7 +207,7 @@ fn resuming_takes_the_latest_definitions_and_names_skipped_runs() {
 
 #[test]
 fn a_refused_resume_starts_the_definition_here() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let service = site.service(&["--mesos_role=store"]);
     let with = |flag: &str, mem: u32| {
         let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 8 } });
@@ -220,7 +220,7 @@ fn a_refused_resume_starts_the_definition_here() {
               "secrets": { "s": { "source": "p" } } },
             { "id": "/web", "cmd": "x", "dependencies": ["/db", "/port", "/secret"] },
         ]});
-        let file = site.path().join("apps.json");
+        let file = site.path("apps.json");
         std::fs::write(&file, apps.to_string()).unwrap();
         let from = format!("--marathon={}", file.display());
         let to = format!("--to_service=http://{}", service.api.0);

@@ -4,12 +4,13 @@ mod import;
 mod seeds;
 mod stand_ins;
 
-use crate::schedulers::api::{Api, python_with};
-use crate::schedulers::site::Site;
+use crate::support::cluster::Cluster;
+use crate::support::needs::{available, python_with};
 use crate::support::until;
 use serde_json::{Value, json};
 use std::path::Path;
-use tepui_testkit::registry::{available, run};
+use tepui_testkit::client::Api;
+use tepui_testkit::registry::run;
 
 /// Waits until exactly `count` tasks of an app exist and run, and no deployment changes it.
 fn settled(api: &Api, id: &str, count: usize) -> Value {
@@ -39,7 +40,7 @@ fn marathon_python_works_unmodified() {
     let Some(mut python) = python_with("marathon") else {
         return;
     };
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let instances = [site.service(&[]), site.service(&[])];
     python.arg(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/schedulers/marathon/client.py"),
@@ -55,9 +56,9 @@ fn checks_over_tls_and_tcp_pass_and_readiness_holds_a_deployment() {
     if !available(&["busybox", "openssl"]) {
         return;
     }
-    let site = Site::start(1, 1);
+    let site = Cluster::start(1, 1);
     let service = site.service(&[]);
-    let (api, folder) = (&service.api, site.path().to_str().unwrap());
+    let (api, folder) = (&service.api, site.folder().to_str().unwrap());
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=elsewhere";
     let request = format!("req -x509 {key} -keyout {folder}/key -out {folder}/certificate");
     run("openssl", &request.split(' ').collect::<Vec<_>>());
@@ -89,13 +90,13 @@ fn checks_over_tls_and_tcp_pass_and_readiness_holds_a_deployment() {
         deployments[0]["currentActions"][0]["readinessCheckResults"][0]["ready"],
         false
     );
-    std::fs::write(site.path().join("ready"), "").unwrap();
+    std::fs::write(site.path("ready"), "").unwrap();
     let app = settled(api, "web", 1);
 
     let task = &tasks(&app)[0];
     let table = api
         .send("GET", "/v2/tasks", &["Accept: text/plain"], "")
-        .body;
+        .text();
     let second = format!("{}:{}", text(&task["host"]), task["ports"][1]);
     assert_eq!(
         table,
@@ -109,7 +110,7 @@ fn checks_over_tls_and_tcp_pass_and_readiness_holds_a_deployment() {
 
 #[test]
 fn a_page_of_another_site_changes_nothing() {
-    let site = Site::start(1, 0);
+    let site = Cluster::start(1, 0);
     let service = site.service(&[]);
     let app = json!({ "id": "a", "cmd": "true" }).to_string();
     for header in ["Origin: http://evil.example", "Sec-Fetch-Site: cross-site"] {

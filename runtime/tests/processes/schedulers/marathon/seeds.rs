@@ -1,17 +1,20 @@
 //! The definitions that the documents post do what their README says. Only the names of images and
 //! the address of one archive are replaced.
 
-use super::stand_ins::{self, HOSTS};
-use super::{address, settled, tasks, text};
-use crate::schedulers::api::{Api, Reply};
-use crate::schedulers::site::Site;
+use super::stand_ins::HOSTS;
+use super::{address, settled, stand_ins, tasks, text};
+use crate::schedulers::{curl, sandbox_file};
+use crate::support::cluster::Cluster;
+use crate::support::needs::{apart, available, is_root};
 use crate::support::{http_get, shared, until};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
+use tepui_testkit::client::Api;
 use tepui_testkit::docker::Engine;
-use tepui_testkit::registry::{Registry, available};
+use tepui_testkit::http::Response;
+use tepui_testkit::registry::Registry;
 
 const GAME: &str = "docker-2048-created-by-api";
 const JSON: &[&str] = &["Content-type: application/json"];
@@ -25,7 +28,7 @@ const HTTPIE: &[&str] = &[
 ];
 
 struct Seeds<'a> {
-    site: &'a Site,
+    site: &'a Cluster,
     api: &'a Api,
     folder: PathBuf,
     replacements: Vec<(&'static str, String)>,
@@ -33,6 +36,56 @@ struct Seeds<'a> {
 
 #[test]
 fn the_documents_apps_do_what_they_say() {
+    if let Some(folder) = shared("seeds") {
+        with_engine("the_documents_apps_do_what_they_say", folder, |seeds| {
+            seeds.send("POST", "", "basic-0", JSON).expect(201);
+            seeds.invalid();
+            seeds.shell_loop();
+            seeds.pages();
+            seeds.output("basic-0", "Hello Marathon");
+        });
+    }
+}
+
+/// The same steps, with definitions that are part of this repository.
+#[test]
+fn apps_in_docker_are_checked_replaced_and_constrained() {
+    let mappings = json!([{ "containerPort": 80 }]);
+    let docker =
+        json!({ "image": "alexwhen/docker-2048", "network": "BRIDGE", "portMappings": mappings });
+    let game = json!({ "id": GAME, "cpus": 0.1, "mem": 32, "container": { "docker": docker } });
+    let checks = json!([{ "protocol": "HTTP", "intervalSeconds": 1, "maxConsecutiveFailures": 2 }]);
+    let line = "while echo $$: hello marathon; do sleep 0.1; done";
+    let folder = tempfile::tempdir().unwrap();
+    for (name, app) in [
+        ("registry-invalid", json!({ "id": "/tools/nothing" })),
+        (
+            "hello-marathon",
+            json!({ "id": "hello-marathon", "cmd": line }),
+        ),
+        ("docker-2048-by-api", game),
+        (
+            "docker-2048-health-check",
+            json!({ "healthChecks": checks }),
+        ),
+        (
+            "docker-2048-constraint",
+            json!({ "constraints": [["hostname", "LIKE", HOSTS[1]]] }),
+        ),
+    ] {
+        let file = folder.path().join(format!("marathon-app-{name}.json"));
+        fs::write(file, app.to_string()).unwrap();
+    }
+    let test = "apps_in_docker_are_checked_replaced_and_constrained";
+    with_engine(test, folder.path().to_owned(), |seeds| {
+        seeds.invalid();
+        seeds.shell_loop();
+    });
+}
+
+/// Runs `first`, and then the steps of a health check and of a constraint. `folder` has the
+/// definitions.
+fn with_engine(test: &str, folder: PathBuf, first: fn(&Seeds<'_>)) {
     let programs = [
         "dockerd",
         "docker-registry",
@@ -40,47 +93,34 @@ fn the_documents_apps_do_what_they_say() {
         "skopeo",
         "busybox",
         "curl",
-        "ip",
     ];
-    if !nix::unistd::geteuid().is_root() {
-        println!("skipped: Docker Engine needs root");
-    } else if shared("seeds").is_some() && available(&programs) {
-        stand_ins::run_apart("schedulers::marathon::seeds::within_namespaces");
-    }
-}
-
-#[test]
-#[ignore = "runs as part of the_documents_apps_do_what_they_say"]
-fn within_namespaces() {
-    if !stand_ins::is_apart() {
+    let addresses = HOSTS.map(|host| format!("ip address add {host}/32 dev lo"));
+    if !is_root() || !available(&programs) || !apart(module_path!(), test, &addresses.join("\n")) {
         return;
     }
     let (registry, engine) = (Registry::start(), Engine::start(true).unwrap());
-    let mut site = Site::start(1, 0);
-    let mut replacements = stand_ins::images(&registry, site.path());
+    let mut site = Cluster::start(1, 0);
+    let mut replacements = stand_ins::images(&registry, site.folder());
     let archive = "http://get.dataman.io/packages/jenkins-on-mesos.tgz";
-    replacements.push((archive, stand_ins::jenkins(site.path())));
-    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", site.path().display());
+    replacements.push((archive, stand_ins::jenkins(site.folder())));
+    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", site.folder().display());
     let variables = format!(
         "--executor_environment_variables={}",
         json!({ "PATH": path })
     );
     let socket = format!("--docker_socket={}", engine.socket());
     for host in HOSTS {
-        site.add_agent(&[&socket, &variables, &format!("--hostname={host}")]);
+        let name = format!("--hostname={host}");
+        site.add_agent(&[&socket, &variables, &name, "--host_path_volumes=/"]);
     }
     let service = site.service(&[]);
     let seeds = Seeds {
         site: &site,
         api: &service.api,
-        folder: shared("seeds").unwrap(),
+        folder,
         replacements,
     };
-    seeds.send("POST", "", "basic-0", JSON).expect(201);
-    seeds.invalid();
-    seeds.shell_loop();
-    seeds.pages();
-    seeds.output("basic-0", "Hello Marathon");
+    first(&seeds);
     service.api.delete("/v2/groups").expect(200);
     seeds.health_check();
     seeds.constraint();
@@ -90,19 +130,22 @@ fn within_namespaces() {
 
 impl Seeds<'_> {
     /// `curl -H HEADER -d @FILE -X METHOD http://HOST:PORT/v2/apps/ID`.
-    fn send(&self, method: &str, id: &str, name: &str, headers: &[&str]) -> Reply {
+    fn send(&self, method: &str, id: &str, name: &str, headers: &[&str]) -> Response {
         let name = format!("marathon-app-{name}.json");
         let mut content = fs::read_to_string(self.folder.join(&name)).unwrap();
         for (theirs, ours) in &self.replacements {
             content = content.replace(theirs, ours);
         }
-        let file = self.site.path().join(name);
+        let file = self.site.path(name);
         fs::write(&file, content).unwrap();
         let data = format!("@{}", file.display());
         let mut arguments: Vec<&str> = headers.iter().flat_map(|line| ["-H", line]).collect();
         arguments.extend(["-d", &data, "-X", method]);
-        self.api
-            .curl(&arguments, format!("/v2/apps/{id}").trim_end_matches('/'))
+        curl(
+            self.api,
+            &arguments,
+            format!("/v2/apps/{id}").trim_end_matches('/'),
+        )
     }
 
     fn scale(&self, id: &str, instances: usize) -> Value {
@@ -119,9 +162,7 @@ impl Seeds<'_> {
     fn output(&self, id: &str, line: &str) {
         let app = settled(self.api, id, 1);
         until(&format!("{id} writes lines"), || {
-            let stdout = self
-                .site
-                .sandbox_file(text(&tasks(&app)[0]["id"]), "stdout");
+            let stdout = sandbox_file(self.site, text(&tasks(&app)[0]["id"]), "stdout");
             (stdout.matches(line).count() >= 2).then_some(())
         });
     }

@@ -4,11 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
-use std::process::Command;
 use tepui_testkit::registry::{Builder, Registry, run};
-
-/// Set within the namespaces.
-const WITHIN: &str = "TEPUI_TEST_NETWORK";
 
 /// The addresses of the documents' agents.
 pub const HOSTS: [&str; 2] = ["10.23.85.233", "10.23.85.234"];
@@ -40,30 +36,6 @@ test "$1 $2 $3" = "-Xmx300m -jar jenkins.war" && test -e jenkins.war || exit 9
 echo "Jenkins at $JENKINS_URL" > index.html
 exec busybox httpd -f -p "${4#--httpPort=}" -h .
 "#;
-
-/// Runs an ignored test of this program in network and mount namespaces of its own, in which the
-/// addresses [`HOSTS`] exist.
-pub fn run_apart(test: &str) {
-    let addresses = HOSTS
-        .map(|host| format!("ip address add {host}/32 dev lo"))
-        .join("; ");
-    let script =
-        format!("mount -t tmpfs tmpfs /run; ip link set lo up; {addresses}; exec \"$0\" \"$@\"");
-    let output = Command::new("unshare")
-        .args(["--net", "--mount", "sh", "-ec", &script])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", test, "--nocapture"])
-        .env(WITHIN, "1")
-        .output()
-        .unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    println!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && stdout.contains("1 passed"));
-}
-
-pub fn is_apart() -> bool {
-    std::env::var_os(WITHIN).is_some()
-}
 
 /// Uploads the images. Returns each name of the documents with the name in the registry.
 pub fn images(registry: &Registry, folder: &Path) -> Vec<(&'static str, String)> {

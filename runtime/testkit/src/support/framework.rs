@@ -1,24 +1,14 @@
-//! A framework that speaks Mesos' v1 scheduler API, byte by byte.
+//! The scheduler of a test: it launches tasks, and waits for their states.
 
 use super::PATIENCE;
-use super::client::Exchange;
+pub use crate::framework::amount;
+use crate::framework::{self, Received, acknowledgement};
 use serde_json::{Value, json};
-use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
 
-/// The path of the scheduler API.
-const PATH: &str = "/api/v1/scheduler";
-
-/// Sends a call.
-fn post(address: &str, stream_id: Option<&str>, body: &str) -> Exchange {
-    let kind = "application/json";
-    let mut headers = vec![("Content-Type", kind), ("Accept", kind)];
-    headers.extend(stream_id.map(|id| ("Mesos-Stream-Id", id)));
-    Exchange::begin(address, "POST", PATH, &headers, body.as_bytes())
-}
-
 /// A subscribed framework.
+#[derive(Debug)]
 pub struct Framework {
     /// Its id.
     pub id: String,
@@ -26,10 +16,8 @@ pub struct Framework {
     pub agent_id: Value,
     /// Whether the framework acknowledges the status that [`Framework::until`] waits for.
     pub acknowledges: bool,
-    address: String,
-    stream_id: String,
-    stream: TcpStream,
-    events: Receiver<Value>,
+    client: framework::Framework,
+    events: Receiver<Received>,
     /// Events that arrived while another one was awaited.
     kept: Vec<Value>,
 }
@@ -43,65 +31,28 @@ fn memory(resources: &Value) -> f64 {
         .sum()
 }
 
-impl Drop for Framework {
-    fn drop(&mut self) {
-        // This ends the thread that reads.
-        let _ = self.stream.shutdown(std::net::Shutdown::Both);
-    }
-}
-
 impl Framework {
     /// Subscribes with this `FrameworkInfo`.
     pub fn subscribe(address: &str, info: &Value) -> Framework {
-        let body = json!({
-            "type": "SUBSCRIBE",
-            "framework_id": info.get("id"),
-            "subscribe": { "framework_info": info },
-        });
-        let mut exchange = post(address, None, &body.to_string());
-        let status = exchange.status;
-        assert_eq!(status, 200, "the master does not take the subscription");
-        let stream_id = exchange.headers["mesos-stream-id"].clone();
-        let stream = exchange.reader.get_ref().try_clone().unwrap();
-        stream.set_read_timeout(None).unwrap();
         let (sender, events) = channel();
-        std::thread::spawn(move || {
-            while let Some(event) = exchange.event() {
-                if sender.send(event).is_err() {
-                    return;
-                }
-            }
-        });
-        let mut framework = Framework {
-            id: String::new(),
+        let client = framework::Framework::subscribe_as(address, info, 0, sender).unwrap();
+        Framework {
+            id: client.id.clone(),
             agent_id: Value::Null,
             acknowledges: true,
-            address: address.to_owned(),
-            stream_id,
-            stream,
+            client,
             events,
             kept: Vec::new(),
-        };
-        let subscribed = framework.next("SUBSCRIBED");
-        let id = &subscribed["subscribed"]["framework_id"]["value"];
-        framework.id = id.as_str().unwrap().to_owned();
-        framework
+        }
     }
 
-    /// Sends a call. `part` is the field that has the name of its type.
+    /// Sends a call, and returns the status. `part` is the field that has the name of its type.
     pub fn call(&self, kind: &str, part: Value) -> u16 {
-        let mut call = json!({ "type": kind, "framework_id": { "value": self.id } });
-        if !part.is_null() {
-            call[kind.to_lowercase()] = part;
+        let response = self.client.ask(kind, part).unwrap();
+        if response.status >= 400 {
+            eprintln!("{kind}: {} {}", response.status, response.text());
         }
-        let body = call.to_string();
-        let mut exchange = post(&self.address, Some(&self.stream_id), &body);
-        let status = exchange.status;
-        if status >= 400 {
-            let why = exchange.rest();
-            eprintln!("{kind}: {status} {}", String::from_utf8_lossy(&why));
-        }
-        status
+        response.status
     }
 
     /// The next event of this type; others are kept for later.
@@ -117,7 +68,7 @@ impl Framework {
         loop {
             let left = PATIENCE.saturating_sub(start.elapsed());
             let event = self.events.recv_timeout(left);
-            let event = event.unwrap_or_else(|_| panic!("waited in vain for {what}"));
+            let (_, event) = event.unwrap_or_else(|_| panic!("waited in vain for {what}"));
             if fits(&event) {
                 return event;
             }
@@ -140,7 +91,8 @@ impl Framework {
         loop {
             let offer = self.offer();
             // An offer that arrived before its agent was restarted is no longer valid.
-            self.kept.extend(self.events.try_iter());
+            self.kept
+                .extend(self.events.try_iter().map(|(_, event)| event));
             let rescinds = |event: &Value| event["rescind"]["offer_id"] == offer["id"];
             if self.kept.iter().any(rescinds) {
                 continue;
@@ -187,11 +139,7 @@ impl Framework {
     /// unless [`Framework::acknowledges`] is false.
     pub fn until(&mut self, task: &str, state: &str) -> Value {
         loop {
-            let mut event = self.find(&format!("{task}: {state}"), |event| {
-                let status = &event["update"]["status"];
-                event["type"] == "UPDATE" && status["task_id"]["value"] == task
-            });
-            let status = event["update"]["status"].take();
+            let status = self.next_status(task, state);
             let found = status["state"] == state;
             if self.acknowledges || !found {
                 self.acknowledge(&status);
@@ -205,28 +153,25 @@ impl Framework {
         }
     }
 
+    fn next_status(&mut self, task: &str, awaited: &str) -> Value {
+        let mut event = self.find(&format!("{task}: {awaited}"), |event| {
+            event["update"]["status"]["task_id"]["value"] == task
+        });
+        event["update"]["status"].take()
+    }
+
     /// The next status of a task, acknowledged.
     pub fn until_any(&mut self, task: &str) -> Value {
-        let mut event = self.find(task, |event| {
-            let status = &event["update"]["status"];
-            event["type"] == "UPDATE" && status["task_id"]["value"] == task
-        });
-        let status = event["update"]["status"].take();
+        let status = self.next_status(task, "any state");
         self.acknowledge(&status);
         status
     }
 
     /// Acknowledges one status, if it requires that.
     pub fn acknowledge(&self, status: &Value) {
-        if status["uuid"].is_null() {
-            return;
+        if let Some(part) = acknowledgement(status) {
+            assert_eq!(self.call("ACKNOWLEDGE", part), 202);
         }
-        let part = json!({
-            "agent_id": status["agent_id"],
-            "task_id": status["task_id"],
-            "uuid": status["uuid"],
-        });
-        assert_eq!(self.call("ACKNOWLEDGE", part), 202);
     }
 }
 
@@ -240,11 +185,6 @@ fn on_agent(offer: &Value, tasks: &[Value]) -> Vec<Value> {
         .collect()
 }
 
-/// A scalar resource.
-pub fn amount(name: &str, value: f64) -> Value {
-    json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
-}
-
 /// A task of this name that runs a line for the shell.
 pub fn task(name: &str, line: &str, resources: &[Value]) -> Value {
     json!({
@@ -252,5 +192,19 @@ pub fn task(name: &str, line: &str, resources: &[Value]) -> Value {
         "name": name,
         "command": { "value": line },
         "resources": resources,
+    })
+}
+
+/// The resources of a small task.
+pub fn little() -> Vec<Value> {
+    vec![amount("cpus", 0.1), amount("mem", 32.0)]
+}
+
+/// A small default executor, for [`Framework::launch_group`].
+pub fn default_executor(id: &str) -> Value {
+    json!({
+        "type": "DEFAULT",
+        "executor_id": { "value": id },
+        "resources": [amount("cpus", 0.1), amount("mem", 32.0), amount("disk", 32.0)],
     })
 }

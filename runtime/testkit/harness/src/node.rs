@@ -1,0 +1,152 @@
+//! The processes of a cluster. Functions that return no error panic instead.
+
+use crate::client::Api;
+use crate::network::Namespace;
+use crate::until;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+/// A process that is killed when this value is dropped. A test that fails shows its log.
+#[derive(Debug)]
+pub struct Running {
+    /// Its id and its pipes.
+    pub child: Child,
+    /// The file to which its standard error is appended.
+    pub log: PathBuf,
+}
+
+impl Running {
+    /// Starts `command`, with its standard error in `log`.
+    pub fn start(command: &mut Command, log: &Path) -> Running {
+        Running::try_start(command, log).expect("the process starts")
+    }
+
+    fn try_start(command: &mut Command, log: &Path) -> io::Result<Running> {
+        let file = OpenOptions::new().create(true).append(true).open(log)?;
+        Ok(Running {
+            child: command.stderr(file).spawn()?,
+            log: log.to_owned(),
+        })
+    }
+
+    /// Sends SIGKILL, and waits until the process is gone.
+    pub fn kill(&mut self) {
+        // It may have ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// Sends another signal.
+    pub fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.child.id().cast_signed()), signal).expect("the process exists");
+    }
+
+    /// Waits until the process ends, and returns its exit code; -1 after a signal.
+    pub fn wait(&mut self) -> i32 {
+        let status = until("the process ends", || self.child.try_wait().ok()?);
+        status.code().unwrap_or(-1)
+    }
+
+    /// What it logged.
+    #[must_use]
+    pub fn log_text(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            eprintln!("--- {} ---\n{}", self.log.display(), self.log_text());
+        }
+    }
+}
+
+/// A master, an agent or a scheduler, which can be killed and started again.
+#[derive(Debug)]
+pub struct Node {
+    /// Its HTTP port.
+    pub api: Api,
+    /// What the next start runs.
+    pub command: Command,
+    /// The network in which it runs; `None` for that of the calling thread.
+    pub namespace: Option<Namespace>,
+    /// Its folder, which need not exist.
+    pub work_dir: PathBuf,
+    /// The log of all its processes. At first it is beside the folder.
+    pub log: PathBuf,
+    /// `None` before the start, and after [`Node::kill`] or [`Node::wait`].
+    pub running: Option<Running>,
+}
+
+impl Node {
+    /// A node that is not started yet.
+    #[must_use]
+    pub fn new(command: Command, address: &str, work_dir: &Path) -> Node {
+        Node {
+            api: Api(address.to_owned()),
+            command,
+            namespace: None,
+            work_dir: work_dir.to_owned(),
+            log: work_dir.with_extension("log"),
+            running: None,
+        }
+    }
+
+    /// As [`Node::new`], for a master or an agent: adds `--ip`, `--port` and `--work_dir`.
+    #[must_use]
+    pub fn daemon(mut command: Command, address: &str, work_dir: &Path) -> Node {
+        let (ip, port) = address.rsplit_once(':').expect("an address has a port");
+        command.args([format!("--ip={ip}"), format!("--port={port}")]);
+        command.arg(format!("--work_dir={}", work_dir.display()));
+        Node::new(command, address, work_dir)
+    }
+
+    /// Starts the process. One that still runs is killed first.
+    pub fn try_start(&mut self) -> io::Result<()> {
+        self.kill();
+        let mut start = || Running::try_start(&mut self.command, &self.log);
+        self.running = Some(match &self.namespace {
+            Some(namespace) => namespace.enter(start)?,
+            None => start()?,
+        });
+        Ok(())
+    }
+
+    /// As [`Node::try_start`].
+    pub fn start(&mut self) {
+        self.try_start().expect("the node starts");
+    }
+
+    /// Sends SIGKILL if it runs, and waits until the process is gone.
+    pub fn kill(&mut self) {
+        self.running = None;
+    }
+
+    /// Sends another signal.
+    pub fn signal(&self, signal: Signal) {
+        self.running.as_ref().expect("it runs").signal(signal);
+    }
+
+    /// Waits until the process ends, and returns its exit code.
+    pub fn wait(&mut self) -> i32 {
+        self.running.take().expect("it runs").wait()
+    }
+
+    /// The id of its process, if it has one.
+    #[must_use]
+    pub fn pid(&self) -> Option<u32> {
+        Some(self.running.as_ref()?.child.id())
+    }
+
+    /// What all its processes logged.
+    #[must_use]
+    pub fn log_text(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}

@@ -1,0 +1,122 @@
+//! Requests whose responses are read piece by piece. A connection that fails is a panic.
+
+use super::PATIENCE;
+use crate::http::{self, Connection, Headers, IN_JSON, Response};
+use serde_json::Value;
+use std::io::{BufRead, ErrorKind};
+use std::sync::mpsc::{Receiver, channel};
+
+/// A request that was sent, and its response, of which only the head was read.
+#[derive(Debug)]
+pub struct Exchange {
+    /// The status of the response.
+    pub status: u16,
+    response: Response,
+    connection: Connection,
+    /// The start of a record whose end was not read yet.
+    records: Vec<u8>,
+}
+
+impl Exchange {
+    /// Sends a request.
+    pub fn begin(at: &str, method: &str, path: &str, headers: Headers, body: &[u8]) -> Exchange {
+        let mut connection = Exchange::open(at, method, path, headers, Some(body.len()));
+        // The server may reject the request before all of it was sent.
+        let _ = connection.write_all(body);
+        Exchange::answered(connection)
+    }
+
+    /// Sends a call in JSON.
+    pub fn call(address: &str, path: &str, call: &Value) -> Exchange {
+        Exchange::begin(address, "POST", path, IN_JSON, call.to_string().as_bytes())
+    }
+
+    /// Sends the head of a request. If the length of the body is unknown, it must follow in chunks.
+    pub fn open(
+        address: &str,
+        method: &str,
+        path: &str,
+        headers: Headers,
+        length: Option<usize>,
+    ) -> Connection {
+        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let headers = [&[("Connection", "close")], headers].concat();
+        let head = http::request_head(address, method, path, &headers, length);
+        connection.write_all(head.as_bytes()).unwrap();
+        connection
+    }
+
+    /// Reads the head of the response.
+    pub fn answered(mut connection: Connection) -> Exchange {
+        let response = Response::read_head(&mut connection.reader).unwrap();
+        Exchange {
+            status: response.status,
+            response,
+            connection,
+            records: Vec::new(),
+        }
+    }
+
+    /// A header of the response.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.response.header(name)
+    }
+
+    /// The next chunk; `None` at the end.
+    pub fn chunk(&mut self) -> Option<Vec<u8>> {
+        let mut chunk = Vec::new();
+        let more = http::append_chunk(&mut self.connection.reader, &mut chunk);
+        more.ok()?.then_some(chunk)
+    }
+
+    /// The rest of the body.
+    pub fn rest(&mut self) -> Vec<u8> {
+        // The connection may break if the response came before the whole request was sent.
+        let _ = self.response.read_body(&mut self.connection.reader);
+        std::mem::take(&mut self.response.body)
+    }
+
+    /// The response with the rest of its body.
+    pub fn finish(mut self) -> Response {
+        self.response.body = self.rest();
+        self.response
+    }
+
+    /// The next event of a stream in JSON; `None` at the end.
+    pub fn event(&mut self) -> Option<Value> {
+        event(&mut self.connection.reader)
+    }
+
+    /// The next record of a stream, however it is cut into chunks; `None` at the end.
+    pub fn next_record(&mut self) -> Option<Vec<u8>> {
+        loop {
+            if let Some(at) = self.records.iter().position(|byte| *byte == b'\n') {
+                let length = std::str::from_utf8(&self.records[..at]).unwrap();
+                let end = at + 1 + length.parse::<usize>().unwrap();
+                if self.records.len() >= end {
+                    return Some(self.records.drain(..end).skip(at + 1).collect());
+                }
+            }
+            let chunk = self.chunk()?;
+            self.records.extend(chunk);
+        }
+    }
+
+    /// Reads all events with `next`, in a thread of its own. The channel closes with the stream.
+    pub fn events(mut self, next: fn(&mut Exchange) -> Option<Value>) -> Receiver<Value> {
+        let (sender, events) = channel();
+        std::thread::spawn(move || {
+            while next(&mut self).is_some_and(|event| sender.send(event).is_ok()) {}
+        });
+        events
+    }
+}
+
+/// The event in the next chunk, in JSON; `None` at the end.
+pub fn event(reader: &mut dyn BufRead) -> Option<Value> {
+    match http::read_record(reader) {
+        Ok(record) => Some(serde_json::from_slice(&record).unwrap()),
+        Err(error) if error.kind() == ErrorKind::InvalidData => panic!("{error}"),
+        Err(_) => None,
+    }
+}

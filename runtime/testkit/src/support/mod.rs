@@ -1,0 +1,122 @@
+//! What tests with real processes share. Functions panic when something fails.
+
+pub mod client;
+pub mod cluster;
+pub mod framework;
+pub mod needs;
+mod neighbours;
+
+pub use crate::node::Running;
+pub use tepui_check::shared;
+pub use neighbours::{alone, free_stretch};
+pub use tepui_harness::{PATIENCE, until};
+
+use crate::client::Client;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// Different ports that are free now.
+pub fn free_ports(count: usize) -> Vec<u16> {
+    crate::ports::free_ports(count).expect("free ports")
+}
+
+/// The path of the binary under test. Cargo builds it for the tests of the package `tepui`.
+pub fn binary() -> PathBuf {
+    // Older versions of Cargo set this variable only while they compile.
+    let beside = || {
+        std::env::current_exe()
+            .unwrap()
+            .parent()
+            .unwrap()
+            .with_file_name("tepui")
+    };
+    std::env::var_os("CARGO_BIN_EXE_tepui").map_or_else(beside, PathBuf::from)
+}
+
+/// The folder that masters and agents of tests use in place of the host's own.
+pub fn state_dir() -> PathBuf {
+    binary().with_file_name("state")
+}
+
+/// The binary under test.
+pub fn tepui() -> Command {
+    neighbours::reset_signals();
+    let mut command = Command::new(binary());
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("TEPUI_") {
+            command.env_remove(&name);
+        }
+    }
+    command.env("TEPUI_STATE_DIR", state_dir());
+    // Tests read the sandboxes of ended tasks, also on a disk that is nearly full.
+    command.env("TEPUI_GC_DISK_HEADROOM", "0");
+    // Frameworks of tests name no user of the host but root.
+    command.env("TEPUI_TASK_USERS", "root");
+    command.stdin(Stdio::null());
+    command
+}
+
+/// A folder for one test. Everything that still runs in it ends with the test.
+#[derive(Debug)]
+pub struct Folder(tempfile::TempDir);
+
+impl Folder {
+    /// An empty folder. Waits while another test runs [`alone`].
+    #[expect(clippy::new_without_default, reason = "it creates a folder")]
+    pub fn new() -> Folder {
+        neighbours::share_host();
+        neighbours::reset_signals();
+        Folder(tempfile::tempdir().unwrap())
+    }
+
+    /// Its path.
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// Leaves the files in place when this value is dropped, and returns their path.
+    pub fn keep(&mut self) -> &Path {
+        self.0.disable_cleanup(true);
+        self.path()
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        kill_processes_with(self.path());
+    }
+}
+
+/// Every living process that has `text` in its command line or environment.
+pub fn processes_with(text: &str) -> Vec<(u32, String)> {
+    crate::left::processes_with(text).unwrap()
+}
+
+/// Sends SIGKILL to every process that has `path` in its command line or environment.
+pub fn kill_processes_with(path: &Path) {
+    for (pid, _) in processes_with(path.to_str().unwrap()) {
+        // It may have ended already.
+        let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
+    }
+}
+
+/// Waits until no process has `path` in its command line or environment.
+pub fn nothing_left(path: &Path) {
+    let left = || processes_with(path.to_str().unwrap());
+    until("all processes are gone", || left().is_empty().then_some(()));
+}
+
+/// The body of `http://address/path`, after redirects; `None` unless the status is a success.
+pub fn http_get(address: &str, path: &str) -> Option<Vec<u8>> {
+    let response = Client::default().ask(address, path, None).ok()?;
+    (200..300)
+        .contains(&response.status)
+        .then_some(response.body)
+}
+
+/// As [`http_get`], read as JSON.
+pub fn http_json(address: &str, path: &str) -> Option<serde_json::Value> {
+    serde_json::from_slice(&http_get(address, path)?).ok()
+}

@@ -1,0 +1,87 @@
+//! What tests need from their host. If it is missing, these functions report the test as skipped.
+
+use super::binary;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use tepui_check::skip;
+
+/// Set in a process that [`again`] has started.
+const AGAIN: &str = "TEPUI_TEST_AGAIN";
+
+/// Whether this process is root.
+#[must_use]
+pub fn is_root() -> bool {
+    let is_root = nix::unistd::geteuid().is_root();
+    if !is_root {
+        skip("needs root");
+    }
+    is_root
+}
+
+/// Whether all these programs are installed. Each is a name in `PATH`, or a path.
+#[must_use]
+pub fn available(programs: &[&str]) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let has = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    let missing = programs.iter().find(|name| !has(name));
+    if let Some(name) = missing {
+        skip(format!("needs the program {name}: .ci/tools installs it"));
+    }
+    missing.is_none()
+}
+
+
+/// A Python that can import `module`, from `TEPUI_ACCEPT_VENV` or from `accept-venv` in the build's
+/// target folder.
+pub fn python_with(module: &str) -> Option<Command> {
+    let beside = || binary().ancestors().nth(2).unwrap().join("accept-venv");
+    let folder = std::env::var_os("TEPUI_ACCEPT_VENV").map_or_else(beside, PathBuf::from);
+    let python = || {
+        let mut command = Command::new(folder.join("bin/python"));
+        command.env("no_proxy", "*").stdin(Stdio::null());
+        command
+    };
+    let imported = python().args(["-c", &format!("import {module}")]).output();
+    if imported.is_ok_and(|output| output.status.success()) {
+        return Some(python());
+    }
+    skip(format!(
+        "needs the Python module {module}: .ci/tools installs it"
+    ));
+    None
+}
+
+/// Runs a test of `module`, which is its `module_path!()`, again in a process of its own. `outer`
+/// starts that process, and receives its command as the last arguments. Returns true in that
+/// process. In the first one it returns false, after the other has passed.
+#[must_use]
+pub fn again(module: &str, test: &str, outer: &[&str]) -> bool {
+    if std::env::var_os(AGAIN).is_some() {
+        return true;
+    }
+    // The name of a test does not begin with that of its program.
+    let path = format!("{module}::{test}");
+    let (_, name) = path.split_once("::").unwrap();
+    let mut command = Command::new(outer[0]);
+    command.args(&outer[1..]).env(AGAIN, "1");
+    command.arg(std::env::current_exe().unwrap());
+    // What the other process skips is reported on its standard error.
+    command.args(["--exact", name]).stderr(Stdio::inherit());
+    let output = command.output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    // A name that matches no test would succeed too.
+    assert!(
+        output.status.success() && text.contains(" 1 passed"),
+        "{text}"
+    );
+    false
+}
+
+/// As [`again`], in network and mount namespaces of its own, which `script` prepares.
+#[must_use]
+pub fn apart(module: &str, test: &str, script: &str) -> bool {
+    let start = "mount -t tmpfs tmpfs /run; ip link set lo up";
+    let script = format!("{start}\n{script}\nexec \"$0\" \"$@\"");
+    let outer = ["unshare", "--net", "--mount", "sh", "-ec", &script];
+    is_root() && available(&["unshare", "ip"]) && again(module, test, &outer)
+}

@@ -1,0 +1,160 @@
+//! Keeps tests apart from each other, and from the shell that started them. Tests run at the same
+//! time, as threads of one process or of several.
+
+use super::PATIENCE;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::{SigSet, Signal};
+use std::cell::RefCell;
+use std::fs::{self, File, TryLockError};
+use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::{Mutex, Once};
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The most ports that [`free_stretch`] returns.
+const STRETCH: u16 = 64;
+
+thread_local! {
+    /// The lock by which this thread's test keeps [`alone`] waiting. It ends with the thread.
+    static SHARE: RefCell<Option<File>> = const { RefCell::new(None) };
+}
+
+/// The first of several consecutive free ports, which no other test gets while this process lives.
+/// The kernel gives ports below 32768 only to programs that name them.
+pub fn free_stretch(count: u16) -> u16 {
+    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    assert!(count <= STRETCH, "a stretch has at most {STRETCH} ports");
+    let claim = |first: u16| {
+        // Only one socket can have an abstract name, which is free again when the process ends.
+        let name = SocketAddr::from_abstract_name(format!("tepui-ports-{first}")).ok()?;
+        CLAIMS
+            .lock()
+            .ok()?
+            .push(UnixDatagram::bind_addr(&name).ok()?);
+        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        (first..first + count).all(is_free).then_some(first)
+    };
+    let mut firsts = (11_000..30_000).step_by(STRETCH.into());
+    firsts.find_map(claim).expect("a stretch of ports is free")
+}
+
+/// Waits until other tests with a [`Folder`](super::Folder) have ended, and holds new ones back
+/// until the result is dropped. It is for loads that would starve other tests, or be starved by
+/// them. The process may then open as many files as the host allows.
+#[must_use]
+pub fn alone() -> [File; 2] {
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    // A file without a lock, so that the folders of this test do not wait for the test itself.
+    SHARE.set(File::open("/dev/null").ok());
+    lock(File::try_lock)
+}
+
+/// Waits while another test runs [`alone`].
+pub(super) fn share_host() {
+    SHARE.with_borrow_mut(|share| {
+        share.get_or_insert_with(|| {
+            let [_gate, host] = lock(File::try_lock_shared);
+            host
+        });
+    });
+}
+
+/// Locks the gate, so that later tests cannot overtake this one, and then the host. All test
+/// programs of a build are in one folder, so that folder and its parent serve as the two locks.
+fn lock(take_host: fn(&File) -> Result<(), TryLockError>) -> [File; 2] {
+    let (program, start) = (std::env::current_exe().unwrap(), Instant::now());
+    [(1, File::try_lock as fn(&File) -> _), (2, take_host)].map(|(up, take)| {
+        let file = File::open(program.ancestors().nth(up).unwrap()).unwrap();
+        // A test that hangs must not stop all others, so they go on without the lock.
+        while matches!(take(&file), Err(TryLockError::WouldBlock)) && start.elapsed() < PATIENCE {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        file
+    })
+}
+
+/// Makes sure that processes which this thread starts neither block nor ignore signals. `nohup`
+/// ignores SIGHUP, and a shell starts its background jobs with SIGINT and SIGQUIT ignored.
+pub(super) fn reset_signals() {
+    static HANDLERS: Once = Once::new();
+    SigSet::empty().thread_set_mask().unwrap();
+    // A child inherits that a signal is ignored, but it inherits no handler. So a handler without
+    // effect replaces each such setting. It needs a runtime, and the caller may be within another.
+    HANDLERS.call_once(|| std::thread::spawn(handle_ignored).join().unwrap());
+}
+
+fn handle_ignored() {
+    use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+    let ignored = signal_set("self", "SigIgn:");
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_io().build().unwrap();
+    let _within = runtime.enter();
+    for one in [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2] {
+        if ignored >> (one as i32 - 1) & 1 == 1 {
+            // The handler stays when its stream is dropped.
+            drop(signal(SignalKind::from_raw(one as i32)).unwrap());
+        }
+    }
+}
+
+/// A set of signals in the status of a process. The lowest bit stands for signal 1.
+fn signal_set(process: &str, name: &str) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let set = status.lines().find_map(|line| line.strip_prefix(name));
+    u64::from_str_radix(set.unwrap().trim(), 16).unwrap()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::support::needs::again;
+    use crate::support::{Folder, Running};
+    use std::process::Command;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn children_neither_ignore_nor_block_signals() {
+        const HUP_INT_QUIT: u64 = 0b111;
+        let outer = ["sh", "-c", "trap '' HUP INT QUIT; exec \"$0\" \"$@\""];
+        if again(
+            module_path!(),
+            "children_neither_ignore_nor_block_signals",
+            &outer,
+        ) {
+            assert_eq!(signal_set("self", "SigIgn:") & HUP_INT_QUIT, HUP_INT_QUIT);
+            SigSet::from(Signal::SIGTERM).thread_block().unwrap();
+            let folder = Folder::new();
+            let log = folder.path().join("log");
+            let sleep = Running::start(Command::new("sleep").arg("100"), &log);
+            let pid = sleep.child.id().to_string();
+            assert_eq!(signal_set(&pid, "SigIgn:") & HUP_INT_QUIT, 0);
+            assert_eq!(signal_set(&pid, "SigBlk:"), 0);
+            // The test's own process survives what it ignored before.
+            nix::sys::signal::raise(Signal::SIGHUP).unwrap();
+        }
+    }
+
+    #[test]
+    fn no_folder_is_created_while_another_test_is_alone() {
+        let (locks, (other, steps)) = (alone(), channel());
+        let _own = Folder::new();
+        let other = std::thread::spawn(move || {
+            other.send("started").unwrap();
+            drop(Folder::new());
+            other.send("created").unwrap();
+        });
+        assert_eq!(steps.recv(), Ok("started"));
+        assert!(steps.recv_timeout(Duration::from_millis(100)).is_err());
+        drop(locks);
+        assert_eq!(steps.recv(), Ok("created"));
+        other.join().unwrap();
+    }
+
+    #[test]
+    fn a_stretch_is_given_only_once() {
+        assert!(free_stretch(STRETCH).abs_diff(free_stretch(1)) >= STRETCH);
+    }
+}
