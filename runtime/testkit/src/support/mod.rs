@@ -7,8 +7,8 @@ pub mod needs;
 mod neighbours;
 
 pub use crate::node::Running;
-pub use tepui_check::shared;
 pub use neighbours::{alone, free_stretch};
+pub use tepui_check::shared;
 pub use tepui_harness::{PATIENCE, until};
 
 use crate::client::Client;

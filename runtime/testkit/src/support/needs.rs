@@ -30,7 +30,6 @@ pub fn available(programs: &[&str]) -> bool {
     missing.is_none()
 }
 
-
 /// A Python that can import `module`, from `TEPUI_ACCEPT_VENV` or from `accept-venv` in the build's
 /// target folder.
 pub fn python_with(module: &str) -> Option<Command> {
