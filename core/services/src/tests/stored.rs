@@ -30,8 +30,7 @@ fn a_deployment_continues_with_or_without_the_field_that_some_builds_had() {
         let mut bench = Bench::new();
         let web = app("/web", 2);
         bench.deploy(&web);
-        bench.settle();
-        bench.deploy(&with_cmd(&web, "two"));
+        bench.change(put(&with_cmd(&web, "two")));
         let mut entries = bench.entries.iter_mut();
         let (_, stored) = entries
             .find(|(key, _)| key.starts_with(DEPLOYMENT))
