@@ -55,6 +55,8 @@ fn all_cases_hold_with_only_version_2() {
         .args(["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro"])
         .args(["con=null", "con0=null,fd:1"])
         .arg(format!("init={}", init.display()))
+        // The kernel panics if it cannot create a folder in its home.
+        .env("HOME", folder.path())
         .env("TMPDIR", folder.path());
     if let Some(library) = shim(folder.path()) {
         command.env("LD_PRELOAD", library);
