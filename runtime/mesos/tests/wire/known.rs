@@ -59,7 +59,8 @@ fn answers_to_operators_keep_their_keys_and_values() {
     for text in [
         r#"{"type": "GET_TASKS", "get_tasks": {"tasks": [{"name": "n", "task_id": {"value": "t"},
             "framework_id": {"value": "f"}, "agent_id": {"value": "a"}, "state": "TASK_RUNNING",
-            "resources": $resources, "statuses": [$status]}]}}"#,
+            "resources": $resources, "statuses": [$status]}],
+            "unreachable_tasks": [], "completed_tasks": []}}"#,
         r#"{"type": "GET_WEIGHTS",
             "get_weights": {"weight_infos": [{"weight": 0.5, "role": "r"}]}}"#,
         r#"{"type": "GET_METRICS", "get_metrics": {"metrics": [{"name": "m", "value": 3.0}]}}"#,
