@@ -17,6 +17,15 @@ fn assert_refused(status: &Value, field: &str) {
     );
 }
 
+/// An agent that is not root supports no images or volumes at all, and names an earlier field.
+fn refused_field(as_root: &'static str, otherwise: &'static str) -> &'static str {
+    if nix::unistd::geteuid().is_root() {
+        as_root
+    } else {
+        otherwise
+    }
+}
+
 #[test]
 fn no_task_runs_with_less_than_it_asked_for() {
     let host = Host::start(&["--containerizers=mesos"]);
@@ -32,13 +41,7 @@ fn no_task_runs_with_less_than_it_asked_for() {
         let mut single = task(&of_task, &line, &little());
         single["container"] = docker.clone();
         framework.launch(&[single]);
-        // An agent that is not root can run no image at all.
-        let is_root = nix::unistd::geteuid().is_root();
-        let field = if is_root {
-            "container.docker.network"
-        } else {
-            "container.type"
-        };
+        let field = refused_field("container.docker.network", "container.type");
         assert_refused(&framework.until(&of_task, "TASK_FAILED"), field);
 
         let of_executor = format!("{prefix}-executor");
@@ -67,7 +70,10 @@ fn no_task_runs_with_less_than_it_asked_for() {
         framework.launch_group(&executor, &[grouped]);
         assert_refused(
             &framework.until(&of_group, "TASK_FAILED"),
-            "container.volumes.source.docker_volume",
+            refused_field(
+                "container.volumes.source.docker_volume",
+                "container.volumes.mode",
+            ),
         );
     }
     // Frameworks send an entry without a name with every task. It stands for the host's network.
