@@ -19,10 +19,16 @@ pub fn one() -> u8 { 1 }
 #[test] #[ignore] fn is_ignored() { panic!(); }
 "#;
 
+/// A package that the runner always selects, and must never build.
+const FEATURES: &str = "
+package = { name = 'tepui-features', edition = '2024' }
+bin = [{ name = 'features', path = 'src/main.rs', test = false }]
+";
+
 fn sample(name: &str, library: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("runner-{name}"));
     let manifest = format!(
-        "[workspace]\n[package]\nname = 'sample'\nedition = '2024'\n\
+        "[workspace]\nmembers = ['features']\n[package]\nname = 'sample'\nedition = '2024'\n\
          [dev-dependencies]\ntepui-check = {{ path = {:?} }}\n",
         env!("CARGO_MANIFEST_DIR")
     );
@@ -31,6 +37,8 @@ fn sample(name: &str, library: &str) -> PathBuf {
         ("Cargo.toml", &*manifest),
         ("src/lib.rs", library),
         (".ci/packages", packages),
+        ("features/Cargo.toml", FEATURES),
+        ("features/src/main.rs", "compile_error!(\"it was built\");"),
     ] {
         let path = folder.join(file);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
