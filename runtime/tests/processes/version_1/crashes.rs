@@ -101,7 +101,11 @@ fn a_master_survives_a_crash_at_every_step() {
         write(&old.path(&name), state);
         let _master = old.start(&name, 1, &["master"]);
         assert_eq!(old.weights(), weights, "step {step}");
-        until_converted(&old.path(&name), 1);
+        // After a crash between the snapshot and the next journal, the old records stay until the
+        // next snapshot, as they do after any such crash.
+        if !state.contains_key("log/snapshot") || state.contains_key("log/journal-0000000002") {
+            until_converted(&old.path(&name), 1);
+        }
         assert!(
             files(&old.path(&name).join("log.1cf39c78")) == stored,
             "step {step}"
