@@ -1,16 +1,15 @@
-//! The processes of a cluster, each from a binary of its own choice, and requests to them.
+//! The processes of a cluster, each from a binary of its own choice.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
+use tepui_testkit::http::Connection;
 
 /// Generous: the host may be busy with something else.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,16 +35,9 @@ pub struct Nodes {
     /// The address of each node, and what probes have captured.
     pub variables: BTreeMap<String, String>,
     /// Responses without an end, which stay open.
-    pub streams: Vec<BufReader<TcpStream>>,
+    pub streams: Vec<Connection>,
     running: BTreeMap<&'static str, Child>,
     folder: TempDir,
-}
-
-/// A response whose body has not been read yet.
-pub struct Response {
-    pub status: i32,
-    pub media_type: String,
-    pub body: BufReader<TcpStream>,
 }
 
 impl Nodes {
@@ -209,49 +201,4 @@ pub fn comes_true(mut holds: impl FnMut() -> bool) -> bool {
         std::thread::sleep(POLL);
     }
     true
-}
-
-/// Sends a request, and follows one redirect to the same path of the leader.
-pub fn request(method: &str, address: &str, path: &str, body: &str) -> io::Result<Response> {
-    let (response, location) = send(method, address, path, body)?;
-    let leader = location.trim_start_matches("http:").strip_prefix("//");
-    match leader.and_then(|leader| leader.strip_suffix(path)) {
-        Some(leader) => Ok(send(method, leader, path, body)?.0),
-        None => Ok(response),
-    }
-}
-
-/// Returns the response, and its header `Location`.
-fn send(method: &str, address: &str, path: &str, body: &str) -> io::Result<(Response, String)> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    let sent = match body.contains('=') && !body.starts_with(['{', '[']) {
-        true => "application/x-www-form-urlencoded",
-        false => "application/json",
-    };
-    // With HTTP/1.0 the response has no chunks: its body ends with the connection.
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: {sent}\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes())?;
-    let mut body = BufReader::new(stream);
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        if body.read_line(&mut head)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    let header = |name: &str| {
-        let mut lines = head.lines().filter_map(|line| line.split_once(": "));
-        let found = lines.find(|(key, _)| key.eq_ignore_ascii_case(name));
-        found.map_or("", |(_, value)| value)
-    };
-    let response = Response {
-        status: head.split(' ').nth(1).unwrap().parse().unwrap(),
-        media_type: header("content-type").split(';').next().unwrap().to_owned(),
-        body,
-    };
-    Ok((response, header("location").to_owned()))
 }

@@ -22,10 +22,12 @@
 //! indented line continues the one before it.
 
 use crate::facts::{self, Facts};
-use crate::nodes::{Nodes, PATIENCE, POLL, PREFIXES, request};
+use crate::nodes::{Nodes, PATIENCE, POLL, PREFIXES};
 use serde_json::{Deserializer, Value};
-use std::io::Read;
+use std::io;
 use std::time::{Duration, Instant};
+use tepui_testkit::client::Api;
+use tepui_testkit::http::Response;
 
 /// What begins the line of a fact in a recording.
 const FACT: &str = "+ ";
@@ -128,7 +130,9 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
     let (mode, line) = line.split_once(' ').unwrap();
     let (status, line) = line.split_once(' ').unwrap();
     let answer = match line.split(' ').next().unwrap() {
-        "GET" | "POST" | "PUT" | "PATCH" | "DELETE" => fetch(nodes, line, mode == "stream")?,
+        "GET" | "POST" | "PUT" | "PATCH" | "DELETE" => {
+            fetch(nodes, line, mode == "stream").map_err(|error| error.to_string())?
+        }
         _ => execute(nodes, line),
     };
     let Answer { text, errors, .. } = &answer;
@@ -164,25 +168,34 @@ fn attempt(nodes: &mut Nodes, probe: &Probe) -> Result<Facts, String> {
     }
 }
 
-fn fetch(nodes: &mut Nodes, line: &str, is_stream: bool) -> Result<Answer, String> {
+fn fetch(nodes: &mut Nodes, line: &str, is_stream: bool) -> io::Result<Answer> {
     let mut parts = line.splitn(4, ' ');
     let [method, node, path, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
+    let begin = |address: &str| {
+        let mut connection = Api(address.to_owned()).begin(method, path, &[], body)?;
+        io::Result::Ok((Response::read_head(&mut connection.reader)?, connection))
+    };
     // Masters name their leader as `master@ADDRESS`.
-    let address = nodes.variables[node].trim_start_matches("master@");
-    let response = request(method, address, path, body);
-    let mut response = response.map_err(|error| error.to_string())?;
-    let mut text = String::new();
-    if is_stream {
-        nodes.streams.push(response.body);
-    } else {
-        let read = response.body.read_to_string(&mut text);
-        read.map_err(|error| error.to_string())?;
+    let (mut response, mut connection) =
+        begin(nodes.variables[node].trim_start_matches("master@"))?;
+    // Only a redirect to the same path of the leader is followed. Others are answers.
+    let location = response.header("location").unwrap_or_default().to_owned();
+    let target = location.split_once("//").map(|(_, target)| target);
+    if let Some(leader) = target.and_then(|target| target.strip_suffix(path))
+        && response.status == 307
+    {
+        (response, connection) = begin(leader)?;
     }
+    match is_stream {
+        true => nodes.streams.push(connection),
+        false => response.read_body(&mut connection.reader)?,
+    }
+    let content_type = response.header("content-type").unwrap_or_default();
     Ok(Answer {
-        status: response.status,
-        media_type: response.media_type,
-        json: serde_json::from_str(&text).unwrap_or_default(),
-        text,
+        status: response.status.into(),
+        media_type: content_type.split(';').next().unwrap().to_owned(),
+        json: response.json(),
+        text: response.text(),
         errors: String::new(),
     })
 }
