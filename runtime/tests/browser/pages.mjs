@@ -112,7 +112,8 @@ async function walk(browser, left) {
   const page = await open(browser);
   for (const [number, [name, path]] of left) {
     const status = name === "tasks wrong" ? 400 : 200;
-    page.expected = () => status !== 200;
+    // The former page still reloads itself until the next one is shown.
+    page.expected = () => status !== 200 || page.url().endsWith("?q=colour:red");
     const answer = await page.goto(at(master, path));
     check(answer.status() === status, `${path} answers ${answer.status()}`);
     // Scripts have started, and the output of a task has been read.
