@@ -145,11 +145,12 @@ fn copy_example(commit: &str, release: &Path) {
     // Later lints do not apply to frozen code.
     let text = text.replace("\n[lints]\nworkspace = true\n", "");
     fs::write(manifest, text).unwrap();
-    fs::write(release.join("example.rs"), EXAMPLE).unwrap();
+    fs::write(release.join("example.rs"), EXAMPLE.trim_start()).unwrap();
 }
 
 /// The root of the package that [`copy_example`] makes.
-const EXAMPLE: &str = r#"//! The example scheduler of this release, compiled against today's packages.
+const EXAMPLE: &str = r#"
+//! The example scheduler of this release, compiled against today's packages.
 #![cfg(test)]
 #![allow(warnings, clippy::all)]
 
