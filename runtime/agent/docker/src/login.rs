@@ -21,6 +21,12 @@ impl Logins {
     /// When the text is no such file, or has a login that cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Logins, String> {
         let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
+        // `Credentials` takes an unreadable `.dockercfg` for a config.json without logins.
+        let value: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
+        let mut entries = value.as_object().into_iter().flat_map(|all| all.values());
+        if entries.any(|entry| entry.get("auth").is_some_and(|auth| !auth.is_string())) {
+            return Err("invalid .dockercfg: an entry has the wrong type".to_owned());
+        }
         let logins = credentials.logins().filter_map(|(registry, login)| {
             let mut sent = DockerCredentials::default();
             match login {
@@ -92,6 +98,8 @@ mod tests {
             Logins::parse(br#"{"credsStore": "x"}"#),
             Ok(Logins::default())
         );
+        let mistyped = Logins::parse(br#"{"quay.io": {"auth": 5}}"#);
+        assert!(mistyped.unwrap_err().contains("wrong type"));
         let damaged = Logins::parse(br#"{"auths": {"quay.io": {"auth": "!"}}}"#);
         assert!(damaged.unwrap_err().contains("quay.io"));
         let error = Logins::parse(br#"{"auths": {"x": "dTpQ"}}"#).unwrap_err();
