@@ -216,7 +216,14 @@ fn the_file_of_the_helper_processes_cannot_be_changed() {
 
 #[test]
 fn control_groups_are_entered_first() {
-    let parent = std::path::Path::new("/sys/fs/cgroup/unified");
+    let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
+    let unified = mounts
+        .lines()
+        .find_map(|line| line.strip_prefix("cgroup2 "));
+    let Some(parent) = unified.and_then(|rest| rest.split(' ').next()) else {
+        return tepui_check::skip("needs control groups of version 2");
+    };
+    let parent = std::path::Path::new(parent);
     let group = parent.join(format!("tepui-test-{}", std::process::id()));
     if !is_root() {
         return;
