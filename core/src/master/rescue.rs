@@ -55,7 +55,10 @@ pub fn registry(remains: &Remains) -> Result<Rescued, RescueError> {
         let record = match action {
             Action::Append(record) => record,
             Action::Membership(masters) => {
-                cluster = masters.cluster_id();
+                // A cluster keeps its first id, as in the log.
+                if cluster == 0 {
+                    cluster = masters.cluster_id();
+                }
                 continue;
             }
             Action::Nop => continue,

@@ -8,6 +8,7 @@ use crate::ids::AgentId;
 use crate::log::Ballot;
 use crate::model::{AgentInfo, MasterInfo};
 use crate::time::Wall;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 impl Registry {
@@ -206,8 +207,11 @@ fn prune(registry: &mut Registry, unreachable: &[AgentId], gone: &[AgentId]) {
             registry.operator.forget(id);
         }
     }
+    // No leader lists an agent twice. The conversion of wire version 1 does: that version forgot a
+    // gone agent entirely, and so did the snapshots that other masters start from.
+    let forgotten: BTreeSet<&AgentId> = unreachable.iter().collect();
     for id in gone {
-        if registry.gone.remove(id).is_some() {
+        if registry.gone.remove(id).is_some() && !forgotten.contains(id) {
             registry.removed.insert(id.clone(), REMOVED_AGENTS_MAX);
         }
     }

@@ -5,6 +5,7 @@ use crate::durable::WriteSequence;
 use crate::ids::MasterId;
 use crate::log::ballot::Position;
 use crate::log::effect::{Effect, Notice};
+use crate::log::history::DIGEST_OF_VERSION_1;
 use crate::log::membership::Membership;
 use crate::log::message::{Message, SnapshotChunk};
 use crate::log::out::Out;
@@ -157,7 +158,10 @@ impl Node {
         let too_many = newest_first.find(|position| {
             let entry = entries.at(*position);
             bytes += entry.map_or(0, |entry| entry.action.weight_bytes());
-            bytes > RETAINED_BYTES_MAX
+            // A master of the former release would compute other digests for converted entries, and
+            // seem to have diverged. Without them it gets the snapshot, which has the digest.
+            let is_converted = self.replica.history.at(*position) == Some(DIGEST_OF_VERSION_1);
+            is_converted || bytes > RETAINED_BYTES_MAX
         });
         too_many.map_or(lowest, Position::next)
     }

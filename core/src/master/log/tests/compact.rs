@@ -1,8 +1,8 @@
-use super::{Effect, config};
+use super::{Action, Effect, Incarnation, Position, Status, config, membership, value};
 use crate::durable::WriteSequence;
 use crate::log::effect::Input;
 use crate::log::node::Node;
-use crate::log::write::{Lane, Recovered};
+use crate::log::write::{Lane, Recovered, Write};
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
 use crate::rng::Rng;
@@ -20,11 +20,19 @@ struct Lone {
 
 impl Lone {
     fn new() -> Lone {
+        Lone::after(Vec::new(), 0)
+    }
+
+    fn after(writes: Vec<Write>, retain: u64) -> Lone {
         let mut config = config(1);
-        (config.snapshot_every, config.retain) = (2, 0);
+        (config.snapshot_every, config.retain) = (2, retain);
+        let recovered = Recovered {
+            writes,
+            ..Recovered::default()
+        };
         let mut fx = Outbox::new(1000);
         let rng = Rng::from_seed(7, "lone");
-        let node = Node::recover(config, rng, Recovered::default(), Now::default(), &mut fx);
+        let node = Node::recover(config, rng, recovered, Now::default(), &mut fx);
         let mut lone = Lone {
             node,
             fx,
@@ -99,4 +107,25 @@ fn a_repeated_report_of_an_earlier_snapshot_does_not_end_the_next_one() {
     assert_eq!(lone.node.begin(), begin);
     lone.written(second);
     assert!(lone.node.begin() > begin, "the second one replaces entries");
+}
+
+#[test]
+fn entries_from_wire_version_1_are_not_retained_behind_a_snapshot() {
+    let unfounded = Action::Membership(Arc::new(membership(1)));
+    let standing = Write::Standing {
+        incarnation: Incarnation(5),
+        status: Status::Voting,
+    };
+    let old = Write::Learn {
+        first: Position(1),
+        actions: Arc::from([unfounded, value("a"), value("b")]),
+    };
+    let learned = Write::Learned {
+        through: Position(3),
+        before: Default::default(),
+        seen: Default::default(),
+    };
+    let mut lone = Lone::after(alloc::vec![standing, old, learned], 100);
+    lone.written(*lone.snapshots.last().expect("a snapshot is due"));
+    assert_eq!(lone.node.begin(), Position(4));
 }

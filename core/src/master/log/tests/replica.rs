@@ -214,3 +214,14 @@ fn a_new_life_does_not_vouch_for_what_the_old_one_was_writing() {
     assert_eq!(replica.status, Status::Recovering);
     assert_eq!(around.sent(), []);
 }
+
+#[test]
+fn a_cluster_that_is_founded_twice_keeps_its_first_id() {
+    let mut around = Around::new();
+    let mut replica = voter(&mut around);
+    let founding = |id| Action::Membership(Arc::new(membership(3).founded(id)));
+    let actions = Arc::from([founding(8), founding(9)]);
+    replica.learn_fetched(Position(1), &actions, &mut around.out());
+    assert_eq!(replica.learned_through, Position(2));
+    assert_eq!(replica.membership.cluster_id(), 8);
+}

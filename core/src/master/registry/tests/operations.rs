@@ -231,6 +231,19 @@ fn a_prune_passes_over_those_that_returned() {
 }
 
 #[test]
+fn a_prune_from_wire_version_1_forgets_a_gone_agent_entirely() {
+    let mut registry = led();
+    run(&mut registry, &[admit(1), admit(2), gone(1, 0), gone(2, 0)]);
+    let prune = Operation::Prune {
+        unreachable: vec![agent_id(1)],
+        gone: vec![agent_id(1), agent_id(2)],
+    };
+    assert_eq!(run(&mut registry, &[prune]), [Ok(())]);
+    assert_eq!(registry.standing(&agent_id(1)), AgentStanding::Unknown);
+    assert_eq!(registry.standing(&agent_id(2)), AgentStanding::Removed);
+}
+
+#[test]
 fn operations_have_names_and_agents() {
     let named: Vec<(&str, Option<AgentId>)> = [admit(1), unreachable(1, 0), set_leader(1, 1)]
         .iter()

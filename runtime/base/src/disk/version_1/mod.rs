@@ -114,8 +114,17 @@ fn action(action: &mut Action) -> Result<(), DecodeError> {
 
 /// The operations that now have the effect that `old` had in version 1.
 fn operations(old: Operation) -> Vec<Operation> {
-    let Operation::RemoveAgent { agent_id } = old else {
-        return vec![old];
+    let agent_id = match old {
+        Operation::RemoveAgent { agent_id } => agent_id,
+        Operation::Prune {
+            mut unreachable,
+            gone,
+        } => {
+            // Only an agent in both lists is forgotten without being remembered as removed.
+            unreachable.extend_from_slice(&gone);
+            return vec![Operation::Prune { unreachable, gone }];
+        }
+        old => return vec![old],
     };
     // A removed agent could return then, and a later record may admit it again. Now only an agent
     // that was pruned can.
@@ -156,6 +165,16 @@ mod tests {
         };
         let batch: Batch = wire::decode(record).unwrap();
         assert_eq!((batch.expected_version, batch.operations.len()), (5, 2));
+    }
+
+    #[test]
+    fn a_gone_agent_that_was_pruned_is_in_both_lists() {
+        let gone = vec![tepui_core::ids::AgentId::new("a").unwrap()];
+        let prune = |unreachable| Operation::Prune {
+            unreachable,
+            gone: gone.clone(),
+        };
+        assert_eq!(operations(prune(Vec::new())), [prune(gone.clone())]);
     }
 
     #[test]
