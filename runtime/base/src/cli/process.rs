@@ -261,6 +261,28 @@ impl WorkDirLock {
             .write(true)
             .open(folder.join(LOCK))
             .map_err(|error| failed(&error))?;
+        WorkDirLock::wait(file, folder)
+    }
+
+    /// Like [`take`](Self::take), for a folder that is only read and may be read-only. `None` if it
+    /// has no lock file, because then no process uses it.
+    ///
+    /// # Errors
+    /// When another process has locked the folder, or it cannot be read.
+    pub fn take_to_read(folder: &Path) -> Result<Option<WorkDirLock>, Failure> {
+        // What the caller copies from the folder is as private as the folder.
+        umask(Mode::from_raw_mode(0o077));
+        match File::open(folder.join(LOCK)) {
+            Ok(file) => WorkDirLock::wait(file, folder).map(Some),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Failure::usage(format!(
+                "cannot read {}: {error}",
+                folder.display()
+            ))),
+        }
+    }
+
+    fn wait(file: File, folder: &Path) -> Result<WorkDirLock, Failure> {
         let began = Instant::now();
         loop {
             match file.try_lock() {
@@ -274,7 +296,10 @@ impl WorkDirLock {
                         folder.display()
                     )));
                 }
-                Err(TryLockError::Error(error)) => return Err(failed(&error)),
+                Err(TryLockError::Error(error)) => {
+                    let shown = folder.display();
+                    return Err(Failure::usage(format!("cannot lock {shown}: {error}")));
+                }
             }
             thread::sleep(LOCK_POLL);
         }

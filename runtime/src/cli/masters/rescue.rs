@@ -189,7 +189,7 @@ fn read_work_dir(work_dir: &Path) -> Result<Recovered, Failure> {
             work_dir.display()
         )));
     }
-    let _lock = WorkDirLock::take(work_dir)?;
+    let _lock = WorkDirLock::take_to_read(work_dir)?;
     let found = peek::read(&folder, JOURNAL_BYTES).map_err(disk)?;
     let mut recovered = records(&found)?;
     let damage = found.damage.or(found.cut.map(|why| (0, why)));

@@ -306,6 +306,12 @@ fn an_agent_keeps_its_id_volume_and_updates_and_reports_the_end_of_its_tasks() {
     for task in ["store", "late"] {
         let status = framework.until(task, "TASK_FAILED");
         assert_eq!(status["agent_id"]["value"], old.id("agent"));
+        if task == "store" {
+            assert!(
+                status["message"].to_string().contains("upgrade"),
+                "{status}"
+            );
+        }
         let log = agent.log_text();
         assert!(
             log.lines()
@@ -346,6 +352,10 @@ fn old_work_directories_are_saved_and_rescued_without_a_change() {
     let old = Old::unpack("busy");
     for id in 1..=3 {
         let name = format!("master-{id}");
+        // A backup may be read-only, so not even the lock file may be created.
+        if id == 1 {
+            let _ = fs::remove_file(old.path(&name).join("lock"));
+        }
         let stored = files(&old.path(&name).join("log"));
         let file = format!("saved-{id}");
         let said = old.run(&["masters", "save", &file, "--work_dir", &name]);
@@ -353,6 +363,7 @@ fn old_work_directories_are_saved_and_rescued_without_a_change() {
         assert!(said.contains(" 2 agents"), "{said}");
         assert!(files(&old.path(&name).join("log")) == stored);
     }
+    assert!(!old.path("master-1/lock").exists());
     let master = format!("1={}", old.addresses[0]);
     for from in [format!("master-{FOLLOWER}"), format!("saved-{FOLLOWER}")] {
         let to = format!("from-{from}");
