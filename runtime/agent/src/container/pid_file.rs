@@ -58,9 +58,11 @@ impl PidFile {
     /// # Errors
     /// When the file cannot be read. Its container may run.
     pub fn read(path: &Path) -> Result<Option<PidFile>, String> {
-        // An announcement is empty while it is written.
-        let is_record =
-            |bytes: &Vec<u8>| !bytes.is_empty() && !bytes.starts_with(ANNOUNCED.as_bytes());
+        // An announcement is empty while it is written. A power cut can leave only zeros, because
+        // the file is not synced; no container survives that.
+        let is_record = |bytes: &Vec<u8>| {
+            bytes.iter().any(|byte| *byte != 0) && !bytes.starts_with(ANNOUNCED.as_bytes())
+        };
         let bytes = record::bytes(path)?.filter(is_record);
         bytes.map(|bytes| record::decode(path, &bytes)).transpose()
     }
@@ -162,5 +164,12 @@ mod tests {
         assert!(read("{").unwrap_err().contains("c1 is damaged"));
         let later = read(r#"{"version":9}"#).unwrap_err();
         assert!(later.contains("c1 has version 9"), "{later}");
+    }
+
+    #[test]
+    fn a_file_that_a_power_cut_filled_with_zeros_is_no_record() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), [0; 300]).unwrap();
+        assert!(PidFile::read(file.path()).unwrap().is_none());
     }
 }

@@ -312,7 +312,8 @@ impl RunDir {
                 Ok(None) => unstarted.push((id, lock)),
                 Err(why) => files.unreadable.push(format!(
                     "{why}. The container {id} is kept and may still run. To give it up, end its \
-                     processes and delete the file"
+                     processes, which `grep -l {id} /proc/*/cgroup /proc/*/environ` lists, and \
+                     delete the file"
                 )),
             }
         }

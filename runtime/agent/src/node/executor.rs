@@ -276,7 +276,9 @@ impl OwnExecutor {
                 self.start(task.info);
             } else {
                 let own = self.clone();
-                let gone = Err(String::from("its container is gone"));
+                let gone = Err(String::from(
+                    "it ran, but its container is gone, as after an upgrade from 1cf39c78",
+                ));
                 tokio::spawn(async move { own.follow(&task.info, gone, Duration::ZERO).await });
             }
             return;
