@@ -60,30 +60,27 @@ impl fmt::Debug for DockerConfig {
 
 /// What containers may ask for.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub(crate) struct ContainerFlags {
     /// Folders and files of this host that tasks may mount, with everything in them, for example
     /// /data,/etc/ssl:ro [default: none].
-    #[arg(
-        long = "host_path_volumes",
-        env = "TEPUI_HOST_PATH_VOLUMES",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "TEPUI_HOST_PATH_VOLUMES", value_delimiter = ',')]
     pub(super) host_path_volumes: Vec<HostPath>,
     /// The folder with secrets that tasks can name: the file NAME or NAME/KEY contains the value.
-    #[arg(long = "secrets_dir", env = "TEPUI_SECRETS_DIR")]
+    #[arg(long, env = "TEPUI_SECRETS_DIR")]
     pub(super) secrets_dir: Option<PathBuf>,
     /// The folder with filters for system calls, in Docker's format, that tasks can name.
-    #[arg(long = "seccomp_config_dir", env = "TEPUI_SECCOMP_CONFIG_DIR")]
+    #[arg(long, env = "TEPUI_SECCOMP_CONFIG_DIR")]
     pub(super) seccomp_config_dir: Option<PathBuf>,
     /// The path of the sandbox in containers with an image.
     #[arg(
-        long = "sandbox_directory",
+        long,
         env = "TEPUI_SANDBOX_DIRECTORY",
         default_value = "/mnt/mesos/sandbox"
     )]
     pub(super) sandbox_directory: PathBuf,
     /// The folder for images [default: images in --work_dir].
-    #[arg(long = "docker_store_dir", env = "TEPUI_DOCKER_STORE_DIR")]
+    #[arg(long, env = "TEPUI_DOCKER_STORE_DIR")]
     pub(super) docker_store_dir: Option<PathBuf>,
     /// What runs containers: docker for tasks with type DOCKER, and mesos for all others. Without
     /// docker, or if the host has no Docker Engine, the agent runs the images of such tasks itself,
@@ -97,54 +94,42 @@ pub(crate) struct ContainerFlags {
     pub(super) containerizers: Vec<Containerizer>,
     /// The socket of Docker Engine.
     #[arg(
-        long = "docker_socket",
+        long,
         env = "TEPUI_DOCKER_SOCKET",
         default_value = "/var/run/docker.sock"
     )]
     pub(super) docker_socket: PathBuf,
     /// The named volumes of Docker Engine that tasks may mount, for example pgdata,web-* [default:
     /// none, or all with --task_users=root].
-    #[arg(
-        long = "docker_volumes",
-        env = "TEPUI_DOCKER_VOLUMES",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "TEPUI_DOCKER_VOLUMES", value_delimiter = ',')]
     pub(super) docker_volumes: Vec<String>,
     /// Docker's config.json with the credentials for image registries: its path, file:///path, or
     /// the JSON itself. Prefer a file: `ps` shows JSON on the command line to all users.
-    #[arg(
-        long = "docker_config",
-        env = "TEPUI_DOCKER_CONFIG",
-        hide_env_values = true
-    )]
+    #[arg(long, env = "TEPUI_DOCKER_CONFIG", hide_env_values = true)]
     pub(super) docker_config: Option<DockerConfig>,
     /// The registry of images whose names have no host, for example https://registry.example
     /// [default: Docker Hub]. Docker Engine does not use it.
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
-    #[arg(long = "docker_registry", env = "TEPUI_DOCKER_REGISTRY")]
+    #[arg(long, env = "TEPUI_DOCKER_REGISTRY")]
     pub(super) docker_registry: Option<DefaultRegistry>,
     /// Images to pull in the background when the agent starts, and never to delete, for example
     /// nginx:1.27,alpine:3.20. Docker Engine does not use them.
-    #[arg(long = "pull_images", env = "TEPUI_PULL_IMAGES", value_delimiter = ',')]
+    #[arg(long, env = "TEPUI_PULL_IMAGES", value_delimiter = ',')]
     pub(super) pull_images: Vec<String>,
     /// Image registries to which connections without TLS are allowed: host[:port][,..]. Those on
     /// this host are always allowed.
-    #[arg(
-        long = "insecure_registries",
-        env = "TEPUI_INSECURE_REGISTRIES",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "TEPUI_INSECURE_REGISTRIES", value_delimiter = ',')]
     pub(super) insecure_registries: Vec<String>,
     /// The folder with the configuration files of CNI networks.
     #[arg(
-        long = "network_cni_config_dir",
+        long,
         env = "TEPUI_NETWORK_CNI_CONFIG_DIR",
         default_value = "/etc/cni/net.d"
     )]
     pub(super) network_cni_config_dir: PathBuf,
     /// The folders with CNI plug-ins, separated by colons.
     #[arg(
-        long = "network_cni_plugins_dir",
+        long,
         env = "TEPUI_NETWORK_CNI_PLUGINS_DIR",
         value_delimiter = ':',
         default_value = "/usr/lib/cni:/opt/cni/bin"
@@ -152,18 +137,10 @@ pub(crate) struct ContainerFlags {
     pub(super) network_cni_plugins_dir: Vec<PathBuf>,
     /// Accepted for compatibility with Mesos: Docker images are always supported, if the host
     /// allows it.
-    #[arg(
-        long = "image_providers",
-        env = "TEPUI_IMAGE_PROVIDERS",
-        hide_short_help = true
-    )]
+    #[arg(long, env = "TEPUI_IMAGE_PROVIDERS", hide_short_help = true)]
     pub(super) image_providers: Option<String>,
     /// Accepted for compatibility with Mesos: images are always mounted by overlayfs.
-    #[arg(
-        long = "image_provisioner_backend",
-        env = "TEPUI_IMAGE_PROVISIONER_BACKEND",
-        hide_short_help = true
-    )]
+    #[arg(long, env = "TEPUI_IMAGE_PROVISIONER_BACKEND", hide_short_help = true)]
     pub(super) image_provisioner_backend: Option<String>,
 }
 

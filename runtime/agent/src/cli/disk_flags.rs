@@ -12,11 +12,12 @@ use tepui_mesos::{bytes, duration, json, v1};
 
 /// When sandboxes are deleted, and how much space new tasks need.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub(crate) struct DiskFlags {
     /// How long the sandbox of a container that has ended is kept. On a fuller disk it is deleted
     /// sooner: after gc_delay * (1 - gc_disk_headroom - used share of the disk).
     #[arg(
-        long = "gc_delay",
+        long,
         env = "TEPUI_GC_DELAY",
         default_value = "1weeks",
         value_parser = duration::parse
@@ -24,7 +25,7 @@ pub(crate) struct DiskFlags {
     pub(super) gc_delay: Duration,
     /// The share of the disk, from 0.0 to 1.0, to keep free by deleting old sandboxes.
     #[arg(
-        long = "gc_disk_headroom",
+        long,
         env = "TEPUI_GC_DISK_HEADROOM",
         default_value_t = 0.1,
         value_parser = share
@@ -32,7 +33,7 @@ pub(crate) struct DiskFlags {
     pub(super) gc_disk_headroom: f64,
     /// The time between two searches for old sandboxes.
     #[arg(
-        long = "disk_watch_interval",
+        long,
         env = "TEPUI_DISK_WATCH_INTERVAL",
         default_value = "1mins",
         value_parser = duration::parse
@@ -41,15 +42,11 @@ pub(crate) struct DiskFlags {
     /// With less free space than this on the disk of --work_dir, the agent offers no resources and
     /// rejects tasks. Pulls of images leave as much free. A number of bytes, or for example 2GB; 0
     /// switches it off [default: one percent of the disk, at most 256 MiB].
-    #[arg(
-        long = "min_free_disk_bytes",
-        env = "TEPUI_MIN_FREE_DISK_BYTES",
-        value_parser = size
-    )]
+    #[arg(long, env = "TEPUI_MIN_FREE_DISK_BYTES", value_parser = size)]
     pub(super) min_free_disk_bytes: Option<u64>,
     /// When to delete images that no container uses, in Mesos' JSON format or as file:///path
     /// [default: after gc_delay, sooner on a fuller disk, as sandboxes].
-    #[arg(long = "image_gc_config", env = "TEPUI_IMAGE_GC_CONFIG")]
+    #[arg(long, env = "TEPUI_IMAGE_GC_CONFIG")]
     pub(super) image_gc_config: Option<ImageGc>,
 }
 

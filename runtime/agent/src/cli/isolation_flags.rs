@@ -28,35 +28,24 @@ fn watch_interval(text: &str) -> Result<Duration, String> {
 
 /// What separates containers from the host.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub(crate) struct IsolationFlags {
     /// The users of this host that tasks may run as. Root in a container image is none of them. An
     /// agent that is not root runs all tasks as its own user.
-    #[arg(
-        long = "task_users",
-        env = "TEPUI_TASK_USERS",
-        default_value = "ordinary"
-    )]
+    #[arg(long, env = "TEPUI_TASK_USERS", default_value = "ordinary")]
     pub(super) task_users: TaskUsers,
     /// Protections of containers to switch off: memory, cpu, processes, devices, pid_namespace,
     /// ipc_namespace, no_new_privileges, seccomp, disk. All are on where the host allows it.
-    #[arg(
-        long = "no_isolation",
-        env = "TEPUI_NO_ISOLATION",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
     /// Devices that all containers may use, for example /dev/fuse,/dev/kvm. Mesos' JSON format is
     /// accepted too. Harmless devices such as /dev/null are always allowed.
-    #[arg(
-        long = "allowed_devices",
-        env = "TEPUI_ALLOWED_DEVICES",
-        default_value = ""
-    )]
+    #[arg(long, env = "TEPUI_ALLOWED_DEVICES", default_value = "")]
     pub(super) allowed_devices: AllowedDevices,
     /// The GPUs that tasks can use, for example 0,1 for /dev/nvidia0 and /dev/nvidia1 [default: all
     /// of this host].
     #[arg(
-        long = "nvidia_gpu_devices",
+        long,
         env = "TEPUI_NVIDIA_GPU_DEVICES",
         value_delimiter = ',',
         value_parser = gpus::parse
@@ -65,21 +54,17 @@ pub(crate) struct IsolationFlags {
     /// How often the disk usage of tasks is measured, at least 100ms. Those that need more than
     /// they requested are ended.
     #[arg(
-        long = "container_disk_watch_interval",
+        long,
         env = "TEPUI_CONTAINER_DISK_WATCH_INTERVAL",
         default_value = "15secs",
         value_parser = watch_interval
     )]
     pub(super) container_disk_watch_interval: Duration,
     /// The folder for containers in the host's control groups.
-    #[arg(
-        long = "cgroups_root",
-        env = "TEPUI_CGROUPS_ROOT",
-        default_value = "mesos"
-    )]
+    #[arg(long, env = "TEPUI_CGROUPS_ROOT", default_value = "mesos")]
     pub(super) cgroups_root: String,
     /// Let containers use no more CPU time than they requested, even if the host is idle.
-    #[arg(long = "cgroups_enable_cfs", env = "TEPUI_CGROUPS_ENABLE_CFS", num_args = 0..=1,
+    #[arg(long, env = "TEPUI_CGROUPS_ENABLE_CFS", num_args = 0..=1,
           default_value_t = false, default_missing_value = "true", require_equals = true)]
     pub(super) cgroups_enable_cfs: bool,
     /// Mesos' other spelling of the default.
@@ -91,7 +76,7 @@ pub(crate) struct IsolationFlags {
     pub(super) no_cgroups_enable_cfs: bool,
     /// The folder for the files of running containers. It should not survive a reboot [default:
     /// /run/tepui for root, otherwise in --work_dir].
-    #[arg(long = "runtime_dir", env = "TEPUI_RUNTIME_DIR")]
+    #[arg(long, env = "TEPUI_RUNTIME_DIR")]
     pub(super) runtime_dir: Option<PathBuf>,
 }
 

@@ -21,14 +21,15 @@ pub(crate) enum QosController {
 
 /// What is lent, and when it is taken back.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub(crate) struct OversubscriptionFlags {
     /// Offer what tasks have requested but do not use, as revocable resources: usage measures all
     /// containers [default: nothing is lent].
-    #[arg(long = "resource_estimator", env = "TEPUI_RESOURCE_ESTIMATOR")]
+    #[arg(long, env = "TEPUI_RESOURCE_ESTIMATOR")]
     pub(super) resource_estimator: Option<Estimator>,
     /// How often the masters are told how much can be lent.
     #[arg(
-        long = "oversubscribed_resources_interval",
+        long,
         env = "TEPUI_OVERSUBSCRIBED_RESOURCES_INTERVAL",
         default_value = "15secs",
         value_parser = duration::parse
@@ -36,37 +37,25 @@ pub(crate) struct OversubscriptionFlags {
     pub(super) oversubscribed_resources_interval: Duration,
     /// End tasks with revocable resources if the host needs these: pressure ends them, one by one,
     /// while memory is short or a load threshold is exceeded [default: they are never ended].
-    #[arg(long = "qos_controller", env = "TEPUI_QOS_CONTROLLER")]
+    #[arg(long, env = "TEPUI_QOS_CONTROLLER")]
     pub(super) qos_controller: Option<QosController>,
     /// The shortest time between the ends of two such tasks. It is at least 5 s.
     #[arg(
-        long = "qos_correction_interval_min",
+        long,
         env = "TEPUI_QOS_CORRECTION_INTERVAL_MIN",
         default_value = "0secs",
         value_parser = duration::parse
     )]
     pub(super) qos_correction_interval_min: Duration,
     /// With --qos_controller: the highest load average of 5 minutes [default: any].
-    #[arg(
-        long = "load_threshold_5min",
-        env = "TEPUI_LOAD_THRESHOLD_5MIN",
-        requires = "qos_controller"
-    )]
+    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_5MIN", requires = "qos_controller")]
     pub(super) load_threshold_5min: Option<f64>,
     /// With --qos_controller: the highest load average of 15 minutes [default: any].
-    #[arg(
-        long = "load_threshold_15min",
-        env = "TEPUI_LOAD_THRESHOLD_15MIN",
-        requires = "qos_controller"
-    )]
+    #[arg(long, env = "TEPUI_LOAD_THRESHOLD_15MIN", requires = "qos_controller")]
     pub(super) load_threshold_15min: Option<f64>,
     /// With --qos_controller: the lowest share of the memory, from 0.0 to 1.0, that must be
     /// available.
-    #[arg(
-        long = "min_available_memory",
-        env = "TEPUI_MIN_AVAILABLE_MEMORY",
-        default_value_t = 0.05
-    )]
+    #[arg(long, env = "TEPUI_MIN_AVAILABLE_MEMORY", default_value_t = 0.05)]
     pub(super) min_available_memory: f64,
 }
 

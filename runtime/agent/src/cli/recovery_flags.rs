@@ -32,6 +32,7 @@ pub(crate) enum Policy {
 
 /// What a restarted agent does.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub(crate) struct RecoveryFlags {
     /// What to do with the tasks of a former agent process: reconnect continues with them; cleanup
     /// ends them, removes the agent from the cluster, and exits.
@@ -39,11 +40,7 @@ pub(crate) struct RecoveryFlags {
     pub(super) recover: Recover,
     /// Which changes of this agent's resources and attributes are accepted while its tasks may
     /// still run: equal accepts none, additive accepts more of them.
-    #[arg(
-        long = "reconfiguration_policy",
-        env = "TEPUI_RECONFIGURATION_POLICY",
-        default_value = "equal"
-    )]
+    #[arg(long, env = "TEPUI_RECONFIGURATION_POLICY", default_value = "equal")]
     pub(super) reconfiguration_policy: Policy,
 }
 

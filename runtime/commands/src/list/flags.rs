@@ -59,14 +59,10 @@ impl Output {
 /// Flags of all lists.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "List")]
+#[command(rename_all = "snake_case")]
 pub struct Listing {
     /// A filter in the language of the web interface, as in 'state:failed cpus>4 -role:web'.
-    #[arg(
-        short,
-        long = "query",
-        value_name = "FILTER",
-        allow_hyphen_values = true
-    )]
+    #[arg(short, long, value_name = "FILTER", allow_hyphen_values = true)]
     pub query: Option<String>,
     /// Order by this field, with - before it for the largest first, as in --sort=-cpus.
     #[arg(long, value_name = "FIELD", allow_hyphen_values = true)]

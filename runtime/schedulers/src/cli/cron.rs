@@ -12,6 +12,7 @@ use tepui_jobs::{Config, Jobs};
 
 /// Flags of `tepui cron`.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub struct Flags {
     #[command(flatten)]
     instance: InstanceFlags,
@@ -28,61 +29,36 @@ pub struct Flags {
           default_value_t = Defaults::default().disk)]
     task_disk: f64,
     /// How many seconds after its due time a run may still start, if its job has no epsilon.
-    #[arg(
-        long = "task_epsilon",
-        env = "TEPUI_TASK_EPSILON",
-        default_value_t = 60
-    )]
+    #[arg(long, env = "TEPUI_TASK_EPSILON", default_value_t = 60)]
     task_epsilon: u32,
     /// The milliseconds between two attempts of a run, if its job has no retryDelay.
-    #[arg(
-        long = "failure_retry",
-        env = "TEPUI_FAILURE_RETRY",
-        default_value_t = 60_000
-    )]
+    #[arg(long, env = "TEPUI_FAILURE_RETRY", default_value_t = 60_000)]
     failure_retry: u32,
     /// Disable a job after this many failed runs in a row. 0 means never.
-    #[arg(
-        long = "disable_after_failures",
-        env = "TEPUI_DISABLE_AFTER_FAILURES",
-        default_value_t = 0
-    )]
+    #[arg(long, env = "TEPUI_DISABLE_AFTER_FAILURES", default_value_t = 0)]
     disable_after_failures: u64,
     /// How many tasks /scheduler/job/stat/NAME lists.
-    #[arg(
-        long = "job_history_limit",
-        env = "TEPUI_JOB_HISTORY_LIMIT",
-        default_value_t = 5
-    )]
+    #[arg(long, env = "TEPUI_JOB_HISTORY_LIMIT", default_value_t = 5)]
     job_history_limit: usize,
     /// How many results are stored for each job. With thousands of jobs each keeps fewer.
-    #[arg(long = "job_results_max", env = "TEPUI_JOB_RESULTS_MAX",
-          default_value_t = Config::default().history)]
+    #[arg(long, env = "TEPUI_JOB_RESULTS_MAX", default_value_t = Config::default().history)]
     job_results_max: usize,
     /// Receives a JSON object when a job fails, is missed, is disabled or is deleted.
-    #[arg(
-        long = "http_notification_url",
-        env = "TEPUI_HTTP_NOTIFICATION_URL",
-        hide_env_values = true
-    )]
+    #[arg(long, env = "TEPUI_HTTP_NOTIFICATION_URL", hide_env_values = true)]
     http_notification_url: Option<String>,
     /// USER:PASSWORD for --http_notification_url.
     #[arg(
-        long = "http_notification_credentials",
+        long,
         env = "TEPUI_HTTP_NOTIFICATION_CREDENTIALS",
         hide_env_values = true,
         requires = "http_notification_url"
     )]
     http_notification_credentials: Option<String>,
     /// A webhook of Slack, which receives the same notifications as text.
-    #[arg(long = "slack_url", env = "TEPUI_SLACK_URL", hide_env_values = true)]
+    #[arg(long, env = "TEPUI_SLACK_URL", hide_env_values = true)]
     slack_url: Option<String>,
     /// A webhook of Mattermost, which receives the same notifications as text.
-    #[arg(
-        long = "mattermost_url",
-        env = "TEPUI_MATTERMOST_URL",
-        hide_env_values = true
-    )]
+    #[arg(long, env = "TEPUI_MATTERMOST_URL", hide_env_values = true)]
     mattermost_url: Option<String>,
     #[command(flatten)]
     unneeded: Unneeded,

@@ -29,17 +29,18 @@ pub struct Kind {
 
 /// Flags of every instance of a scheduler.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub struct InstanceFlags {
     /// How to find the leading master: host:port[,host:port..] of any masters,
     /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
     #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
     pub(super) master: Masters,
     /// The port of the REST API [default: $PORT0 in a task, else 8080 for service, 4400 for cron].
-    #[arg(long = "http_port", env = "TEPUI_HTTP_PORT")]
+    #[arg(long, env = "TEPUI_HTTP_PORT")]
     http_port: Option<u16>,
     /// The address to listen on [default: 127.0.0.1, or all addresses if --hostname names another
     /// address].
-    #[arg(long = "http_address", env = "TEPUI_HTTP_ADDRESS", alias = "ip")]
+    #[arg(long, env = "TEPUI_HTTP_ADDRESS", alias = "ip")]
     http_address: Option<IpAddr>,
     /// The host name or address at which other instances, masters and clients reach this one
     /// [default: $HOST in a task, else --http_address].
@@ -47,41 +48,32 @@ pub struct InstanceFlags {
     hostname: Option<String>,
     /// The port at which others reach this instance [default: the host's port that a task maps to
     /// --http_port, else --http_port].
-    #[arg(long = "advertise_port", env = "TEPUI_ADVERTISE_PORT")]
+    #[arg(long, env = "TEPUI_ADVERTISE_PORT")]
     advertise_port: Option<u16>,
     /// More names by which clients reach this instance, for example of a proxy or a DNS alias:
     /// host[:port][,..]. *.example.com allows all names below example.com.
-    #[arg(long = "allowed_hosts", env = "TEPUI_ALLOWED_HOSTS", value_delimiter = ',',
-          value_parser = allowed_host)]
+    #[arg(long, env = "TEPUI_ALLOWED_HOSTS", value_delimiter = ',', value_parser = allowed_host)]
     pub(super) allowed_hosts: Vec<Authority>,
     /// USER:PASSWORD that every request must carry. Give all instances the same, preferably in the
     /// variable: all users of a host can read command lines.
-    #[arg(
-        long = "http_credentials",
-        env = "TEPUI_HTTP_CREDENTIALS",
-        hide_env_values = true
-    )]
+    #[arg(long, env = "TEPUI_HTTP_CREDENTIALS", hide_env_values = true)]
     pub(super) http_credentials: Option<Credentials>,
     /// The framework's name. Instances with the same name share one state and elect one leader
     /// [default: marathon for service, chronos for cron].
-    #[arg(
-        long = "framework_name",
-        env = "TEPUI_FRAMEWORK_NAME",
-        alias = "mesos_framework_name"
-    )]
+    #[arg(long, env = "TEPUI_FRAMEWORK_NAME", alias = "mesos_framework_name")]
     framework_name: Option<String>,
     /// The role whose offers are used.
-    #[arg(long = "mesos_role", env = "TEPUI_MESOS_ROLE", default_value = "*")]
+    #[arg(long, env = "TEPUI_MESOS_ROLE", default_value = "*")]
     pub(super) mesos_role: String,
     /// The user that runs tasks which name no other [default: the user of this process].
-    #[arg(long = "mesos_user", env = "TEPUI_MESOS_USER", alias = "user")]
+    #[arg(long, env = "TEPUI_MESOS_USER", alias = "user")]
     mesos_user: Option<String>,
     /// For how many seconds the masters keep the tasks while no instance runs.
-    #[arg(long = "failover_timeout", env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
+    #[arg(long, env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
           value_parser = clap::value_parser!(u32).range(10..))]
     pub(super) failover_timeout: u32,
     /// Serve the API on the listening socket that is standard input.
-    #[arg(long = "listen_on_stdin", hide = true)]
+    #[arg(long, hide = true)]
     pub(super) listen_on_stdin: bool,
     #[command(flatten)]
     pub(super) logging: Logging,

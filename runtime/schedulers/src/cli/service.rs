@@ -17,6 +17,7 @@ use tepui_services::{Config, Services};
 
 /// Flags of `tepui service`.
 #[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
 pub struct Flags {
     #[command(flatten)]
     instance: InstanceFlags,
@@ -30,41 +31,36 @@ pub struct Flags {
           value_delimiter = ',', value_parser = role)]
     accepted_roles: Vec<Role>,
     /// The lowest service port that is assigned to applications.
-    #[arg(long = "local_port_min", env = "TEPUI_LOCAL_PORT_MIN", default_value_t = 10_000,
+    #[arg(long, env = "TEPUI_LOCAL_PORT_MIN", default_value_t = 10_000,
           value_parser = clap::value_parser!(u16).range(1..))]
     local_port_min: u16,
     /// The highest service port that is assigned to applications.
-    #[arg(
-        long = "local_port_max",
-        env = "TEPUI_LOCAL_PORT_MAX",
-        default_value_t = 20_000
-    )]
+    #[arg(long, env = "TEPUI_LOCAL_PORT_MAX", default_value_t = 20_000)]
     local_port_max: u16,
     /// Put before the names of HOST and of the PORT variables of tasks.
-    #[arg(long = "env_vars_prefix", env = "TEPUI_ENV_VARS_PREFIX")]
+    #[arg(long, env = "TEPUI_ENV_VARS_PREFIX")]
     env_vars_prefix: Option<String>,
     /// For how many milliseconds a task with ports is shown as TASK_KILLING before it receives a
     /// signal, so that load balancers stop sending requests to it.
-    #[arg(long = "task_drain_time", env = "TEPUI_TASK_DRAIN_TIME",
-          default_value_t = millis(Config::default().drain))]
+    #[arg(long, env = "TEPUI_TASK_DRAIN_TIME", default_value_t = millis(Config::default().drain))]
     task_drain_time: u32,
     /// A task that is not running after this many milliseconds is replaced.
-    #[arg(long = "task_launch_timeout", env = "TEPUI_TASK_LAUNCH_TIMEOUT",
+    #[arg(long, env = "TEPUI_TASK_LAUNCH_TIMEOUT",
           default_value_t = millis(Config::default().launch_timeout),
           value_parser = clap::value_parser!(u32).range(1_000..))]
     task_launch_timeout: u32,
     /// A reservation that is not offered after this many milliseconds is given up.
-    #[arg(long = "task_reservation_timeout", env = "TEPUI_TASK_RESERVATION_TIMEOUT",
+    #[arg(long, env = "TEPUI_TASK_RESERVATION_TIMEOUT",
           default_value_t = millis(Config::default().reservation_timeout),
           value_parser = clap::value_parser!(u32).range(1_000..))]
     task_reservation_timeout: u32,
     /// How many versions of each application, and of the groups, are kept.
-    #[arg(long = "max_versions", env = "TEPUI_MAX_VERSIONS", alias = "zk_max_versions",
+    #[arg(long, env = "TEPUI_MAX_VERSIONS", alias = "zk_max_versions",
           default_value_t = Config::default().versions_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
     max_versions: u32,
     /// How many deployments may run at once.
-    #[arg(long = "max_running_deployments", env = "TEPUI_MAX_RUNNING_DEPLOYMENTS",
+    #[arg(long, env = "TEPUI_MAX_RUNNING_DEPLOYMENTS",
           default_value_t = Config::default().deployments_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
     max_running_deployments: u32,
