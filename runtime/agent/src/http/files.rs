@@ -2,8 +2,8 @@
 
 use super::AgentHttp;
 use super::paths::{self, Entry, PathError, mode_text};
-use axum::extract::{RawQuery, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
@@ -11,23 +11,18 @@ use std::fs::File;
 use std::path::Path;
 use tepui_base::http::file_query::{self, Portion};
 use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, json, text};
+use tepui_base::http::reply::{Parameters, json};
 use tepui_base::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the agent's log.
 const LOG: &str = "/slave/log";
 
 fn refusal(error: &PathError) -> Response {
-    match error {
-        PathError::NotFound => text(StatusCode::NOT_FOUND, ""),
-        PathError::Invalid(why) => text(StatusCode::BAD_REQUEST, *why),
-        PathError::Failed(error) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}.\n")),
-    }
+    super::operator::path_refusal(error).into_answer()
 }
 
 /// `/files/browse`: lists a folder.
-pub async fn browse(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn browse(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     let path = match file_query::path(&asked) {
         Ok(path) => path.to_owned(),
         Err(refused) => return refused.into_answer(),
@@ -55,8 +50,7 @@ fn shown(entry: &Entry) -> Value {
 
 /// `/files/read`: a portion of a file as text, or only the file's size if the query has no
 /// `offset`.
-pub async fn read(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn read(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     let asked_for = file_query::path(&asked).and_then(|path| Ok((path, Portion::asked(&asked)?)));
     let (path, portion) = match asked_for {
         Ok((path, portion)) => (path.to_owned(), portion),
@@ -73,9 +67,8 @@ pub async fn read(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> 
 pub async fn download(
     State(agent): State<AgentHttp>,
     headers: HeaderMap,
-    RawQuery(query): RawQuery,
+    asked: Parameters,
 ) -> Response {
-    let asked = Parameters::of(query.as_deref());
     let path = match file_query::path(&asked) {
         Ok(path) => path.to_owned(),
         Err(refused) => return refused.into_answer(),
@@ -102,8 +95,7 @@ pub async fn download(
 }
 
 /// `/files/debug`: maps the virtual paths that can be read to the real ones.
-pub async fn debug(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn debug(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     match tokio::task::spawn_blocking(move || agent.readable()).await {
         Err(_) => ending(),
         Ok(names) => json(&names, asked.jsonp()),
@@ -116,12 +108,7 @@ impl AgentHttp {
         let mut names = BTreeMap::new();
         let history = self.history.lock().clone();
         let agent_id = history.agent_id.as_ref().map_or("", |id| id.as_str());
-        let living = history.frameworks.iter();
-        let over = history
-            .completed_frameworks
-            .iter()
-            .map(|(id, entry)| (id, entry));
-        for (framework_id, framework) in living.chain(over) {
+        for (framework_id, framework) in history.frameworks.iter().chain(history.completed()) {
             let over = framework.completed_executors.iter();
             for executor in over.chain(framework.executors.values()) {
                 let runs = format!(

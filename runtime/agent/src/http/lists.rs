@@ -1,36 +1,32 @@
 //! The frameworks, executors, tasks and containers of an agent, as messages of the v1 API.
 
 use super::AgentHttp;
-use super::convert;
 use super::model;
 use crate::container::kind::nested_id;
 use crate::container::nested::Name;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, TaskEntry};
+use tepui_base::http::tasks::task_to_v1;
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::TaskState;
 use tepui_mesos::convert::resources::{self, Form};
 use tepui_mesos::convert::task::public_executor;
-use tepui_mesos::convert::{framework, ids};
+use tepui_mesos::convert::{framework, ids, status};
 use tepui_mesos::v1;
 use tepui_mesos::v1::agent::{call, response};
 use tepui_mesos::v1::executor_info::Type;
 
 /// All frameworks, the completed ones last.
 fn frameworks_of(history: &AgentHistory) -> impl Iterator<Item = (&FrameworkId, &FrameworkEntry)> {
-    let over = history
-        .completed_frameworks
-        .iter()
-        .map(|(id, entry)| (id, entry));
-    history.frameworks.iter().chain(over)
+    history.frameworks.iter().chain(history.completed())
 }
 
 fn task(framework_id: &FrameworkId, executor: &ExecutorEntry, entry: &TaskEntry) -> v1::Task {
     let executor_id = (!executor.command).then_some(&executor.info.executor_id);
-    let mut task = convert::task(&entry.info, framework_id, executor_id, entry.state());
+    let mut task = task_to_v1(&entry.info, framework_id, executor_id, entry.state());
     task.statuses = entry
         .statuses
         .iter()
-        .map(|status| convert::status(status))
+        .map(|status| status::to_v1(status))
         .collect();
     if let Some(newest) = task.statuses.last() {
         task.status_update_state = newest.state;

@@ -3,21 +3,20 @@
 use super::AgentHttp;
 use super::state::used;
 use crate::container::disk::Figures;
-use crate::node::history::{AgentHistory, ExecutorEntry, TaskEntry};
-use axum::extract::{RawQuery, State};
+use crate::node::history::{AgentHistory, TaskEntry};
+use axum::extract::State;
 use axum::response::Response;
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::atomic::Ordering;
 use tepui_base::histogram::OF_AGENT;
+use tepui_base::http::metrics::{amount, of_host};
 use tepui_base::http::prometheus;
 use tepui_base::http::reply::{Parameters, json};
 use tepui_core::model::TaskState;
-use tepui_core::resources::{Resources, Value};
+use tepui_core::resources::Resources;
 
 /// Answers `/metrics/snapshot`.
-pub async fn snapshot(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
         return refused;
     }
@@ -113,16 +112,9 @@ fn of_disk(figures: &Figures, add: &mut impl FnMut(&str, f64)) {
     }
 }
 
-fn executors(history: &AgentHistory) -> impl Iterator<Item = &ExecutorEntry> {
-    history
-        .frameworks
-        .values()
-        .flat_map(|framework| framework.executors.values())
-}
-
 fn of_executors(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
     let (mut registering, mut running, mut terminating) = (0.0, 0.0, 0.0);
-    for executor in executors(history) {
+    for executor in history.executors() {
         let place = match (executor.terminating, executor.pid) {
             (true, _) => &mut terminating,
             (false, None) => &mut registering,
@@ -141,7 +133,10 @@ fn of_executors(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
 
 fn of_tasks(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
     let mut living: BTreeMap<TaskState, f64> = BTreeMap::new();
-    for task in executors(history).flat_map(|executor| executor.tasks.values()) {
+    for task in history
+        .executors()
+        .flat_map(|executor| executor.tasks.values())
+    {
         *living.entry(TaskEntry::state(task)).or_default() += 1.0;
     }
     let living = |state| living.get(&state).copied().unwrap_or(0.0);
@@ -157,22 +152,6 @@ fn of_tasks(history: &AgentHistory, add: &mut impl FnMut(&str, f64)) {
     add("slave/tasks_gone", ended(TaskState::Gone));
 }
 
-/// The total of one scalar resource, counting either only revocable or only non-revocable amounts.
-fn amount(resources: &Resources, name: &str, revocable: bool) -> f64 {
-    let of_name = |item: &&tepui_core::resources::Resource| {
-        item.name() == name && item.kind.revocable == revocable
-    };
-    let amounts = resources
-        .iter()
-        .filter(of_name)
-        .map(|item| match &item.value {
-            Value::Scalar(scalar) => scalar.to_f64(),
-            _ => 0.0,
-        });
-    // The sum of an empty iterator is -0.0. Adding 0.0 makes it 0.0.
-    amounts.sum::<f64>() + 0.0
-}
-
 fn of_resources(history: &AgentHistory, revocable: &Resources, add: &mut impl FnMut(&str, f64)) {
     let used = used(history);
     let all = history
@@ -183,34 +162,13 @@ fn of_resources(history: &AgentHistory, revocable: &Resources, add: &mut impl Fn
     let all = all.checked_add(revocable).unwrap_or(all);
     for name in ["cpus", "gpus", "mem", "disk"] {
         for (infix, revocable) in [("", false), ("revocable_", true)] {
-            let total = amount(&all, name, revocable);
-            let used = amount(&used, name, revocable);
+            // The sum of an empty iterator is -0.0. Adding 0.0 makes it 0.0.
+            let total = amount(&all, name, revocable) + 0.0;
+            let used = amount(&used, name, revocable) + 0.0;
             let share = if total > 0.0 { used / total } else { 0.0 };
             add(&format!("slave/{name}_{infix}total"), total);
             add(&format!("slave/{name}_{infix}used"), used);
             add(&format!("slave/{name}_{infix}percent"), share);
         }
-    }
-}
-
-/// The host's number of CPUs, load and memory.
-pub fn of_host(add: &mut impl FnMut(&str, f64)) {
-    let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    add("system/cpus_total", cpus as f64);
-    let loads = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let mut loads = loads
-        .split_ascii_whitespace()
-        .map(|text| text.parse().unwrap_or(0.0));
-    for name in ["system/load_1min", "system/load_5min", "system/load_15min"] {
-        add(name, loads.next().unwrap_or(0.0));
-    }
-    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    for (name, field) in [
-        ("system/mem_free_bytes", "MemFree:"),
-        ("system/mem_total_bytes", "MemTotal:"),
-    ] {
-        let line = memory.lines().find_map(|line| line.strip_prefix(field));
-        let kilobytes = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok());
-        add(name, kilobytes.unwrap_or(0.0) * 1024.0);
     }
 }

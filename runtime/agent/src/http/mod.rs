@@ -19,7 +19,7 @@ use crate::container::disk::Figures;
 use crate::container::nested::Nested;
 use crate::container::sandbox::WorkDir;
 use crate::http::executor::ExecutorApi;
-use crate::node::history::SharedHistory;
+use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, SharedHistory};
 use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
@@ -33,6 +33,7 @@ use tepui_base::http::body::Bodies;
 use tepui_base::net::find::Masters;
 use tepui_base::verbosity::Verbosity;
 use tepui_core::agent::AgentNode;
+use tepui_core::ids::FrameworkId;
 use tepui_core::invariant::Cost;
 
 /// The state that all handlers share.
@@ -81,6 +82,19 @@ impl AgentHttp {
     }
 }
 
+impl AgentHistory {
+    /// The executors that have not ended.
+    fn executors(&self) -> impl Iterator<Item = &ExecutorEntry> {
+        self.frameworks.values().flat_map(|f| f.executors.values())
+    }
+
+    /// The frameworks that have nothing left on this agent.
+    fn completed(&self) -> impl Iterator<Item = (&FrameworkId, &FrameworkEntry)> {
+        let completed = self.completed_frameworks.iter();
+        completed.map(|(id, entry)| (id, entry))
+    }
+}
+
 /// Mesos' prefix for an agent's endpoints.
 const PREFIX: &str = "/slave(1)";
 
@@ -117,7 +131,7 @@ pub fn router(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
             .route(&format!("{path}.json"), handler);
     }
     router
-        .route("/version", get(state::version))
+        .route("/version", get(tepui_base::http::version::answer))
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))
         .route("/metrics/snapshot.json", get(metrics::snapshot))

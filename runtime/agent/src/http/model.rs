@@ -6,8 +6,7 @@ use tepui_core::resources::{AttributeValue, Attributes, Resources, Role, Value a
 
 use crate::node::history::{ExecutorEntry, FrameworkEntry, TaskEntry};
 use std::path::Path;
-use tepui_base::http::amounts::Counted;
-use tepui_base::http::amounts::user_of;
+use tepui_base::http::amounts::{Counted, role_of, user_of};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_mesos::convert::task::public;
 use tepui_mesos::{protobuf, v1};
@@ -53,15 +52,6 @@ pub fn attributes(attributes: &Attributes) -> Value {
         (attribute.name.to_string(), value)
     });
     Value::Object(pairs.collect())
-}
-
-/// The role that the resources are allocated to.
-#[must_use]
-pub fn role_of(resources: &Resources) -> Option<&str> {
-    let allocated = resources
-        .iter()
-        .find_map(|item| item.kind.allocation.as_ref());
-    allocated.map(Role::as_str)
 }
 
 /// A status of a task.
@@ -290,9 +280,9 @@ pub fn framework(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::convert;
     use crate::node::history::AgentHistory;
     use std::sync::Arc;
+    use tepui_base::http::tasks::task_to_v1;
     use tepui_core::agent::Write;
     use tepui_core::ids::{ContainerId, ExecutorId};
     use tepui_core::model::TaskInfo;
@@ -341,7 +331,7 @@ mod tests {
         let page = task(entry, &framework_id, executor);
         assert_eq!(page["limits"], json!({ "cpus": 0.5, "mem": 64.0 }));
         assert_eq!(page["user"], "nobody");
-        let listed = convert::task(&info, &framework_id, None, TaskState::Staging);
+        let listed = task_to_v1(&info, &framework_id, None, TaskState::Staging);
         assert_eq!(listed.user.as_deref(), Some("nobody"));
     }
 }

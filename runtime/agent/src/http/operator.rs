@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use std::time::Duration;
-use tepui_base::http::file_query::{Portion, READ_BYTES_MAX};
+use tepui_base::http::file_query::Portion;
 use tepui_base::http::hangup::Hangup;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::empty;
@@ -228,7 +228,7 @@ async fn state(
         .unwrap_or_else(|_| Err(refused(ending().status(), "this node is ending")))
 }
 
-fn path_refusal(error: &PathError) -> Refusal {
+pub(super) fn path_refusal(error: &PathError) -> Refusal {
     match error {
         PathError::NotFound => refused(StatusCode::NOT_FOUND, ""),
         PathError::Invalid(why) => Refusal::bad(*why),
@@ -278,10 +278,7 @@ async fn list_files(agent: &AgentHttp, call: Call) -> Result<response::ListFiles
 
 async fn read_file(agent: &AgentHttp, call: Call) -> Result<response::ReadFile, Refusal> {
     let wanted = inner(call.read_file, "read_file")?;
-    let portion = Portion {
-        offset: wanted.offset,
-        length: wanted.length.unwrap_or(READ_BYTES_MAX).min(READ_BYTES_MAX),
-    };
+    let portion = Portion::new(wanted.offset, wanted.length);
     let read = agent
         .portion(wanted.path.unwrap_or_default(), portion)
         .await;

@@ -3,7 +3,7 @@
 use super::convert;
 use super::{AgentHttp, model};
 use crate::node::history::{AgentHistory, ExecutorEntry};
-use axum::extract::{RawQuery, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::{Map, Value, json as value};
@@ -14,7 +14,6 @@ use tepui_core::ids::{ContainerId, FrameworkId};
 use tepui_core::resources::{Resources, Role};
 use tepui_mesos::convert::agent::agent_capabilities;
 use tepui_mesos::convert::ids;
-use tepui_mesos::json::encode;
 use tepui_mesos::v1;
 
 /// Seconds since the Unix epoch.
@@ -25,23 +24,12 @@ pub fn seconds(time: SystemTime) -> f64 {
 }
 
 /// `/flags`.
-pub async fn flags(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    json(
-        &value!({ "flags": *agent.flags }),
-        Parameters::of(query.as_deref()).jsonp(),
-    )
-}
-
-/// `/version`.
-pub async fn version(RawQuery(query): RawQuery) -> Response {
-    json(
-        &tepui_base::http::version::page(),
-        Parameters::of(query.as_deref()).jsonp(),
-    )
+pub async fn flags(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
+    json(&value!({ "flags": *agent.flags }), asked.jsonp())
 }
 
 /// `/state`.
-pub async fn state(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
+pub async fn state(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     let seen = agent.node.inspect(|node| {
         let registered = node.registered_with().is_some();
         (registered, node.drain(), node.total().clone())
@@ -51,7 +39,6 @@ pub async fn state(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) ->
     };
     // Hold the lock only to clone the history, because building the page takes longer.
     let history = agent.history.lock().clone();
-    let asked = query.clone();
     let building = tokio::task::spawn_blocking(move || {
         let mut state = page(&agent, &history, &total);
         if !registered {
@@ -63,7 +50,7 @@ pub async fn state(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) ->
             let since = value!(drain.since.0 / 1_000);
             state.insert("estimated_drain_start_time_seconds".to_owned(), since);
         }
-        json(&state, Parameters::of(asked.as_deref()).jsonp())
+        json(&state, asked.jsonp())
     });
     building
         .await
@@ -115,11 +102,7 @@ fn page(agent: &AgentHttp, history: &AgentHistory, total: &Resources) -> Map<Str
     let agent_id = history.agent_id.as_ref();
     let shown = |(id, entry)| model::framework(id, entry, root, agent_id);
     let living: Vec<Value> = history.frameworks.iter().map(shown).collect();
-    let over = history
-        .completed_frameworks
-        .iter()
-        .map(|(id, entry)| (id, entry));
-    let over: Vec<Value> = over.map(shown).collect();
+    let over: Vec<Value> = history.completed().map(shown).collect();
     add("frameworks", value!(living));
     add("completed_frameworks", value!(over));
     page
@@ -168,18 +151,15 @@ fn reserved_roles(resources: &Resources) -> Vec<Role> {
 /// What all executors and tasks use.
 #[must_use]
 pub fn used(history: &AgentHistory) -> Resources {
-    let executors = history
-        .frameworks
-        .values()
-        .flat_map(|f| f.executors.values());
-    executors.fold(Resources::default(), |sum, executor| {
-        sum.checked_add(&model::used_by(executor)).unwrap_or(sum)
-    })
+    history
+        .executors()
+        .fold(Resources::default(), |sum, executor| {
+            sum.checked_add(&model::used_by(executor)).unwrap_or(sum)
+        })
 }
 
 /// `/containers`: the running executors' containers and their resource usage.
-pub async fn containers(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
-    let given = Parameters::of(query.as_deref());
+pub async fn containers(State(agent): State<AgentHttp>, given: Parameters) -> Response {
     let names = ["container_id", "framework_id", "executor_id"];
     let asked = names.map(|name| given.get(name).map(str::to_owned));
     if matches!(
@@ -206,14 +186,12 @@ pub async fn containers(State(agent): State<AgentHttp>, RawQuery(query): RawQuer
             network_infos: executor.networks.clone(),
             ..v1::ContainerStatus::default()
         };
-        // What was just encoded can be decoded.
-        let status = serde_json::from_slice(&encode(&status)).unwrap_or_default();
-        shown["status"] = status;
+        shown["status"] = model::message(&status);
         shown
     });
     let mut shown = shown.await;
     shown.retain(|entry| !entry.is_null());
-    json(&shown, Parameters::of(query.as_deref()).jsonp())
+    json(&shown, given.jsonp())
 }
 
 /// The answer of `/containers` to an unsupported combination of parameters.
@@ -221,9 +199,9 @@ const BAD_QUERY: &str = "Supported query parameters are container_id only, frame
                          executor_id and framework_id only";
 
 /// `/monitor/statistics`: the resource usage of executors.
-pub async fn statistics(State(agent): State<AgentHttp>, RawQuery(query): RawQuery) -> Response {
+pub async fn statistics(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     let shown = list(&agent, described).await;
-    json(&shown, Parameters::of(query.as_deref()).jsonp())
+    json(&shown, asked.jsonp())
 }
 
 async fn list(
@@ -250,8 +228,7 @@ fn statistics_of(
     agent: &AgentHttp,
     history: &AgentHistory,
 ) -> BTreeMap<ContainerId, v1::ResourceStatistics> {
-    let frameworks = history.frameworks.values();
-    let executors = frameworks.flat_map(|framework| framework.executors.values());
+    let executors = history.executors();
     let names: Vec<_> = executors
         .map(|executor| vec![executor.container_id.to_string()])
         .collect();

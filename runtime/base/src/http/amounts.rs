@@ -182,6 +182,13 @@ pub fn user_of(info: &TaskInfo) -> Option<&String> {
     command?.user.as_ref()
 }
 
+/// The role that resources are allocated to.
+#[must_use]
+pub fn role_of(resources: &Resources) -> Option<&str> {
+    let mut roles = resources.iter().filter_map(|r| r.kind.allocation.as_ref());
+    roles.next().map(Role::as_str)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

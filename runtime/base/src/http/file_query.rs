@@ -34,11 +34,14 @@ impl Portion {
     /// If `offset` or `length` is not an integer, or less than -1.
     pub fn asked(asked: &Parameters) -> Result<Portion, Refusal> {
         let offset = number(asked, "offset")?;
-        let length = number(asked, "length")?;
-        Ok(Portion {
-            offset,
-            length: length.unwrap_or(READ_BYTES_MAX).min(READ_BYTES_MAX),
-        })
+        Ok(Portion::new(offset, number(asked, "length")?))
+    }
+
+    /// The portion that a client asks for, but no more than [`READ_BYTES_MAX`].
+    #[must_use]
+    pub fn new(offset: Option<u64>, length: Option<u64>) -> Portion {
+        let length = length.unwrap_or(READ_BYTES_MAX).min(READ_BYTES_MAX);
+        Portion { offset, length }
     }
 
     /// Reads the portion and the file's size. This blocks while the disk is read.

@@ -3,11 +3,13 @@
 pub mod amounts;
 pub mod download;
 pub mod file_query;
+pub mod metrics;
 pub mod process;
 pub mod prometheus;
 pub mod records;
 pub mod refusal;
 pub mod reply;
+pub mod tasks;
 pub mod version;
 
 pub use tepui_http::cluster as client;

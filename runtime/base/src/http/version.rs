@@ -1,5 +1,7 @@
 //! Version information in the format that Mesos' tools expect.
 
+use super::reply;
+use axum::response::Response;
 use serde_json::{Map, Value, json};
 use std::sync::OnceLock;
 use std::time::UNIX_EPOCH;
@@ -77,6 +79,11 @@ pub fn page() -> Value {
 fn date(seconds: i64) -> String {
     let time = jiff::Timestamp::from_second(seconds).unwrap_or_default();
     time.strftime("%Y-%m-%d %H:%M:%S").to_string()
+}
+
+/// Answers `/version`.
+pub async fn answer(asked: reply::Parameters) -> Response {
+    reply::json(&page(), asked.jsonp())
 }
 
 #[cfg(test)]

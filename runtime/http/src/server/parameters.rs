@@ -1,7 +1,10 @@
 //! The parameters of queries and forms.
 
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 /// The parameters of a query or of a form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +37,15 @@ impl Parameters {
     #[must_use]
     pub fn jsonp(&self) -> Option<&str> {
         self.get("jsonp")
+    }
+}
+
+/// As an argument of a handler, these are the parameters of the request's query.
+impl<S: Sync> FromRequestParts<S> for Parameters {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Parameters, Infallible> {
+        Ok(Parameters::of(head.uri.query()))
     }
 }
 

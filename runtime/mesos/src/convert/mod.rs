@@ -50,9 +50,10 @@ fn verbatim<M: Message>(message: &M) -> Arc<[u8]> {
     protobuf::encode(message).into()
 }
 
-/// Decodes an original message that [`verbatim`] has encoded. Returns an empty message if there are
+/// Decodes an original message that `verbatim` has encoded. Returns an empty message if there are
 /// no bytes.
-fn restore<M: Message>(bytes: &[u8]) -> M {
+#[must_use]
+pub fn restore<M: Message>(bytes: &[u8]) -> M {
     match bytes {
         [] => M::default(),
         bytes => protobuf::decode(bytes).unwrap_or_default(),

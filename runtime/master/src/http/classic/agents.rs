@@ -1,12 +1,12 @@
 //! Agents in the JSON format of the classic pages.
 
-use super::tasks::List;
+use super::tasks::{Each, List};
 use crate::http::cluster::{Cluster, UsageSums, place};
 use crate::http::operator::settings::drain_to_v1;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tepui_base::http::amounts::{Amounts, Named, by_role};
-use tepui_core::ids::FrameworkId;
+use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::AgentPart;
 use tepui_core::model::{AgentInfo, TaskState};
 use tepui_core::resources::Resources;
@@ -189,44 +189,25 @@ impl Serialize for ByRole<'_> {
     }
 }
 
-/// All agents of a page.
-#[derive(Clone, Copy, Debug)]
-pub struct Agents<'a> {
-    /// The cluster.
-    pub cluster: &'a Cluster,
-    /// If set, only the agent with this id is shown.
-    pub only: Option<&'a str>,
-    /// How much of each.
-    pub detail: Detail,
-}
-
-impl Serialize for Agents<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let agents = self.cluster.snapshot.agents.iter().enumerate();
-        let chosen = agents.filter(|(_, a)| self.only.is_none_or(|only| a.id.as_str() == only));
-        serializer.collect_seq(chosen.map(|(at, _)| Agent {
-            cluster: self.cluster,
+/// All agents of a page, or `only` the one with this id.
+pub fn all(cluster: &Cluster, only: Option<&str>, detail: Detail) -> impl Serialize {
+    Each(move || {
+        let agents = cluster.snapshot.agents.iter().enumerate();
+        let chosen = agents.filter(move |(_, a)| only.is_none_or(|only| a.id.as_str() == only));
+        chosen.map(move |(at, _)| Agent {
+            cluster,
             at,
-            detail: self.detail,
-        }))
-    }
+            detail,
+        })
+    })
 }
 
-/// Agents from the registry that have not reregistered with this leader yet.
-#[derive(Clone, Copy, Debug)]
-pub struct Missing<'a> {
-    /// The cluster.
-    pub cluster: &'a Cluster,
-    /// If set, only the agent with this id is shown.
-    pub only: Option<&'a str>,
-}
-
-impl Serialize for Missing<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let missing = self.cluster.snapshot.agents_recovered.iter();
-        let id = |info: &AgentInfo| info.id.as_ref().map(|id| id.as_str().to_owned());
-        let chosen =
-            missing.filter(|i| self.only.is_none_or(|only| id(i).as_deref() == Some(only)));
-        serializer.collect_seq(chosen.map(|info| Recovered(info)))
-    }
+/// Agents from the registry that have not reregistered with this leader yet, or `only` the one with
+/// this id.
+pub fn missing(cluster: &Cluster, only: Option<&str>) -> impl Serialize {
+    Each(move || {
+        let missing = cluster.snapshot.agents_recovered.iter();
+        let missing = missing.map(|info| Recovered(info));
+        missing.filter(move |one| only.is_none() || one.0.id.as_ref().map(AgentId::as_str) == only)
+    })
 }

@@ -1,7 +1,7 @@
 //! `/files/{browse,read,download,debug}` of a master, which shows its log file and nothing else.
 
 use crate::http::master::MasterHttp;
-use axum::extract::{RawQuery, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use std::collections::BTreeMap;
@@ -43,8 +43,7 @@ pub async fn portion(
 }
 
 /// `/files/browse`: answers 404 for every path, because a master has no folders to list.
-pub async fn browse(RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn browse(asked: Parameters) -> Response {
     match file_query::path(&asked) {
         Ok(_) => text(StatusCode::NOT_FOUND, ""),
         Err(refused) => refused.into_answer(),
@@ -52,8 +51,7 @@ pub async fn browse(RawQuery(query): RawQuery) -> Response {
 }
 
 /// `/files/read`: a portion of the log as text, or only its size if the query has no `offset`.
-pub async fn read(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn read(State(master): State<MasterHttp>, asked: Parameters) -> Response {
     let asked_for = file_query::path(&asked).and_then(|path| Ok((path, Portion::asked(&asked)?)));
     let (path, wanted) = match asked_for {
         Ok(asked_for) => asked_for,
@@ -66,8 +64,7 @@ pub async fn read(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -
 }
 
 /// `/files/download`: the whole log.
-pub async fn download(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::of(query.as_deref());
+pub async fn download(State(master): State<MasterHttp>, asked: Parameters) -> Response {
     let path = match file_query::path(&asked) {
         Ok(path) => path,
         Err(refused) => return refused.into_answer(),
@@ -92,8 +89,8 @@ fn failed(error: &io::Error) -> Response {
 }
 
 /// `/files/debug`: maps the virtual paths that can be read to the real ones.
-pub async fn debug(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
+pub async fn debug(State(master): State<MasterHttp>, asked: Parameters) -> Response {
     let log = master.about.log_file.iter();
     let names: BTreeMap<&str, String> = log.map(|at| (LOG, at.display().to_string())).collect();
-    json(&names, Parameters::of(query.as_deref()).jsonp())
+    json(&names, asked.jsonp())
 }

@@ -2,7 +2,6 @@
 //! converted to the same request to the node as the corresponding call of the v1 API.
 
 use super::tasks::List;
-use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::operator::{calls, settings};
 use axum::extract::{Request as Asked, State};
@@ -10,9 +9,9 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use std::time::Duration;
-use tepui_base::http::ending;
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, json, method_not_allowed};
+use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Request;
 use tepui_core::model::ResourceOperation;
 use tepui_core::registry::OperatorState;
@@ -23,6 +22,9 @@ use tepui_mesos::v1::quota::QuotaRequest;
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Both sides are sent to the client. An error ends a handler early.
+type Answered = Result<Response, Response>;
 
 /// A request to an endpoint that only the leader serves.
 struct Form {
@@ -63,11 +65,9 @@ impl Form {
     }
 
     /// Sends the converted request to the node and returns its answer.
-    async fn ask(&self, master: &MasterHttp, meant: Result<Request, Refusal>) -> Response {
-        match meant {
-            Ok(request) => master.ask(request, &self.head).await,
-            Err(refused) => refused.into_answer(),
-        }
+    async fn ask(&self, master: &MasterHttp, meant: Result<Request, Refusal>) -> Answered {
+        let request = meant.map_err(IntoAnswer::into_answer)?;
+        Ok(master.ask(request, &self.head).await)
     }
 
     /// Answers with a page of what operators have set.
@@ -75,25 +75,16 @@ impl Form {
         &self,
         master: &MasterHttp,
         page: impl FnOnce(&OperatorState, Option<&str>) -> Response,
-    ) -> Response {
-        let read = master.node.inspect(|node| {
-            node.leading()?;
-            Some(node.registry().operator().clone())
-        });
-        match read.await {
-            None => ending(),
-            Some(None) => to_leader(None, &self.whole),
-            Some(Some(state)) => page(&state, self.asked.jsonp()),
-        }
+    ) -> Answered {
+        let read = |node: &MasterNode| node.leading().map(|_| node.registry().operator().clone());
+        let state = master.read_as_leader(&self.whole, read).await?;
+        Ok(page(&state, self.asked.jsonp()))
     }
 }
 
 /// `/quota`, `/quota/{role}`
-pub async fn quota(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["GET", "POST", "DELETE"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
+pub async fn quota(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["GET", "POST", "DELETE"]).await?;
     match form.method {
         Method::POST => {
             let meant = match codec::decode::<QuotaRequest>(&form.body) {
@@ -134,11 +125,8 @@ fn role_of(path: &str) -> Result<String, Refusal> {
 }
 
 /// `/weights`
-pub async fn weights(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["GET", "PUT"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
+pub async fn weights(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["GET", "PUT"]).await?;
     if form.method == Method::PUT {
         let meant = match codec::decode_list::<v1::WeightInfo>(&form.body) {
             Ok(weights) => Ok(calls::update_weights(&weights)),
@@ -161,11 +149,8 @@ fn unreadable(error: &JsonError) -> Refusal {
 }
 
 /// `/maintenance/schedule`
-pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["GET", "POST"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
+pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["GET", "POST"]).await?;
     if form.method == Method::POST {
         let meant = codec::decode::<v1::maintenance::Schedule>(&form.body);
         let meant = meant.map(|schedule| calls::schedule(&schedule));
@@ -180,55 +165,31 @@ pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Respons
 }
 
 /// `/maintenance/status`
-pub async fn machines(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["GET"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
-    let read = master
-        .node
-        .inspect(|node| Some(node.leading()?.maintenance_status()));
-    match read.await {
-        None => ending(),
-        Some(None) => to_leader(None, &form.whole),
-        Some(Some(status)) => json(&Shown(&settings::machines(&status)), form.asked.jsonp()),
-    }
+pub async fn machines(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["GET"]).await?;
+    let read = |node: &MasterNode| Some(node.leading()?.maintenance_status());
+    let status = master.read_as_leader(&form.whole, read).await?;
+    let shown = settings::machines(&status);
+    Ok(json(&Shown(&shown), form.asked.jsonp()))
 }
 
-/// `/machine/down`
-pub async fn machine_down(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["POST"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
-    let meant = codec::decode_list::<v1::MachineId>(&form.body);
-    let meant = meant.map(|machines| Request::StartMaintenance {
-        machines: machines.iter().map(settings::machine_to_core).collect(),
-    });
-    form.ask(&master, meant.map_err(|error| unreadable(&error)))
-        .await
-}
-
-/// `/machine/up`
-pub async fn machine_up(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["POST"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
-    let meant = codec::decode_list::<v1::MachineId>(&form.body);
-    let meant = meant.map(|machines| Request::StopMaintenance {
-        machines: machines.iter().map(settings::machine_to_core).collect(),
+/// `/machine/down`, `/machine/up`
+pub async fn machine(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["POST"]).await?;
+    let meant = codec::decode_list::<v1::MachineId>(&form.body).map(|machines| {
+        let machines = machines.iter().map(settings::machine_to_core).collect();
+        match form.path.ends_with("/down") {
+            true => Request::StartMaintenance { machines },
+            false => Request::StopMaintenance { machines },
+        }
     });
     form.ask(&master, meant.map_err(|error| unreadable(&error)))
         .await
 }
 
 /// `/teardown`
-pub async fn teardown(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["POST"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
+pub async fn teardown(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["POST"]).await?;
     let values = Parameters::read(&form.text());
     let meant = field(&values, "frameworkId").and_then(|id| {
         let id = v1::FrameworkId {
@@ -248,11 +209,8 @@ fn field<'a>(values: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {
 }
 
 /// `/reserve`, `/unreserve`, `/create-volumes`, `/destroy-volumes`
-pub async fn operation(State(master): State<MasterHttp>, asked: Asked) -> Response {
-    let form = match form(&master, asked, &["POST"]).await {
-        Ok(form) => form,
-        Err(refused) => return refused,
-    };
+pub async fn operation(State(master): State<MasterHttp>, asked: Asked) -> Answered {
+    let form = form(&master, asked, &["POST"]).await?;
     let meant = operation_of(&form.path, &Parameters::read(&form.text()));
     form.ask(&master, meant).await
 }

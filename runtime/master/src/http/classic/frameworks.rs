@@ -1,19 +1,19 @@
 //! Frameworks in the JSON format of the classic pages.
 
 use super::agents::count_entries;
-use super::tasks::{Executor, List, Offered, Task, restored};
+use super::tasks::{Each, Executor, List, Offered, Task};
 use crate::http::cluster::{Cluster, UsageSums, include};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tepui_base::http::amounts::Amounts;
 use tepui_core::ids::FrameworkId;
-use tepui_core::master::leading::{EndedPart, FrameworkPart};
+use tepui_core::master::leading::{EndedPart, FrameworkPart, TaskPart};
 use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Wall;
 use tepui_mesos::convert::framework::capabilities_to_v1;
 use tepui_mesos::convert::time::wall_to_seconds;
-use tepui_mesos::convert::wants;
+use tepui_mesos::convert::{restore, wants};
 use tepui_mesos::json::Shown;
 use tepui_mesos::v1;
 
@@ -23,16 +23,10 @@ pub fn id_of(info: &FrameworkInfo) -> &FrameworkId {
     info.id.as_ref().expect("a leader's frameworks have ids")
 }
 
-struct Connection {
-    active: bool,
-    connected: bool,
-    recovered: bool,
-}
-
 fn summary<M: SerializeMap>(
     info: &FrameworkInfo,
     sums: &UsageSums,
-    connection: &Connection,
+    (connected, recovered): (bool, bool),
     map: &mut M,
 ) -> Result<(), M::Error> {
     map.serialize_entry("id", id_of(info).as_str())?;
@@ -47,9 +41,9 @@ fn summary<M: SerializeMap>(
     map.serialize_entry("hostname", &info.hostname)?;
     let webui_url = info.webui_url.as_deref();
     map.serialize_entry("webui_url", webui_url.unwrap_or_default())?;
-    map.serialize_entry("active", &connection.active)?;
-    map.serialize_entry("connected", &connection.connected)?;
-    map.serialize_entry("recovered", &connection.recovered)
+    map.serialize_entry("active", &connected)?;
+    map.serialize_entry("connected", &connected)?;
+    map.serialize_entry("recovered", &recovered)
 }
 
 struct Times {
@@ -87,7 +81,7 @@ fn described<M: SerializeMap>(
 }
 
 fn trailer<M: SerializeMap>(info: &FrameworkInfo, map: &mut M) -> Result<(), M::Error> {
-    let more: v1::FrameworkInfo = restored(&info.verbatim);
+    let more: v1::FrameworkInfo = restore(&info.verbatim);
     if let Some(labels) = &more.labels {
         map.serialize_entry("labels", &List(&labels.labels))?;
     }
@@ -115,13 +109,8 @@ impl Serialize for Living<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (part, sums) = (self.part(), &self.cluster.frameworks[self.at]);
         let info = &*part.info;
-        let connection = Connection {
-            active: part.connected,
-            connected: part.connected,
-            recovered: part.recovered,
-        };
         let mut map = serializer.serialize_map(None)?;
-        summary(info, sums, &connection, &mut map)?;
+        summary(info, sums, (part.connected, part.recovered), &mut map)?;
         if self.summary {
             count_entries(sums, &mut map)?;
             let agents = &self.cluster.snapshot.agents;
@@ -135,65 +124,21 @@ impl Serialize for Living<'_> {
             ended: None,
         };
         described(info, sums, &times, &mut map)?;
-        let tasks = |out_of_sight| Tasks { part, out_of_sight };
-        map.serialize_entry("tasks", &tasks(false))?;
-        map.serialize_entry("unreachable_tasks", &tasks(true))?;
-        map.serialize_entry("completed_tasks", &Completed(part))?;
-        map.serialize_entry("offers", &Offers(part))?;
-        let framework_id = id_of(info);
-        let cluster = self.cluster;
-        map.serialize_entry(
-            "executors",
-            &Executors {
-                cluster,
-                framework_id,
-            },
-        )?;
+        let id = id_of(info);
+        for (name, out_of_sight) in [("tasks", false), ("unreachable_tasks", true)] {
+            let chosen = |task: &&TaskPart| task.out_of_sight == out_of_sight;
+            let tasks = || part.tasks.iter().filter(chosen);
+            map.serialize_entry(name, &Each(|| tasks().map(|task| Task::living(id, task))))?;
+        }
+        let ended = || part.tasks_ended.iter().map(|task| Task::ended(id, task));
+        map.serialize_entry("completed_tasks", &Each(ended))?;
+        let offers = || part.offers.iter().map(|offer| Offered(offer));
+        map.serialize_entry("offers", &Each(offers))?;
+        let shown = |(agent_id, info)| Executor { info, agent_id };
+        let executors = || self.cluster.executors_of(id).map(shown);
+        map.serialize_entry("executors", &Each(executors))?;
         trailer(info, &mut map)?;
         map.end()
-    }
-}
-
-struct Tasks<'a> {
-    part: &'a FrameworkPart,
-    out_of_sight: bool,
-}
-
-impl Serialize for Tasks<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let id = id_of(&self.part.info);
-        let tasks = self.part.tasks.iter();
-        let chosen = tasks.filter(|task| task.out_of_sight == self.out_of_sight);
-        serializer.collect_seq(chosen.map(|task| Task::living(id, task)))
-    }
-}
-
-struct Completed<'a>(&'a FrameworkPart);
-
-impl Serialize for Completed<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let id = id_of(&self.0.info);
-        serializer.collect_seq(self.0.tasks_ended.iter().map(|task| Task::ended(id, task)))
-    }
-}
-
-struct Offers<'a>(&'a FrameworkPart);
-
-impl Serialize for Offers<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.offers.iter().map(|offer| Offered(offer)))
-    }
-}
-
-struct Executors<'a> {
-    cluster: &'a Cluster,
-    framework_id: &'a FrameworkId,
-}
-
-impl Serialize for Executors<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let executors = self.cluster.executors_of(self.framework_id);
-        serializer.collect_seq(executors.map(|(agent_id, info)| Executor { info, agent_id }))
     }
 }
 
@@ -206,22 +151,18 @@ impl Serialize for Ended<'_> {
         const NONE: [u8; 0] = [];
         let (part, sums) = (self.0, UsageSums::default());
         let info = &*part.info;
-        let connection = Connection {
-            active: false,
-            connected: false,
-            recovered: false,
-        };
         let times = Times {
             registered: part.registered_at,
             subscribed: part.subscribed_at,
             ended: Some(part.at),
         };
         let mut map = serializer.serialize_map(None)?;
-        summary(info, &sums, &connection, &mut map)?;
+        summary(info, &sums, (false, false), &mut map)?;
         described(info, &sums, &times, &mut map)?;
         map.serialize_entry("tasks", &NONE)?;
         map.serialize_entry("unreachable_tasks", &NONE)?;
-        map.serialize_entry("completed_tasks", &EndedTasks(part))?;
+        let ended = || part.tasks.iter().map(|task| Task::ended(id_of(info), task));
+        map.serialize_entry("completed_tasks", &Each(ended))?;
         map.serialize_entry("offers", &NONE)?;
         map.serialize_entry("executors", &NONE)?;
         trailer(info, &mut map)?;
@@ -229,58 +170,26 @@ impl Serialize for Ended<'_> {
     }
 }
 
-struct EndedTasks<'a>(&'a EndedPart);
-
-impl Serialize for EndedTasks<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let id = id_of(&self.0.info);
-        serializer.collect_seq(self.0.tasks.iter().map(|task| Task::ended(id, task)))
-    }
-}
-
-/// Frameworks that have not ended.
-#[derive(Clone, Copy, Debug)]
-pub struct AllLiving<'a> {
-    /// The cluster.
-    pub cluster: &'a Cluster,
-    /// If set, only the framework with this id is shown.
-    pub only: Option<&'a str>,
-    /// Whether to show only counts and agents, without tasks.
-    pub summary: bool,
-}
-
-impl Serialize for AllLiving<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let frameworks = self.cluster.snapshot.frameworks.iter().enumerate();
-        let wanted = |info: &FrameworkInfo| {
-            let only = self.only;
-            only.is_none_or(|only| id_of(info).as_str() == only)
-        };
-        let chosen = frameworks.filter(|(_, part)| wanted(&part.info));
-        serializer.collect_seq(chosen.map(|(at, _)| Living {
-            cluster: self.cluster,
+/// Frameworks that have not ended, or `only` the one with this id. A `summary` has only counts and
+/// agents, without tasks.
+pub fn all_living(cluster: &Cluster, only: Option<&str>, summary: bool) -> impl Serialize {
+    Each(move || {
+        let frameworks = cluster.snapshot.frameworks.iter().enumerate();
+        let chosen = frameworks.filter(move |(_, part)| is_wanted(&part.info, only));
+        chosen.map(move |(at, _)| Living {
+            cluster,
             at,
-            summary: self.summary,
-        }))
-    }
+            summary,
+        })
+    })
 }
 
-/// Frameworks that ended.
-#[derive(Clone, Copy, Debug)]
-pub struct AllEnded<'a> {
-    /// The cluster.
-    pub cluster: &'a Cluster,
-    /// If set, only the framework with this id is shown.
-    pub only: Option<&'a str>,
+/// Frameworks that ended, or `only` the one with this id.
+pub fn all_ended(cluster: &Cluster, only: Option<&str>) -> impl Serialize {
+    let ended = || cluster.snapshot.frameworks_ended.iter().map(Ended);
+    Each(move || ended().filter(move |one| is_wanted(&one.0.info, only)))
 }
 
-impl Serialize for AllEnded<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let ended = self.cluster.snapshot.frameworks_ended.iter();
-        let wanted = |part: &&EndedPart| {
-            let only = self.only;
-            only.is_none_or(|only| id_of(&part.info).as_str() == only)
-        };
-        serializer.collect_seq(ended.filter(wanted).map(Ended))
-    }
+fn is_wanted(info: &FrameworkInfo, only: Option<&str>) -> bool {
+    only.is_none_or(|only| id_of(info).as_str() == only)
 }

@@ -5,15 +5,15 @@ mod placement;
 
 use crate::http::master::MasterHttp;
 use crate::http::ui;
-use axum::extract::{RawQuery, State};
+use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fs;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tepui_base::histogram::OF_MASTER;
+use tepui_base::http::metrics::{amount, of_host};
 use tepui_base::http::reply::{Parameters, json};
 use tepui_base::http::{ending, prometheus};
 use tepui_core::allocator::Figures;
@@ -24,12 +24,11 @@ use tepui_core::master::leading::{AgentPart, FrameworkFigures, Leading, Summary}
 use tepui_core::model::{Offer, OperationState, Quota, TaskState};
 use tepui_core::placement::Mix;
 use tepui_core::registry::Registrar;
-use tepui_core::resources::{Resources, Role, Value};
+use tepui_core::resources::Role;
 use tepui_core::wire;
 
 /// Answers `/metrics/snapshot`.
-pub async fn snapshot(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+pub async fn snapshot(State(master): State<MasterHttp>, asked: Parameters) -> Response {
     if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
         return refused;
     }
@@ -312,18 +311,6 @@ fn of_tasks(summary: &Summary, add: &mut impl FnMut(&str, f64)) {
     }
 }
 
-/// The total of one scalar resource, counting either only revocable or only non-revocable amounts.
-fn amount(resources: &Resources, name: &str, revocable: bool) -> f64 {
-    let of_name = resources.iter().filter(|i| i.name() == name);
-    let amounts = of_name.filter(|i| i.kind.revocable == revocable);
-    amounts
-        .map(|item| match &item.value {
-            Value::Scalar(scalar) => scalar.to_f64(),
-            Value::Ranges(_) | Value::Set(_) => 0.0,
-        })
-        .sum()
-}
-
 fn of_resources(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
     for name in ["cpus", "disk", "gpus", "mem"] {
         for revocable in [false, true] {
@@ -348,58 +335,6 @@ fn of_resources(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
             }
         }
     }
-}
-
-/// The host's load and memory.
-fn of_host(add: &mut impl FnMut(&str, f64)) {
-    let host = Host::read();
-    add("system/cpus_total", host.cpus as f64);
-    for (name, load) in ["1min", "5min", "15min"].iter().zip(host.loads) {
-        add(&format!("system/load_{name}"), load);
-    }
-    add("system/mem_total_bytes", host.memory_bytes as f64);
-    add("system/mem_free_bytes", host.free_bytes as f64);
-}
-
-struct Host {
-    cpus: usize,
-    loads: [f64; 3],
-    memory_bytes: u64,
-    free_bytes: u64,
-}
-
-impl Host {
-    fn read() -> Host {
-        let loads = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        let mut loads = loads.split(' ').map(|load| load.parse().unwrap_or(0.0));
-        let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let bytes = |name: &str| {
-            let line = memory.lines().find_map(|line| line.strip_prefix(name));
-            let kib = line.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse().ok());
-            kib.unwrap_or(0_u64) * 1024
-        };
-        Host {
-            cpus: std::thread::available_parallelism().map_or(1, usize::from),
-            loads: std::array::from_fn(|_| loads.next().unwrap_or(0.0)),
-            memory_bytes: bytes("MemTotal:"),
-            free_bytes: bytes("MemFree:"),
-        }
-    }
-}
-
-/// Answers `/system/stats.json`.
-pub async fn system_page(RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::read(query.as_deref().unwrap_or_default());
-    let host = Host::read();
-    let page = serde_json::json!({
-        "avg_load_1min": host.loads[0],
-        "avg_load_5min": host.loads[1],
-        "avg_load_15min": host.loads[2],
-        "cpus_total": host.cpus,
-        "mem_free_bytes": host.free_bytes,
-        "mem_total_bytes": host.memory_bytes,
-    });
-    json(&page, asked.jsonp())
 }
 
 #[cfg(test)]

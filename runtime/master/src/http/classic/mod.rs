@@ -13,11 +13,12 @@ mod webui;
 use super::cluster::Cluster;
 use super::master::{About, MasterHttp};
 use axum::Router;
-use axum::extract::{Path, RawQuery, Request, State};
+use axum::extract::{Path, Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodRouter, any};
 use serde_json::json as value;
+use tepui_base::http::metrics::system_page;
 use tepui_base::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
 use tepui_base::http::{ending, version};
 use tepui_mesos::duration;
@@ -30,19 +31,25 @@ pub fn router(master: &MasterHttp) -> Router {
     let pages = |prefix: &str| {
         let at = |path: &str| format!("{prefix}{path}");
         Router::new()
-            .merge(with_old_name(&at("/state"), any(state)))
-            .merge(with_old_name(&at("/state-summary"), any(state_summary)))
-            .merge(with_old_name(&at("/slaves"), any(slaves)))
-            .merge(with_old_name(&at("/frameworks"), any(frameworks)))
-            .merge(with_old_name(&at("/tasks"), any(tasks)))
-            .merge(with_old_name(&at("/roles"), any(roles)))
+            .merge(with_old_name(&at("/state"), of_leader(pages::state)))
+            .merge(with_old_name(
+                &at("/state-summary"),
+                of_leader(pages::state_summary),
+            ))
+            .merge(with_old_name(&at("/slaves"), of_leader(pages::slaves)))
+            .merge(with_old_name(
+                &at("/frameworks"),
+                of_leader(pages::frameworks),
+            ))
+            .merge(with_old_name(&at("/tasks"), of_leader(pages::tasks)))
+            .merge(with_old_name(&at("/roles"), of_leader(pages::roles)))
             .route(&at("/quota"), any(forms::quota))
             .route(&at("/quota/{*role}"), any(forms::quota))
             .route(&at("/weights"), any(forms::weights))
             .route(&at("/maintenance/schedule"), any(forms::schedule))
             .route(&at("/maintenance/status"), any(forms::machines))
-            .route(&at("/machine/down"), any(forms::machine_down))
-            .route(&at("/machine/up"), any(forms::machine_up))
+            .route(&at("/machine/down"), any(forms::machine))
+            .route(&at("/machine/up"), any(forms::machine))
             .route(&at("/teardown"), any(forms::teardown))
             .route(&at("/reserve"), any(forms::operation))
             .route(&at("/unreserve"), any(forms::operation))
@@ -56,7 +63,7 @@ pub fn router(master: &MasterHttp) -> Router {
             .with_state(master.clone())
     };
     Router::new()
-        .route("/version", any(version_page))
+        .route("/version", any(version::answer))
         .merge(with_old_name("/metrics/snapshot", any(metrics::snapshot)))
         .route("/metrics", any(metrics::for_prometheus))
         .merge(with_old_name("/files/browse", any(files::browse)))
@@ -66,7 +73,7 @@ pub fn router(master: &MasterHttp) -> Router {
         .route("/", any(webui::index))
         .route("/master/", any(webui::index))
         .route("/logging/toggle", any(logging))
-        .route("/system/stats.json", any(metrics::system_page))
+        .route("/system/stats.json", any(system_page))
         .route("/master/mesos.{message}", any(libprocess_message))
         .with_state(master.clone())
         .merge(pages(""))
@@ -80,12 +87,15 @@ fn with_old_name(path: &str, page: MethodRouter<MasterHttp>) -> Router<MasterHtt
         .route(&format!("{path}.json"), page)
 }
 
+/// Writes a page from a snapshot of the cluster.
+type Write = fn(&About, &Cluster, &Parameters) -> Vec<u8>;
+
+fn of_leader(write: Write) -> MethodRouter<MasterHttp> {
+    any(move |State(master): State<MasterHttp>, request| leader_page(master, request, write))
+}
+
 /// Answers with a page of the leader, which is built on a separate thread.
-async fn leader_page(
-    master: MasterHttp,
-    request: Request,
-    write: impl FnOnce(&About, &Cluster, &Parameters) -> Vec<u8> + Send + 'static,
-) -> Response {
+async fn leader_page(master: MasterHttp, request: Request, write: Write) -> Response {
     let uri = request.uri();
     let asked = Parameters::read(uri.query().unwrap_or_default());
     let path = uri.path_and_query().map_or("/", |whole| whole.as_str());
@@ -101,52 +111,8 @@ async fn leader_page(
     writing.await.unwrap_or_else(|_| ending())
 }
 
-async fn state(State(master): State<MasterHttp>, request: Request) -> Response {
-    leader_page(master, request, |about, cluster, _| {
-        pages::state(about, cluster)
-    })
-    .await
-}
-
-async fn state_summary(State(master): State<MasterHttp>, request: Request) -> Response {
-    let write =
-        |about: &About, cluster: &Cluster, _: &Parameters| pages::state_summary(about, cluster);
-    leader_page(master, request, write).await
-}
-
-async fn slaves(State(master): State<MasterHttp>, request: Request) -> Response {
-    leader_page(master, request, |_, cluster, asked| {
-        pages::slaves(cluster, asked)
-    })
-    .await
-}
-
-async fn frameworks(State(master): State<MasterHttp>, request: Request) -> Response {
-    leader_page(master, request, |_, cluster, asked| {
-        pages::frameworks(cluster, asked)
-    })
-    .await
-}
-
-async fn tasks(State(master): State<MasterHttp>, request: Request) -> Response {
-    leader_page(master, request, |_, cluster, asked| {
-        pages::tasks(cluster, asked)
-    })
-    .await
-}
-
-async fn roles(State(master): State<MasterHttp>, request: Request) -> Response {
-    leader_page(master, request, |_, cluster, _| pages::roles(cluster)).await
-}
-
-async fn flags(State(master): State<MasterHttp>, RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+async fn flags(State(master): State<MasterHttp>, asked: Parameters) -> Response {
     json(&value!({ "flags": master.about.flags }), asked.jsonp())
-}
-
-async fn version_page(RawQuery(query): RawQuery) -> Response {
-    let asked = Parameters::read(query.as_deref().unwrap_or_default());
-    json(&version::page(), asked.jsonp())
 }
 
 /// Refuses a message of a scheduler that is built on libmesos. The scheduler does not read the
@@ -164,12 +130,7 @@ async fn redirect(State(master): State<MasterHttp>) -> Response {
 
 /// Returns how much more than usual is logged. With `level` and `duration` in the query, sets this
 /// level for this duration instead.
-async fn logging(
-    State(master): State<MasterHttp>,
-    method: Method,
-    RawQuery(query): RawQuery,
-) -> Response {
-    let asked = Parameters::read(query.as_deref().unwrap_or_default());
+async fn logging(State(master): State<MasterHttp>, method: Method, asked: Parameters) -> Response {
     let bad = |message: &str| text(StatusCode::BAD_REQUEST, message);
     let (level, duration) = match (asked.get("level"), asked.get("duration")) {
         (None, None) => return text(StatusCode::OK, format!("{}\n", master.logging.level())),

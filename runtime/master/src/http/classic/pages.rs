@@ -1,7 +1,7 @@
 //! The classic pages of a leader, each built from one snapshot of the cluster.
 
-use super::agents::{Agents, Detail, Missing};
-use super::frameworks::{AllEnded, AllLiving, id_of};
+use super::agents::{self, Detail};
+use super::frameworks::{all_ended, all_living, id_of};
 use super::tasks::Task;
 use crate::http::cluster::Cluster;
 use crate::http::master::About;
@@ -24,7 +24,7 @@ const NONE: [u8; 0] = [];
 
 /// `/state`.
 #[must_use]
-pub fn state(about: &About, cluster: &Cluster) -> Vec<u8> {
+pub fn state(about: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     to_vec(&State { about, cluster })
 }
 
@@ -94,13 +94,8 @@ fn slaves_entries<M: SerializeMap>(
     detail: Detail,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    let agents = Agents {
-        cluster,
-        only,
-        detail,
-    };
-    map.serialize_entry("slaves", &agents)?;
-    map.serialize_entry("recovered_slaves", &Missing { cluster, only })
+    map.serialize_entry("slaves", &agents::all(cluster, only, detail))?;
+    map.serialize_entry("recovered_slaves", &agents::missing(cluster, only))
 }
 
 fn frameworks_entries<M: SerializeMap>(
@@ -108,45 +103,32 @@ fn frameworks_entries<M: SerializeMap>(
     only: Option<&str>,
     map: &mut M,
 ) -> Result<(), M::Error> {
-    let living = AllLiving {
-        cluster,
-        only,
-        summary: false,
-    };
-    map.serialize_entry("frameworks", &living)?;
-    map.serialize_entry("completed_frameworks", &AllEnded { cluster, only })
+    map.serialize_entry("frameworks", &all_living(cluster, only, false))?;
+    map.serialize_entry("completed_frameworks", &all_ended(cluster, only))
 }
 
 /// `/state-summary`.
 #[must_use]
-pub fn state_summary(about: &About, cluster: &Cluster) -> Vec<u8> {
+pub fn state_summary(about: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     #[derive(Serialize)]
-    struct Summary<'a> {
+    struct Summary<'a, A, F> {
         hostname: &'a str,
         #[serde(skip_serializing_if = "str::is_empty")]
         cluster: &'a str,
-        slaves: Agents<'a>,
-        frameworks: AllLiving<'a>,
+        slaves: A,
+        frameworks: F,
     }
     to_vec(&Summary {
         hostname: split_address(&cluster.snapshot.leader.address).0,
         cluster: &about.cluster,
-        slaves: Agents {
-            cluster,
-            only: None,
-            detail: Detail::Summary,
-        },
-        frameworks: AllLiving {
-            cluster,
-            only: None,
-            summary: true,
-        },
+        slaves: agents::all(cluster, None, Detail::Summary),
+        frameworks: all_living(cluster, None, true),
     })
 }
 
 /// `/slaves`: all agents, or only the one in the parameter `slave_id`.
 #[must_use]
-pub fn slaves(cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
+pub fn slaves(_: &About, cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
     struct Page<'a>(&'a Cluster, Option<&'a str>);
     impl Serialize for Page<'_> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -160,7 +142,7 @@ pub fn slaves(cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
 
 /// `/frameworks`: all frameworks, or only the one in the parameter `framework_id`.
 #[must_use]
-pub fn frameworks(cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
+pub fn frameworks(_: &About, cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
     struct Page<'a>(&'a Cluster, Option<&'a str>);
     impl Serialize for Page<'_> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -175,7 +157,7 @@ pub fn frameworks(cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
 
 /// `/tasks`: `limit` tasks from `offset` on. The newest are first, unless `order=asc`.
 #[must_use]
-pub fn tasks(cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
+pub fn tasks(_: &About, cluster: &Cluster, asked: &Parameters) -> Vec<u8> {
     #[derive(Serialize)]
     struct Page<'a> {
         tasks: &'a [Task<'a>],
@@ -225,7 +207,7 @@ fn chosen_tasks<'a>(cluster: &'a Cluster, asked: &Parameters) -> Vec<Task<'a>> {
 
 /// `/roles`.
 #[must_use]
-pub fn roles(cluster: &Cluster) -> Vec<u8> {
+pub fn roles(_: &About, cluster: &Cluster, _: &Parameters) -> Vec<u8> {
     #[derive(Serialize)]
     struct Page {
         roles: Vec<Role>,

@@ -3,16 +3,15 @@
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use std::sync::Arc;
-use tepui_base::http::amounts::user_of;
-use tepui_base::http::amounts::{Amounts, Counted};
+use tepui_base::http::amounts::{Amounts, Counted, role_of, user_of};
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::master::leading::{EndedTaskPart, TaskPart};
-use tepui_core::model::{ExecutorInfo, Label, Offer, TaskInfo, TaskState, TaskStatus};
-use tepui_core::resources::{Resources, Role};
-use tepui_mesos::convert::task::{public, public_executor};
+use tepui_core::model::{ExecutorInfo, Offer, TaskInfo, TaskState, TaskStatus};
+use tepui_mesos::convert::restore;
+use tepui_mesos::convert::task::{labels_to_v1, public, public_executor};
 use tepui_mesos::convert::time::wall_to_seconds;
 use tepui_mesos::json::Shown;
-use tepui_mesos::{protobuf, v1};
+use tepui_mesos::v1;
 
 /// A task, whether it has ended or not.
 #[derive(Clone, Copy, Debug)]
@@ -51,13 +50,6 @@ impl<'a> Task<'a> {
     }
 }
 
-/// The role that resources are allocated to.
-#[must_use]
-pub fn role_of(resources: &Resources) -> Option<&str> {
-    let mut roles = resources.iter().filter_map(|r| r.kind.allocation.as_ref());
-    roles.next().map(Role::as_str)
-}
-
 impl Serialize for Task<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let info = self.info;
@@ -78,12 +70,13 @@ impl Serialize for Task<'_> {
         if let Some(role) = role_of(&info.resources) {
             map.serialize_entry("role", role)?;
         }
-        map.serialize_entry("statuses", &Statuses(self.statuses))?;
+        let statuses = || self.statuses.iter().map(|status| Status(status));
+        map.serialize_entry("statuses", &Each(statuses))?;
         if let Some(user) = user_of(info) {
             map.serialize_entry("user", user)?;
         }
-        if !info.labels.is_empty() {
-            map.serialize_entry("labels", &Labels(&info.labels))?;
+        if let Some(labels) = labels_to_v1(&info.labels) {
+            map.serialize_entry("labels", &List(&labels.labels))?;
         }
         if let Some(discovery) = more.discovery.as_deref() {
             map.serialize_entry("discovery", &Shown(discovery))?;
@@ -98,36 +91,12 @@ impl Serialize for Task<'_> {
     }
 }
 
-/// Decodes a message from its original bytes. Returns the default if there are none.
-pub(crate) fn restored<M: tepui_mesos::reflect::Message>(bytes: &[u8]) -> M {
-    match bytes {
-        [] => M::default(),
-        bytes => protobuf::decode(bytes).unwrap_or_default(),
-    }
-}
+/// A list whose items are made while it is written. The function returns them.
+pub(super) struct Each<F>(pub(super) F);
 
-struct Labels<'a>(&'a [Label]);
-
-impl Serialize for Labels<'_> {
+impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Each<F> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct One<'a> {
-            key: &'a str,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            value: Option<&'a str>,
-        }
-        serializer.collect_seq(self.0.iter().map(|label| One {
-            key: &label.key,
-            value: label.value.as_deref(),
-        }))
-    }
-}
-
-struct Statuses<'a>(&'a [Arc<TaskStatus>]);
-
-impl Serialize for Statuses<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(|status| Status(status)))
+        serializer.collect_seq(self.0())
     }
 }
 
@@ -136,7 +105,7 @@ struct Status<'a>(&'a TaskStatus);
 impl Serialize for Status<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let status = self.0;
-        let more: v1::TaskStatus = restored(&status.verbatim);
+        let more: v1::TaskStatus = restore(&status.verbatim);
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("state", status.state.name())?;
         map.serialize_entry("timestamp", &wall_to_seconds(status.timestamp))?;

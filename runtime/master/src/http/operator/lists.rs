@@ -5,7 +5,7 @@ use super::settings::drain_to_v1;
 use crate::http::classic::agents::pid;
 use crate::http::cluster::{Cluster, UsageSums};
 use crate::http::roles;
-use tepui_base::http::amounts::user_of;
+use tepui_base::http::tasks;
 use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::{AgentPart, EndedPart, FrameworkPart};
 use tepui_core::model::AgentInfo;
@@ -24,19 +24,11 @@ pub use crate::http::classic::tasks::Task;
 #[must_use]
 pub fn task_to_v1(shown: &Task<'_>) -> v1::Task {
     let info = shown.info;
-    let more = task::public(info);
-    let executor = info.executor.as_ref();
+    let executor_id = info.executor.as_ref().map(|own| &own.executor_id);
     let newest = shown.statuses.iter().rev();
     let mut acknowledged_by_name = newest.filter_map(|s| Some((s.state, s.update_id?)));
     let named = acknowledged_by_name.next();
     v1::Task {
-        name: Some(info.name.clone()),
-        task_id: Some(ids::task_id_to_v1(&info.task_id)),
-        framework_id: Some(ids::framework_id_to_v1(shown.framework_id)),
-        executor_id: executor.map(|executor| ids::executor_id_to_v1(&executor.executor_id)),
-        agent_id: Some(ids::agent_id_to_v1(&info.agent_id)),
-        state: Some(task::state_to_v1(shown.state)),
-        resources: to_v1(&info.resources, Form::Refined),
         statuses: shown
             .statuses
             .iter()
@@ -45,12 +37,7 @@ pub fn task_to_v1(shown: &Task<'_>) -> v1::Task {
         status_update_state: named.map(|(state, _)| task::state_to_v1(state)),
         status_update_uuid: named.map(|(_, id)| id.0.to_vec()),
         labels: task::labels_to_v1(&info.labels),
-        discovery: more.discovery,
-        container: more.container,
-        health_check: more.health_check,
-        kill_policy: more.kill_policy,
-        user: user_of(info).cloned(),
-        limits: more.limits,
+        ..tasks::task_to_v1(info, shown.framework_id, executor_id, shown.state)
     }
 }
 

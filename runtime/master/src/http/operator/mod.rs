@@ -29,12 +29,12 @@ use axum::routing::any;
 use document::Document;
 use std::time::Duration;
 use tepui_base::http::body::Bodies;
-use tepui_base::http::file_query::{Portion, READ_BYTES_MAX};
+use tepui_base::http::file_query::Portion;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::{empty, text};
 use tepui_base::http::{body, ending, process};
-use tepui_core::master::Input;
 use tepui_core::master::leading::MaintenanceStatus;
+use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator;
 use tepui_core::registry::OperatorState;
 use tepui_mesos::convert::agent::master_to_v1;
@@ -194,10 +194,7 @@ fn written(codec: Codec, body: Vec<u8>) -> Response {
 async fn read_file(master: &MasterHttp, call: Call, codec: Codec) -> Response {
     let wanted = call.read_file.unwrap_or_default();
     let path = wanted.path.unwrap_or_default();
-    let portion = Portion {
-        offset: wanted.offset,
-        length: wanted.length.unwrap_or(READ_BYTES_MAX).min(READ_BYTES_MAX),
-    };
+    let portion = Portion::new(wanted.offset, wanted.length);
     match classic::files::portion(master, &path, portion).await {
         Err(refused) => refused,
         Ok((data, size)) => encoded(codec, T::ReadFile, |answer| {
@@ -219,13 +216,10 @@ async fn metrics(master: &MasterHttp, codec: Codec) -> Response {
 }
 
 async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response {
-    let read = master
-        .node
-        .inspect(|node| Some(node.leading()?.operations()));
-    match read.await {
-        None => ending(),
-        Some(None) => to_leader(None, path_and_query(head)),
-        Some(Some(reports)) => encoded(codec, T::GetOperations, |answer| {
+    let read = |node: &MasterNode| Some(node.leading()?.operations());
+    match master.read_as_leader(path_and_query(head), read).await {
+        Err(elsewhere) => elsewhere,
+        Ok(reports) => encoded(codec, T::GetOperations, |answer| {
             let operations = reports.iter().map(operation::report_to_v1).collect();
             answer.get_operations = Some(response::GetOperations { operations });
         }),
@@ -235,7 +229,7 @@ async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response
 /// Answers calls about the operators' settings and about the leader.
 async fn of_settings(master: &MasterHttp, head: &Parts, kind: Type, codec: Codec) -> Response {
     let start_time = master.about.started_at;
-    let read = master.node.inspect(move |node| {
+    let read = master.read_as_leader(path_and_query(head), move |node| {
         let leading = node.leading()?;
         let about_leader = response::GetMaster {
             master_info: Some(master_to_v1(leading.me())),
@@ -246,9 +240,8 @@ async fn of_settings(master: &MasterHttp, head: &Parts, kind: Type, codec: Codec
         Some((about_leader, node.registry().operator().clone(), status))
     });
     match read.await {
-        None => ending(),
-        Some(None) => to_leader(None, path_and_query(head)),
-        Some(Some((leader, state, status))) => {
+        Err(elsewhere) => elsewhere,
+        Ok((leader, state, status)) => {
             written(codec, codec.encode(&setting(kind, leader, &state, &status)))
         }
     }
@@ -316,6 +309,19 @@ async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List)
 }
 
 impl MasterHttp {
+    /// What `read` finds in the node, which is `None` unless this master leads.
+    ///
+    /// # Errors
+    /// The answer to a request for `path`, if this master does not lead or is ending.
+    pub async fn read_as_leader<V: Send + 'static>(
+        &self,
+        path: &str,
+        read: impl FnOnce(&MasterNode) -> Option<V> + Send + 'static,
+    ) -> Result<V, Response> {
+        let found = self.node.inspect(read).await.ok_or_else(ending)?;
+        found.ok_or_else(|| to_leader(None, path))
+    }
+
     /// Sends a change to the node and waits until it is durable or rejected.
     pub async fn ask(&self, request: operator::Request, head: &Parts) -> Response {
         let Some(mut expected) = self.requests.expect_answer() else {
