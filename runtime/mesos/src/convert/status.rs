@@ -3,6 +3,8 @@
 use super::{ConvertError, filled, ids, restore, task, time, verbatim};
 use crate::v1;
 use crate::v1::task_status;
+use std::sync::Arc;
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::{MalformedTask, Reason, Source, TaskState, TaskStatus};
 use tepui_core::time::Wall;
 
@@ -28,6 +30,26 @@ pub fn to_core(status: &v1::TaskStatus) -> Result<TaskStatus, ConvertError> {
         unreachable_at: status.unreachable_time.as_ref().map(time::wall_to_core),
         verbatim: verbatim(status),
     })
+}
+
+/// A status like that of an executor which says nothing but the state.
+#[must_use]
+pub fn plain(task_id: TaskId, agent_id: AgentId, state: TaskState, timestamp: Wall) -> TaskStatus {
+    TaskStatus {
+        task_id,
+        state,
+        source: Source::Executor,
+        reason: None,
+        message: String::new(),
+        agent_id: Some(agent_id),
+        executor_id: None,
+        timestamp,
+        update_id: None,
+        healthy: None,
+        data: Arc::default(),
+        unreachable_at: None,
+        verbatim: Arc::default(),
+    }
 }
 
 /// Converts a status for schedulers and tools.

@@ -22,36 +22,10 @@ enum What {
     /// all agents, the scheduler and an offer.
     Failover(failover::Settings),
     /// Launch tasks on a running cluster through the scheduler API.
-    Launch {
-        /// The leader's host:port.
-        #[arg(long)]
-        master: String,
-        /// How many tasks.
-        #[arg(long, default_value_t = 1_000)]
-        tasks: usize,
-        /// What runs the tasks.
-        #[arg(long, default_value = "cmd")]
-        mode: launch::Mode,
-        /// How many tasks may be in flight; 0 for all.
-        #[arg(long, default_value_t = 0)]
-        window: usize,
-    },
+    Launch(launch::Plan),
     /// Measure how long it takes to read the state of a large cluster, and how much that delays
     /// other calls.
-    State {
-        /// How many agents.
-        #[arg(long, default_value_t = 10_000)]
-        agents: usize,
-        /// How many tasks the agents run in total.
-        #[arg(long, default_value_t = 100_000)]
-        tasks: usize,
-        /// How many schedulers subscribe.
-        #[arg(long, default_value_t = 500)]
-        schedulers: usize,
-        /// How often the state is read.
-        #[arg(long, default_value_t = 30)]
-        reads: usize,
-    },
+    State(state::Plan),
     /// Measure the steps of the service scheduler with many apps, without a cluster.
     Services {
         /// How many apps.
@@ -99,34 +73,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
                 let report = failover::measure(*settings).await;
                 failover::write(&report.map_err(Failure::run)?, output)
             }
-            What::Launch {
-                master,
-                tasks,
-                mode,
-                window,
-            } => {
-                let report = launch::measure(&launch::Plan {
-                    master: master.clone(),
-                    tasks: *tasks,
-                    mode: *mode,
-                    window: *window,
-                });
-                failover::write(&report.map_err(Failure::run)?, output)
+            What::Launch(plan) => {
+                failover::write(&launch::measure(plan).map_err(Failure::run)?, output)
             }
-            What::State {
-                agents,
-                tasks,
-                schedulers,
-                reads,
-            } => {
-                let plan = state::Plan {
-                    agents: *agents,
-                    tasks: *tasks,
-                    schedulers: *schedulers,
-                    reads: *reads,
-                };
-                let report = state::measure(&plan).await;
-                failover::write(&report.map_err(Failure::run)?, output)
+            What::State(plan) => {
+                failover::write(&state::measure(plan).await.map_err(Failure::run)?, output)
             }
             What::Services { apps, instances } => {
                 let report = services::measure(usize::from(*apps), u32::from(*instances));

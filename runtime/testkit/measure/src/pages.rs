@@ -2,20 +2,18 @@
 //! are open.
 
 use super::Figures;
-use super::state::{ask, call};
+use super::state::{ask, calls_during, calls_idle, timed_reads};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tepui_harness::http::Connection;
 
 /// How many pages are open. Each receives the stream of changes.
 const OPEN: usize = 50;
 
-/// How long small calls are timed before pages are read.
-const IDLE: Duration = Duration::from_secs(5);
+/// The pause between two small calls.
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// What is read again and again.
 const PAGES: [(&str, &str); 6] = [
@@ -46,45 +44,19 @@ pub struct Pages {
 /// # Errors
 /// If the master does not answer.
 pub fn measure(address: &str, reads: usize) -> io::Result<Pages> {
-    let start = Instant::now();
-    let mut idle = Vec::new();
-    while start.elapsed() < IDLE {
-        idle.push(call(address)?);
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let calls_idle = calls_idle(address, PAUSE)?;
     let start = Instant::now();
     ask(address, "GET", "/ui/", "")?;
     let first_ms = start.elapsed().as_secs_f64() * 1e3;
     (0..OPEN).try_for_each(|_| listen(address))?;
-    let done = Arc::new(AtomicBool::new(false));
-    let (at, until) = (address.to_owned(), Arc::clone(&done));
-    let calls = std::thread::spawn(move || {
-        let mut during = Vec::new();
-        while !until.load(Ordering::Acquire) {
-            during.push(call(&at)?);
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        Ok::<_, io::Error>(during)
-    });
-    let mut pages = BTreeMap::new();
-    for (name, path) in PAGES {
-        let read = |_| {
-            let start = Instant::now();
-            ask(address, "GET", path, "")?;
-            Ok(start.elapsed())
-        };
-        let times: io::Result<Vec<Duration>> = (0..reads).map(read).collect();
-        pages.insert(name.to_owned(), Figures::of(times?));
-    }
-    done.store(true, Ordering::Release);
-    let during = calls.join();
-    let during = during.map_err(|_| io::Error::other("a reader panicked"))??;
-
+    let read = |(name, path): (&str, _)| Ok((name.into(), timed_reads(address, path, reads)?.1));
+    let read_all = || PAGES.into_iter().map(read).collect();
+    let (pages, calls_during_pages) = calls_during(address, PAUSE, read_all)?;
     Ok(Pages {
         first_ms,
         pages,
-        calls_idle: Figures::of(idle),
-        calls_during_pages: Figures::of(during),
+        calls_idle,
+        calls_during_pages,
     })
 }
 

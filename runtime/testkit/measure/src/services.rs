@@ -8,14 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId};
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{
-    MasterInfo, Offer, OfferOperation, Source, TaskInfo, TaskState, TaskStatus,
-};
+use tepui_core::model::{MasterInfo, Offer, OfferOperation, TaskInfo, TaskState};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::scheduler::replicated::{Entries, Replicated, Step};
 use tepui_core::time::{Now, Time, Wall};
+use tepui_mesos::convert::status::plain;
 use tepui_services::{App, AppChange, Change, Config, Mode, Output, PathId, Request, Services};
 
 const REPEATS: usize = 5;
@@ -104,21 +103,8 @@ impl Bench {
     }
 
     fn run(&mut self, task: &TaskInfo) -> Duration {
-        let status = Arc::new(TaskStatus {
-            task_id: task.task_id.clone(),
-            state: TaskState::Running,
-            source: Source::Executor,
-            reason: None,
-            message: String::new(),
-            agent_id: Some(task.agent_id.clone()),
-            executor_id: None,
-            timestamp: self.now.wall,
-            update_id: None,
-            healthy: None,
-            data: Arc::default(),
-            unreachable_at: None,
-            verbatim: Arc::default(),
-        });
+        let (task_id, agent_id) = (task.task_id.clone(), task.agent_id.clone());
+        let status = Arc::new(plain(task_id, agent_id, TaskState::Running, self.now.wall));
         self.event(&Event::Update { status })
     }
 

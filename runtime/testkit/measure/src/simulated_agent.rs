@@ -8,10 +8,10 @@ use tepui_base::net::dial::halves;
 use tepui_base::net::framing::{FrameError, encode_frame};
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateId};
 use tepui_core::message::agent::{ToAgent, ToMaster};
-use tepui_core::model::{Source, StatusUpdate, TaskState, TaskStatus};
+use tepui_core::model::{StatusUpdate, TaskState, TaskStatus};
 use tepui_core::rng::Rng;
 use tepui_core::time::Wall;
-use tepui_mesos::convert::ids;
+use tepui_mesos::convert::{ids, status};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 use tepui_mesos::v1::{self, task_status};
@@ -92,20 +92,12 @@ impl Executor {
         let update_id = UpdateId::draw(&mut self.updates);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let written = written(task_id, written_state, update_id, now.as_secs_f64());
+        let now = Wall(i64::try_from(now.as_millis()).unwrap_or(i64::MAX));
         let status = TaskStatus {
-            task_id: task_id.clone(),
-            state,
-            source: Source::Executor,
-            reason: None,
-            message: String::new(),
-            agent_id: Some(self.agent_id.clone()),
             executor_id,
-            timestamp: Wall(i64::try_from(now.as_millis()).unwrap_or(i64::MAX)),
             update_id: Some(update_id),
-            healthy: None,
-            data: Arc::default(),
-            unreachable_at: None,
             verbatim: protobuf::encode(&written).into(),
+            ..status::plain(task_id.clone(), self.agent_id.clone(), state, now)
         };
         StatusUpdate {
             framework_id: framework_id.clone(),

@@ -12,19 +12,20 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tepui_base::driver::Clock;
 use tepui_base::net::FrameRoom;
 use tepui_base::net::dial::halves;
 use tepui_base::net::framing::{FrameError, encode_frame};
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
 use tepui_core::message::agent::{TaskReport, ToAgent, ToMaster};
 use tepui_core::model::{
-    Capabilities, CommandInfo, FrameworkInfo, Reason, Source, StatusUpdate, TaskInfo, TaskState,
+    Capabilities, CommandInfo, FrameworkInfo, Reason, StatusUpdate, TaskInfo, TaskState,
     TaskStatus, Wants,
 };
 use tepui_core::resources::{Resources, Role};
-use tepui_core::time::Wall;
 use tepui_harness::framework::{Endpoint, Subscription};
 use tepui_harness::http::{Connection, JSON};
+use tepui_mesos::convert::status::plain;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -36,15 +37,19 @@ const FRAMEWORKS: usize = 100;
 const CHANGE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// What is measured.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
     /// How many agents.
+    #[arg(long, default_value_t = 10_000)]
     pub agents: usize,
     /// How many tasks the agents run in total.
+    #[arg(long, default_value_t = 100_000)]
     pub tasks: usize,
     /// How many schedulers subscribe.
+    #[arg(long, default_value_t = 500)]
     pub schedulers: usize,
     /// How often the state is read.
+    #[arg(long, default_value_t = 30)]
     pub reads: usize,
 }
 
@@ -180,26 +185,15 @@ impl Reporter {
             .clone()
             .nth(usize::try_from(count).ok()? % length)?;
         let report = self.task(number);
-        let now = std::time::SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default();
+        let (task_id, now) = (report.info.task_id.clone(), Clock::start().now().wall);
         let mut update_id = [0; 16];
         update_id[..8].copy_from_slice(&(number as u64).to_be_bytes());
         update_id[8..].copy_from_slice(&count.to_be_bytes());
         let status = TaskStatus {
-            task_id: report.info.task_id.clone(),
-            state: TaskState::Running,
-            source: Source::Executor,
             reason: Some(Reason::TaskHealthCheckStatusUpdated),
-            message: String::new(),
-            agent_id: Some(self.agent.id()),
-            executor_id: None,
-            timestamp: Wall(i64::try_from(now.as_millis()).unwrap_or(i64::MAX)),
             update_id: Some(UpdateId(update_id)),
             healthy: Some(count.is_multiple_of(2)),
-            data: Arc::default(),
-            unreachable_at: None,
-            verbatim: Arc::default(),
+            ..plain(task_id, self.agent.id(), TaskState::Running, now)
         };
         Some(ToMaster::Update(StatusUpdate {
             framework_id: report.framework_id,
@@ -317,47 +311,63 @@ fn subscribe(plan: &Plan, address: &str) -> Result<Vec<Subscription>, String> {
     all.map_err(|error| error.to_string())
 }
 
-type Read4 = (usize, Figures, Figures, Figures);
+/// The length of `/state`, and the durations of reads, of idle calls and of calls during the reads.
+fn read(address: &str, reads: usize) -> std::io::Result<(usize, Figures, Figures, Figures)> {
+    let idle = calls_idle(address, Duration::ZERO)?;
+    let read = || timed_reads(address, "/state", reads);
+    let ((bytes, state), during) = calls_during(address, Duration::ZERO, read)?;
+    Ok((bytes, state, idle, during))
+}
 
-fn read(address: &str, reads: usize) -> std::io::Result<Read4> {
-    const IDLE: Duration = Duration::from_secs(5);
-    let start = Instant::now();
-    let mut idle = Vec::new();
-    while start.elapsed() < IDLE {
-        idle.push(call(address)?);
-    }
-    let done = Arc::new(AtomicBool::new(false));
-    let (at, until) = (address.to_owned(), Arc::clone(&done));
-    let calls = std::thread::spawn(move || {
-        let mut during = Vec::new();
-        while !until.load(Ordering::Acquire) {
-            during.push(call(&at)?);
-        }
-        Ok::<_, std::io::Error>(during)
-    });
-    let mut state = Vec::new();
-    let mut bytes = 0;
+/// Reads a page this often. Returns its length, and the durations.
+pub(super) fn timed_reads(
+    address: &str,
+    path: &str,
+    reads: usize,
+) -> std::io::Result<(usize, Figures)> {
+    let (mut bytes, mut times) = (0, Vec::new());
     for _ in 0..reads {
         let start = Instant::now();
-        bytes = ask(address, "GET", "/state", "")?;
-        state.push(start.elapsed());
+        bytes = ask(address, "GET", path, "")?;
+        times.push(start.elapsed());
     }
+    Ok((bytes, Figures::of(times)))
+}
+
+/// Times small calls while nothing else is asked.
+pub(super) fn calls_idle(address: &str, pause: Duration) -> std::io::Result<Figures> {
+    const IDLE: Duration = Duration::from_secs(5);
+    let start = Instant::now();
+    calls_while(address, pause, || start.elapsed() < IDLE)
+}
+
+/// Times small calls on another thread while `work` runs.
+pub(super) fn calls_during<T>(
+    address: &str,
+    pause: Duration,
+    work: impl FnOnce() -> std::io::Result<T>,
+) -> std::io::Result<(T, Figures)> {
+    let done = Arc::new(AtomicBool::new(false));
+    let (at, until) = (address.to_owned(), Arc::clone(&done));
+    let goes_on = move || !until.load(Ordering::Acquire);
+    let calls = std::thread::spawn(move || calls_while(&at, pause, goes_on));
+    let result = work()?;
     done.store(true, Ordering::Release);
     let during = calls.join();
     let during = during.map_err(|_| std::io::Error::other("a reader panicked"))??;
-    Ok((
-        bytes,
-        Figures::of(state),
-        Figures::of(idle),
-        Figures::of(during),
-    ))
+    Ok((result, during))
 }
 
-/// Times a small call that the master's state machine answers.
-pub(super) fn call(address: &str) -> std::io::Result<Duration> {
-    let start = Instant::now();
-    ask(address, "POST", "/api/v1", r#"{"type":"GET_WEIGHTS"}"#)?;
-    Ok(start.elapsed())
+/// Times a small call that the master's state machine answers, again and again.
+fn calls_while(at: &str, pause: Duration, goes_on: impl Fn() -> bool) -> std::io::Result<Figures> {
+    let mut times = Vec::new();
+    while goes_on() {
+        let start = Instant::now();
+        ask(at, "POST", "/api/v1", r#"{"type":"GET_WEIGHTS"}"#)?;
+        times.push(start.elapsed());
+        std::thread::sleep(pause);
+    }
+    Ok(Figures::of(times))
 }
 
 /// Sends a request and reads the whole response. Returns the length of its body.

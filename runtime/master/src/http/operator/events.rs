@@ -12,12 +12,12 @@ use hyper::body::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tepui_base::driver::Clock;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::leading::{AgentPart, FrameworkPart, KnownTask, Leading, Notice as Of};
 use tepui_core::master::{MasterNode, Notice};
 use tepui_core::model::{FrameworkInfo, Reason, Source, TaskState, TaskStatus};
 use tepui_core::registry::OperatorState;
-use tepui_core::time::Wall;
 use tepui_mesos::convert::{framework, ids, status, task};
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
@@ -271,23 +271,10 @@ fn made_up(
     state: TaskState,
     reason: Option<Reason>,
 ) -> TaskStatus {
-    let now = std::time::SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default();
     TaskStatus {
-        task_id,
-        state,
         source: Source::Master,
         reason,
-        message: String::new(),
-        agent_id: Some(agent_id),
-        executor_id: None,
-        timestamp: Wall(i64::try_from(now.as_millis()).unwrap_or(i64::MAX)),
-        update_id: None,
-        healthy: None,
-        data: Arc::default(),
-        unreachable_at: None,
-        verbatim: Arc::default(),
+        ..status::plain(task_id, agent_id, state, Clock::start().now().wall)
     }
 }
 

@@ -25,15 +25,19 @@ pub enum Mode {
 }
 
 /// What is launched.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
-    /// `host:port` of the leader.
+    /// The leader's host:port.
+    #[arg(long)]
     pub master: String,
     /// How many tasks.
+    #[arg(long, default_value_t = 1_000)]
     pub tasks: usize,
-    /// What runs them.
+    /// What runs the tasks.
+    #[arg(long, default_value = "cmd")]
     pub mode: Mode,
     /// How many tasks may be in flight; 0 for all.
+    #[arg(long, default_value_t = 0)]
     pub window: usize,
 }
 
