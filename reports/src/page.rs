@@ -5,7 +5,7 @@ use crate::setup::{Setup, host};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::{fs, io};
-use tepui_show::{Page, Plot, Table, escape};
+use tepui_show::{Page, Plot, Shape, Table, escape};
 
 enum Part {
     Text(String),
@@ -54,6 +54,13 @@ impl Report {
             name: name.to_owned(),
             plot,
         });
+    }
+
+    /// Adds a plot with one bar for each name and value. `unit` is that of the values.
+    pub fn bars(&mut self, name: &str, title: &str, unit: &str, bars: Vec<(String, f64)>) {
+        let (title, x, y) = (title.to_owned(), unit.to_owned(), String::new());
+        let shape = Shape::Bars(bars);
+        self.plot(name, Plot { title, x, y, shape });
     }
 
     /// Writes `NAME.md`, `NAME.html` and each plot's `.svg` and `.png`. The conditions are

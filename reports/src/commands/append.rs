@@ -5,7 +5,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::path::PathBuf;
-use tepui_show::{Plot, Shape, Table};
+use tepui_show::Table;
 
 /// How to measure.
 #[derive(Args, Debug)]
@@ -76,14 +76,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     if let Some(why) = what_holds_one_writer_back(&measured) {
         report.text(why);
     }
-    report.plot(
+    report.bars(
         "append",
-        Plot {
-            title: "Durable appends, three nodes on one disk".to_owned(),
-            x: "appends per second".to_owned(),
-            y: String::new(),
-            shape: Shape::Bars(bars(&measured)),
-        },
+        "Durable appends, three nodes on one disk",
+        "appends per second",
+        bars(&measured),
     );
     report.write(setup, "append")
 }

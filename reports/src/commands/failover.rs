@@ -5,7 +5,7 @@ use super::{Error, Figures, MESOS_ISOLATION, real_isolation};
 use crate::{Report, Setup};
 use clap::{Args, ValueEnum};
 use serde::Deserialize;
-use tepui_show::{Plot, Shape, Table};
+use tepui_show::Table;
 
 /// How the leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -151,13 +151,5 @@ fn tabulate(measured: &Measured, goal_ms: f64, report: &mut Report) {
         bars.extend(mesos.map(|m| (format!("Mesos, {name}, median"), m.median)));
     }
     report.table(table);
-    report.plot(
-        "failover",
-        Plot {
-            title: "From the leader's death".to_owned(),
-            x: "ms".to_owned(),
-            y: String::new(),
-            shape: Shape::Bars(bars),
-        },
-    );
+    report.bars("failover", "From the leader's death", "ms", bars);
 }

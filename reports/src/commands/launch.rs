@@ -1,13 +1,13 @@
 //! Compares launching tasks through the scheduler API of a real cluster with Mesos.
 
-use super::{Error, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, real_isolation};
+use super::{Error, Figures, LAUNCH_OR_CONTAINERS, MESOS_ISOLATION, at, real_isolation};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use tepui_show::{Plot, Shape, Table};
+use tepui_show::Table;
 
 /// How to measure.
 #[derive(Args, Debug)]
@@ -62,6 +62,32 @@ const fn mesos(rate: f64, p50_ms: f64, p99_ms: f64) -> Mesos {
     }
 }
 
+const SHARED_500: Trial = Trial {
+    name: "500 tasks on one shared executor, one ACCEPT",
+    driver: Driver::Script,
+    tasks: 500,
+    mode: "exec",
+    window: 0,
+    mesos: mesos(550.0, 620.0, 900.0),
+    goal: Some(30.0),
+};
+
+const SHARED_1000: Trial = Trial {
+    name: "1,000 tasks on one shared executor, one ACCEPT",
+    driver: Driver::Script,
+    tasks: 1_000,
+    mode: "exec",
+    window: 0,
+    mesos: mesos(318.0, 2_400.0, 3_100.0),
+    goal: Some(30.0),
+};
+
+impl Trial {
+    const fn by(self, driver: Driver) -> Trial {
+        Trial { driver, ..self }
+    }
+}
+
 const TRIALS: [Trial; 8] = [
     Trial {
         name: "1 command task, idle",
@@ -103,42 +129,10 @@ const TRIALS: [Trial; 8] = [
         mesos: mesos(9.7, 94_000.0, 95_000.0),
         goal: Some(20.0),
     },
-    Trial {
-        name: "500 tasks on one shared executor, one ACCEPT",
-        driver: Driver::Script,
-        tasks: 500,
-        mode: "exec",
-        window: 0,
-        mesos: mesos(550.0, 620.0, 900.0),
-        goal: Some(30.0),
-    },
-    Trial {
-        name: "1,000 tasks on one shared executor, one ACCEPT",
-        driver: Driver::Script,
-        tasks: 1_000,
-        mode: "exec",
-        window: 0,
-        mesos: mesos(318.0, 2_400.0, 3_100.0),
-        goal: Some(30.0),
-    },
-    Trial {
-        name: "500 tasks on one shared executor, one ACCEPT",
-        driver: Driver::Own,
-        tasks: 500,
-        mode: "exec",
-        window: 0,
-        mesos: mesos(550.0, 620.0, 900.0),
-        goal: Some(30.0),
-    },
-    Trial {
-        name: "1,000 tasks on one shared executor, one ACCEPT",
-        driver: Driver::Own,
-        tasks: 1_000,
-        mode: "exec",
-        window: 0,
-        mesos: mesos(318.0, 2_400.0, 3_100.0),
-        goal: Some(30.0),
-    },
+    SHARED_500,
+    SHARED_1000,
+    SHARED_500.by(Driver::Own),
+    SHARED_1000.by(Driver::Own),
 ];
 
 /// The output of the driver.
@@ -159,13 +153,7 @@ struct Measured {
 struct MeasuredByOwn {
     finished: u32,
     tasks_per_s_to_finished: f64,
-    running: Running,
-}
-
-#[derive(Debug, Deserialize)]
-struct Running {
-    p50_ms: f64,
-    p99_ms: f64,
+    running: Figures,
 }
 
 /// A running cluster, which is terminated when this value is dropped.
@@ -297,14 +285,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     drop(cluster);
     report.table(table);
-    report.plot(
+    report.bars(
         "launch",
-        Plot {
-            title: "Tasks launched, run and acknowledged".to_owned(),
-            x: "tasks/s".to_owned(),
-            y: String::new(),
-            shape: Shape::Bars(bars),
-        },
+        "Tasks launched, run and acknowledged",
+        "tasks/s",
+        bars,
     );
     report.write(setup, "launch")
 }

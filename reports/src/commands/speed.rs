@@ -7,7 +7,7 @@ use clap::Args;
 use std::fs;
 use std::process::Command;
 use tepui_benches::sim_speed::{GOAL_LOG_ONLY, GOAL_WHOLE_CLUSTER, LOG_ONLY, PEERS, WHOLE_CLUSTER};
-use tepui_show::{Plot, Shape, Table};
+use tepui_show::Table;
 
 /// Whether to measure.
 #[derive(Args, Debug)]
@@ -60,14 +60,11 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     }
     bars.extend(PEERS.iter().map(|(name, rate)| ((*name).to_owned(), *rate)));
     report.table(table);
-    report.plot(
+    report.bars(
         "speed",
-        Plot {
-            title: "Simulated events on one core".to_owned(),
-            x: "events per second".to_owned(),
-            y: String::new(),
-            shape: Shape::Bars(bars),
-        },
+        "Simulated events on one core",
+        "events per second",
+        bars,
     );
     for (name, rate, goal, scenario) in missed {
         let (cost_ns, wanted_ns) = (1e9 / rate, 1e9 / goal);

@@ -5,7 +5,7 @@ use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use tepui_show::{Plot, Shape, Table};
+use tepui_show::Table;
 
 /// How large the cluster is.
 #[derive(Args, Debug)]
@@ -126,6 +126,12 @@ fn reads(options: &Options, small: &Measured, large: &Measured, report: &mut Rep
     report.table(table);
 }
 
+fn row_of_calls(name: &str, figures: &Figures) -> [String; 4] {
+    let times = [figures.p50_ms, figures.p99_ms, figures.max_ms];
+    let [p50, p99, max] = times.map(|ms| format!("{ms:.2}"));
+    [name.to_owned(), p50, p99, max]
+}
+
 fn meanwhile(measured: &Measured, report: &mut Report) {
     let mut table = Table::new(&["small calls, ms", "p50", "p99", "longest"]);
     let rows = [
@@ -134,26 +140,18 @@ fn meanwhile(measured: &Measured, report: &mut Report) {
     ];
     let mut bars = Vec::new();
     for (name, figures) in rows {
-        table.row([
-            name.to_owned(),
-            format!("{:.2}", figures.p50_ms),
-            format!("{:.2}", figures.p99_ms),
-            format!("{:.2}", figures.max_ms),
-        ]);
+        table.row(row_of_calls(name, figures));
         bars.push((format!("small calls, {name}, p50"), figures.p50_ms));
         bars.push((format!("small calls, {name}, p99"), figures.p99_ms));
     }
     bars.push(("GET /state, p50".to_owned(), measured.state.p50_ms));
     bars.push(("GET /state, p99".to_owned(), measured.state.p99_ms));
     report.table(table);
-    report.plot(
+    report.bars(
         "state",
-        Plot {
-            title: "Reading the state, and what others wait meanwhile".to_owned(),
-            x: "ms".to_owned(),
-            y: String::new(),
-            shape: Shape::Bars(bars),
-        },
+        "Reading the state, and what others wait meanwhile",
+        "ms",
+        bars,
     );
 }
 
@@ -181,12 +179,7 @@ fn pages(measured: &Pages, report: &mut Report) {
         ("while pages are read", &measured.calls_during_pages),
     ];
     for (name, figures) in rows {
-        table.row([
-            name.to_owned(),
-            format!("{:.2}", figures.p50_ms),
-            format!("{:.2}", figures.p99_ms),
-            format!("{:.2}", figures.max_ms),
-        ]);
+        table.row(row_of_calls(name, figures));
     }
     report.table(table);
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use tepui_testkit::cluster::{Cluster, Plan};
-use tepui_testkit::framework::{Framework, Received};
+use tepui_testkit::framework::{Framework, Received, amount};
 
 /// How long a task may take to reach a state.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -217,10 +217,6 @@ fn runtime() -> Result<tokio::runtime::Runtime, Error> {
 }
 
 fn task(id: &str, work: &Work, agent_id: &Value) -> Value {
-    let amount = |name: &str, value: f64| {
-        let value = json!({ "value": value });
-        json!({ "name": name, "type": "SCALAR", "scalar": value })
-    };
     let mut task = json!({
         "name": id,
         "task_id": { "value": id },
