@@ -221,11 +221,7 @@ fn names(
         "OFFER" => filter("id"),
         _ => String::new(),
     };
-    let asked = Asked {
-        filter: filter.trim(),
-        limit: 10 * NAMES,
-        ..Asked::default()
-    };
+    let asked = Asked::first(filter.trim(), 10 * NAMES);
     macro_rules! names {
         ($kind:expr, $name:expr) => {{
             let (rows, _) = first(session, $kind.path, &asked)?;

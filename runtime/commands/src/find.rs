@@ -72,12 +72,7 @@ pub fn find_among<R: DeserializeOwned>(
     let wanted = name.to_lowercase();
     for step in finder.steps {
         let filter = step.replace("{}", &quoted);
-        let asked = Asked {
-            filter: &filter,
-            sort: Some(finder.sort),
-            limit,
-            ..Asked::default()
-        };
+        let asked = Asked::first(&filter, limit).by(finder.sort);
         let (mut rows, total) = first::<R>(session, finder.kind.path, &asked)?;
         // In a filter, a comma separates several names.
         let is_meant = |row: &R| {
@@ -150,12 +145,7 @@ fn all<R: DeserializeOwned>(
     filter: &str,
     test: &dyn Fn(&R) -> bool,
 ) -> Result<Vec<R>, Failure> {
-    let asked = Asked {
-        filter,
-        sort: Some(finder.sort),
-        limit: LIMIT_MAX,
-        ..Asked::default()
-    };
+    let asked = Asked::first(filter, LIMIT_MAX).by(finder.sort);
     let (mut rows, _) = first::<R>(session, finder.kind.path, &asked)?;
     rows.retain(test);
     Ok(rows)

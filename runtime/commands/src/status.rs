@@ -121,11 +121,7 @@ fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault
     if view.tasks.keys().all(|state| state.family() != Family::Bad) {
         return Ok(None);
     }
-    let asked = Asked {
-        filter: "state:bad since:1h",
-        limit: 1,
-        ..Asked::default()
-    };
+    let asked = Asked::first("state:bad since:1h", 1);
     let (_, count) = first::<TaskRow>(session, "tasks", &asked)?;
     let command = ["tasks", "--state", "bad", "--since", "1h"];
     Ok((count > 0).then(|| Fault {

@@ -43,11 +43,7 @@ fn named(session: &mut Session<'_, '_>, name: &str) -> Result<WhyQuestion, Failu
             // An ended framework waits for nothing. Its tasks may have the same name.
             filter.push_str(" state:live");
         }
-        let asked = Asked {
-            filter: &filter,
-            limit: 1,
-            ..Asked::default()
-        };
+        let asked = Asked::first(&filter, 1);
         match list {
             "tasks" => first::<TaskRow>(session, list, &asked).map(|(_, total)| total),
             _ => first::<FrameworkRow>(session, list, &asked).map(|(_, total)| total),

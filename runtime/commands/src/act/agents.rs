@@ -82,11 +82,7 @@ fn at_address(
         format!("{} {filter}", term("address", ':', &format!("{host}:"))),
     ];
     for filter in filters {
-        let asked = Asked {
-            filter: &filter,
-            limit: SAME_HOST,
-            ..Asked::default()
-        };
+        let asked = Asked::first(&filter, SAME_HOST);
         let (agents, _) = first::<AgentRow>(session, "agents", &asked)?;
         let mut found = None;
         for agent in agents {

@@ -100,11 +100,7 @@ pub fn forget_scheduler(
 pub fn rescind(session: &mut Session<'_, '_>, flags: &Rescind) -> Result<(), Failure> {
     for id in &flags.offers {
         let filter = term("id", '=', id);
-        let asked = Asked {
-            filter: &filter,
-            limit: 1,
-            ..Asked::default()
-        };
+        let asked = Asked::first(&filter, 1);
         if first::<OfferRow>(session, "offers", &asked)?.1 == 0 {
             return Err(nothing("offer", "offers", id));
         }

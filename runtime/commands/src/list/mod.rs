@@ -103,6 +103,26 @@ pub struct Asked<'a> {
     pub after: Option<&'a str>,
 }
 
+impl<'a> Asked<'a> {
+    /// The first rows that match, in the list's own order.
+    pub fn first(filter: &'a str, limit: usize) -> Asked<'a> {
+        Asked {
+            filter,
+            limit,
+            sort: None,
+            after: None,
+        }
+    }
+
+    /// The same in the order of this field.
+    pub fn by(self, field: &'a str) -> Asked<'a> {
+        Asked {
+            sort: Some(field),
+            ..self
+        }
+    }
+}
+
 /// The path of a list with its query.
 pub fn path(list: &str, asked: &Asked<'_>) -> String {
     let mut path = format!("{list}?limit={}", asked.limit);

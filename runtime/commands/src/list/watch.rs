@@ -25,11 +25,7 @@ pub fn wait<R: DeserializeOwned>(
     let mut changes = changes(session, listing);
     let mut newest = None;
     loop {
-        let asked = Asked {
-            filter: filter.trim(),
-            limit: 1,
-            ..Asked::default()
-        };
+        let asked = Asked::first(filter.trim(), 1);
         match session.get(&path(kind.path, &asked)) {
             Ok(body) => {
                 let page: Page<'_> = session.parsed(&body)?;

@@ -1,4 +1,4 @@
-use super::{Facts, agent_state, asks_for_one, named, words, write_json};
+use super::{Facts, agent_state, asks_for_one, named, or_dash, words, write_json};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::{Finder, short};
@@ -37,19 +37,13 @@ const COLUMNS: &[Column<AgentRow>] = &[
         format!("{}/{}", cpus(agent.given.cpus), cpus(agent.total.cpus)).into()
     }),
     wide(number("USED", |agent, _| {
-        agent
-            .used
-            .map_or("-".to_string(), |used| cpus(used.cpus))
-            .into()
+        or_dash(agent.used, |used| cpus(used.cpus))
     })),
     number("MEM", |agent, _| {
         format!("{}/{}", mib(agent.given.mem), mib(agent.total.mem)).into()
     }),
     wide(number("USED", |agent, _| {
-        agent
-            .used
-            .map_or("-".to_string(), |used| mib(used.mem))
-            .into()
+        or_dash(agent.used, |used| mib(used.mem))
     })),
     wide(number("DISK", |agent, _| {
         format!("{}/{}", mib(agent.given.disk), mib(agent.total.disk)).into()

@@ -1,3 +1,4 @@
+use super::or_dash;
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::leader;
@@ -27,16 +28,10 @@ const COLUMNS: &[Column<MasterRow>] = &[
         behind => count(behind).into(),
     }),
     number("FSYNC P99", |row, _| {
-        let millis = row.master.fsync_p99_ms;
-        millis
-            .map_or("-".to_string(), |millis| format!("{millis:.1}ms"))
-            .into()
+        or_dash(row.master.fsync_p99_ms, |millis| format!("{millis:.1}ms"))
     }),
     wide(number("DISK", |row, _| {
-        row.master
-            .disk_used
-            .map_or("-".to_string(), |used| percent(used, 1.0))
-            .into()
+        or_dash(row.master.disk_used, |used| percent(used, 1.0))
     })),
     wide(text("HOST", |row, _| (&*row.master.hostname).into())),
     text("ADDRESS", |row, _| (&*row.master.address).into()),

@@ -100,11 +100,7 @@ fn count<R: DeserializeOwned>(
     finder: &Finder<R>,
     filter: &str,
 ) -> Result<usize, Failure> {
-    let asked = Asked {
-        filter,
-        limit: 1,
-        ..Asked::default()
-    };
+    let asked = Asked::first(filter, 1);
     Ok(first::<R>(session, finder.kind.path, &asked)?.1)
 }
 
@@ -178,5 +174,10 @@ pub fn agent_state(state: AgentState) -> Cell {
 
 /// The build that a master or an agent runs.
 fn release(release: Option<&tepui_page::model::Release>) -> Cell {
-    release.map_or("-".to_owned(), ToString::to_string).into()
+    or_dash(release, ToString::to_string)
+}
+
+/// A dash stands for a value that is missing.
+fn or_dash<T>(value: Option<T>, show: impl FnOnce(T) -> String) -> Cell {
+    value.map_or("-".to_owned(), show).into()
 }

@@ -1,4 +1,4 @@
-use super::{Facts, write_json};
+use super::{Facts, or_dash, write_json};
 use crate::contexts::To;
 use crate::failure::Failure;
 use crate::find::short;
@@ -37,10 +37,7 @@ pub const COLUMNS: &[Column<RoleRow>] = &[
         cpus(row.role.reserved.cpus).into()
     })),
     wide(number("TURN", |row, _| {
-        row.role
-            .turn
-            .map_or("-".to_string(), |turn| turn.to_string())
-            .into()
+        or_dash(row.role.turn, |turn| turn.to_string())
     })),
 ];
 

@@ -203,11 +203,7 @@ pub fn exactly_one(
         Some(framework) => {
             // The name of one framework can be the id of another.
             let filter = term("id", '=', framework);
-            let asked = Asked {
-                filter: &filter,
-                limit: 1,
-                ..Asked::default()
-            };
+            let asked = Asked::first(&filter, 1);
             let (with_id, _) = first::<FrameworkRow>(session, "frameworks", &asked)?;
             let is_id = with_id.iter().any(|row| *row.framework_id == *framework);
             let test = |task: &TaskRow| match is_id {
@@ -251,12 +247,7 @@ pub fn newest(
     let mut newest = tasks.iter().max_by_key(|task| task.changed_at).cloned();
     if total > tasks.len() {
         let filter = term("task", '=', &tasks[0].task_id);
-        let asked = Asked {
-            filter: &filter,
-            sort: Some("-changed"),
-            limit: 1,
-            ..Asked::default()
-        };
+        let asked = Asked::first(&filter, 1).by("-changed");
         let (mut rows, same) = first(session, KIND.path, &asked)?;
         newest = rows.pop().filter(|_| same >= total);
     }

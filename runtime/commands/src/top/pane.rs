@@ -80,11 +80,7 @@ impl<R: DeserializeOwned + Clone> Pane for Rows<R> {
     }
 
     fn load(&mut self, session: &mut Session<'_, '_>, filter: &str) -> Result<(), Failure> {
-        let asked = Asked {
-            filter,
-            limit: ROWS,
-            ..Asked::default()
-        };
+        let asked = Asked::first(filter, ROWS);
         (self.rows, self.total) = first(session, self.kind.path, &asked)?;
         Ok(())
     }
