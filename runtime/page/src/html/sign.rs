@@ -94,11 +94,7 @@ impl Signed for TaskState {
             TaskState::GoneByOperator => "barred-ring",
             TaskState::Unknown => "dot",
         };
-        Sign {
-            shape,
-            family: self.family(),
-            word: self.word(),
-        }
+        Sign::new(shape, self.family(), self.word())
     }
 }
 
@@ -116,11 +112,7 @@ impl Signed for AgentState {
             AgentState::Unreachable => "broken-ring",
             AgentState::Gone => "ring",
         };
-        Sign {
-            shape,
-            family: self.family(),
-            word: self.word(),
-        }
+        Sign::new(shape, self.family(), self.word())
     }
 }
 
@@ -132,11 +124,7 @@ impl Signed for FrameworkState {
             FrameworkState::Recovered => ("question", Family::Unseen),
             FrameworkState::Ended => ("square", Family::Over),
         };
-        Sign {
-            shape,
-            family,
-            word: self.word(),
-        }
+        Sign::new(shape, family, self.word())
     }
 }
 

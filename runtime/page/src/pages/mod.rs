@@ -51,11 +51,7 @@ fn listed<V: Serialize>(
     let list = Listing {
         page,
         asked,
-        sort: if asked.sort.is_empty() {
-            sort
-        } else {
-            asked.sort
-        },
+        sort: asked.or_sorted_by(sort).sort,
         next: view.next.as_deref(),
         problem: problem.as_ref(),
     };

@@ -25,6 +25,18 @@ pub struct Asked<'a> {
     pub after: &'a str,
 }
 
+impl<'a> Asked<'a> {
+    /// The same with this order, unless the reader chose one.
+    #[must_use]
+    pub fn or_sorted_by(self, usual: &'a str) -> Asked<'a> {
+        let sort = Some(self.sort).filter(|sort| !sort.is_empty());
+        Asked {
+            sort: sort.unwrap_or(usual),
+            ..self
+        }
+    }
+}
+
 /// One page of a list.
 #[derive(Clone, Debug)]
 pub struct Found<R> {

@@ -132,14 +132,8 @@ impl AgentRow {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn agents(
-    cluster: &Cluster,
-    mut asked: Asked<'_>,
-    now: Moment,
-) -> Result<List<AgentRow>, Problem> {
-    if asked.sort.is_empty() {
-        asked.sort = "agent";
-    }
+pub fn agents(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<AgentRow>, Problem> {
+    let asked = asked.or_sorted_by("agent");
     let all = cluster.agents().values().map(|agent| Found(agent, cluster));
     list(all, &asked, (now, &cluster.at), |Found(agent, _)| {
         AgentRow::new(agent, cluster)

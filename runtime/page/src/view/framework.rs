@@ -124,12 +124,10 @@ impl FrameworkRow {
 /// If the filter or the order is not understood.
 pub fn frameworks(
     cluster: &Cluster,
-    mut asked: Asked<'_>,
+    asked: Asked<'_>,
     now: Moment,
 ) -> Result<List<FrameworkRow>, Problem> {
-    if asked.sort.is_empty() {
-        asked.sort = "name";
-    }
+    let asked = asked.or_sorted_by("name");
     let all = cluster
         .frameworks()
         .values()

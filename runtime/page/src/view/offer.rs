@@ -58,14 +58,8 @@ impl Row for Found<'_> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn offers(
-    cluster: &Cluster,
-    mut asked: Asked<'_>,
-    now: Moment,
-) -> Result<List<OfferRow>, Problem> {
-    if asked.sort.is_empty() {
-        asked.sort = "held";
-    }
+pub fn offers(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<OfferRow>, Problem> {
+    let asked = asked.or_sorted_by("held");
     let all = cluster.offers().values().map(|offer| Found(offer, cluster));
     list(all, &asked, (now, &cluster.at), |Found(offer, _)| {
         OfferRow {

@@ -213,14 +213,8 @@ fn first_line(text: &Arc<str>) -> Arc<str> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn tasks(
-    cluster: &Cluster,
-    mut asked: Asked<'_>,
-    now: Moment,
-) -> Result<List<TaskRow>, Problem> {
-    if asked.sort.is_empty() {
-        asked.sort = "-changed";
-    }
+pub fn tasks(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<TaskRow>, Problem> {
+    let asked = asked.or_sorted_by("-changed");
     let all = cluster.tasks().iter().map(|task| Found(task, cluster));
     list(all, &asked, (now, &cluster.at), |Found(task, _)| {
         TaskRow::new(task, cluster)

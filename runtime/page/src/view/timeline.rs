@@ -41,14 +41,8 @@ impl Row for Found<'_> {
 ///
 /// # Errors
 /// If the filter or the order is not understood.
-pub fn timeline(
-    cluster: &Cluster,
-    mut asked: Asked<'_>,
-    now: Moment,
-) -> Result<List<Event>, Problem> {
-    if asked.sort.is_empty() {
-        asked.sort = "-at";
-    }
+pub fn timeline(cluster: &Cluster, asked: Asked<'_>, now: Moment) -> Result<List<Event>, Problem> {
+    let asked = asked.or_sorted_by("-at");
     let all = cluster.timeline().iter().map(Found);
     list(all, &asked, (now, &cluster.at), |Found(event)| {
         event.clone()
