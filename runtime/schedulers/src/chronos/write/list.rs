@@ -2,15 +2,13 @@
 //! 100,000 jobs are 100 MB of JSON.
 
 use super::JSON;
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use hyper::body::Frame;
+use futures_util::stream::{StreamExt, iter};
 use serde_json::Value;
 use std::convert::Infallible;
-use std::iter::once;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::iter::{once, repeat_with};
 
 /// The usual size of one chunk. An answer that is shorter has a length, and can be compressed.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -35,56 +33,27 @@ pub fn joined(
     kind: &'static str,
     pieces: impl Iterator<Item = String> + Send + 'static,
 ) -> Response {
-    let mut chunks = Chunks {
-        first: None,
-        pieces: Box::new(pieces.fuse()),
-        has_yielded: false,
-    };
-    let first = chunks.next();
-    let body = match first.len() < CHUNK_BYTES {
-        true => Body::from(first),
-        false => {
-            chunks.first = Some(first);
-            Body::new(chunks)
-        }
-    };
-    ([(header::CONTENT_TYPE, kind)], body).into_response()
-}
-
-struct Chunks {
-    first: Option<String>,
-    pieces: Box<dyn Iterator<Item = String> + Send>,
-    has_yielded: bool,
-}
-
-impl Chunks {
-    /// Empty at the end.
-    fn next(&mut self) -> String {
-        let mut chunk = self.first.take().unwrap_or_default();
+    let mut pieces = pieces.fuse();
+    // Empty at the end.
+    let mut next = move || {
+        let mut chunk = String::new();
         while chunk.len() < CHUNK_BYTES
-            && let Some(piece) = self.pieces.next()
+            && let Some(piece) = pieces.next()
         {
             chunk.push_str(&piece);
         }
         chunk
-    }
-}
-
-impl hyper::body::Body for Chunks {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        // Let the other connections of this thread run between two chunks.
-        self.has_yielded = !self.has_yielded;
-        if self.has_yielded {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        let chunk = self.next();
-        Poll::Ready((!chunk.is_empty()).then(|| Ok(Frame::data(chunk.into()))))
-    }
+    };
+    let first = next();
+    let body = if first.len() < CHUNK_BYTES {
+        Body::from(first)
+    } else {
+        let rest = repeat_with(next).take_while(|chunk| !chunk.is_empty());
+        Body::from_stream(iter(once(first).chain(rest)).then(|chunk| async {
+            // Let the other connections of this thread run between two chunks.
+            tokio::task::yield_now().await;
+            Ok::<String, Infallible>(chunk)
+        }))
+    };
+    ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
