@@ -62,11 +62,13 @@ impl Error {
                 status: 500,
                 reason: excerpt(error),
             },
-            error => Error::Unavailable {
-                action,
-                reason: describe(error),
-            },
+            error => Error::unavailable(action, describe(error)),
         }
+    }
+
+    pub(crate) fn unavailable(action: &'static str, reason: impl Into<String>) -> Error {
+        let reason = reason.into();
+        Error::Unavailable { action, reason }
     }
 
     /// Whether the engine has no such container or image.

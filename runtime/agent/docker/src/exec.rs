@@ -139,10 +139,10 @@ async fn finish(engine: &Engine, id: &str) -> Result<Executed, Error> {
         }
         sleep(PAUSE).await;
     }
-    Err(Error::Unavailable {
-        action: ACTION,
-        reason: String::from("Docker Engine does not report its exit status"),
-    })
+    Err(Error::unavailable(
+        ACTION,
+        "Docker Engine does not report its exit status",
+    ))
 }
 
 pub(crate) async fn inspect(engine: &Engine, id: &str) -> Result<ExecInspectResponse, Error> {

@@ -40,12 +40,9 @@ impl Engine {
                 tracing::warn!("a Docker container is left over: {error}");
             }
         });
-        started.await.unwrap_or_else(|_| {
-            Err(Error::Unavailable {
-                action: ACTION,
-                reason: String::from("the agent is stopping"),
-            })
-        })
+        started
+            .await
+            .unwrap_or_else(|_| Err(Error::unavailable(ACTION, "the agent is stopping")))
     }
 
     async fn try_start(&self, container: Container, sandbox: Sandbox) -> Result<Running, Error> {
@@ -106,12 +103,10 @@ impl Engine {
                 let is_certain = event(self, &name, "create").await?.is_some();
                 self.remove_named(&name).await?;
                 if !is_certain {
-                    return Err(Error::Unavailable {
-                        action: ACTION,
-                        reason: String::from(
-                            "Docker Engine was restarted meanwhile, and the program may have run",
-                        ),
-                    });
+                    return Err(Error::unavailable(
+                        ACTION,
+                        "Docker Engine was restarted meanwhile, and the program may have run",
+                    ));
                 }
                 self.create(&name, body).await
             }

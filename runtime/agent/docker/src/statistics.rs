@@ -35,10 +35,7 @@ impl Running {
             .as_ref()
             .is_none_or(|cpu| cpu.online_cpus.is_none())
         {
-            return Err(Error::Unavailable {
-                action,
-                reason: String::from("it has ended"),
-            });
+            return Err(Error::unavailable(action, "it has ended"));
         }
         let mut statistics = convert(&measured);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);

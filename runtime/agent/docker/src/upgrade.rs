@@ -48,10 +48,10 @@ pub(crate) async fn start(
             status,
             reason,
         },
-        Failure::Broken(error) => Error::Unavailable {
+        Failure::Broken(error) => Error::unavailable(
             action,
-            reason: format!("the connection to Docker Engine broke: {error}"),
-        },
+            format!("the connection to Docker Engine broke: {error}"),
+        ),
     })?;
     let (from, stdin) = stream.into_split();
     let (stdout, to_stdout) = duplex(WAITING_BYTES);

@@ -95,10 +95,10 @@ async fn started(engine: &Engine, id: &str) -> Result<Option<i64>, Error> {
         }
         sleep(PAUSE).await;
     }
-    Err(Error::Unavailable {
-        action: ACTION,
-        reason: String::from("Docker Engine does not start it"),
-    })
+    Err(Error::unavailable(
+        ACTION,
+        "Docker Engine does not start it",
+    ))
 }
 
 impl Visit {

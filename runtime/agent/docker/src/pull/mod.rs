@@ -43,12 +43,7 @@ impl Pull {
     /// When the engine or the registry refuses, or when there is no progress for too long.
     pub async fn done(mut self) -> Result<(), Error> {
         let pulled = (&mut self.pulling).await;
-        pulled.unwrap_or_else(|stopped| {
-            Err(Error::Unavailable {
-                action: ACTION,
-                reason: stopped.to_string(),
-            })
-        })
+        pulled.unwrap_or_else(|stopped| Err(Error::unavailable(ACTION, stopped.to_string())))
     }
 }
 
@@ -110,10 +105,7 @@ impl Engine {
         // An engine that stops also ends the answer.
         match self.has_image(image).await? {
             true => Ok(()),
-            false => Err(Error::Unavailable {
-                action: ACTION,
-                reason: String::from("Docker Engine broke off"),
-            }),
+            false => Err(Error::unavailable(ACTION, "Docker Engine broke off")),
         }
     }
 }
