@@ -10,7 +10,7 @@ pub(super) const DESTROYED: &str = "the container was destroyed meanwhile";
 
 /// A flag that cancels the preparation of a container. The callers that may set it share it with
 /// the threads that prepare the container.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Stop {
     requested: Arc<watch::Sender<bool>>,
 }
@@ -22,14 +22,6 @@ pub struct StopOnDrop(pub Stop);
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.request();
-    }
-}
-
-impl Default for Stop {
-    fn default() -> Stop {
-        Stop {
-            requested: Arc::new(watch::Sender::new(false)),
-        }
     }
 }
 

@@ -95,11 +95,3 @@ pub fn filters_to_core(filters: Option<&v1::Filters>) -> Filters {
         None => Filters::DEFAULT,
     }
 }
-
-/// See [`filters_to_core`].
-#[must_use]
-pub fn filters_to_v1(filters: Filters) -> v1::Filters {
-    v1::Filters {
-        refuse_seconds: Some(filters.refuse.as_secs_f64()),
-    }
-}

@@ -15,7 +15,7 @@ pub struct Amounts {
 }
 
 /// The same in whole units, for JSON.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 struct Units {
     cpus: f64,
@@ -23,17 +23,6 @@ struct Units {
     gpus: f64,
     mem: f64,
     disk: f64,
-}
-
-impl Default for Units {
-    fn default() -> Units {
-        Units {
-            cpus: 0.0,
-            gpus: 0.0,
-            mem: 0.0,
-            disk: 0.0,
-        }
-    }
 }
 
 fn is_zero(units: &f64) -> bool {

@@ -15,6 +15,12 @@ use tepui_core::resources::{Resource, Resources, Value};
 use tepui_mesos::convert::resources::{Form, resource_to_v1};
 use tepui_mesos::v1;
 
+impl Subject {
+    fn requested(&self) -> impl Iterator<Item = &Resource> + Clone {
+        self.share.iter().flat_map(|share| share.requested.iter())
+    }
+}
+
 impl Containers {
     /// How much disk space containers need, and how much they have requested. Only those that have
     /// requested any are listed. Blocks.
@@ -46,10 +52,7 @@ impl Containers {
             return;
         };
         let root = self.settings().work_dir.root();
-        let requested = subject
-            .share
-            .iter()
-            .flat_map(|share| share.requested.iter());
+        let requested = subject.requested();
         for folder in requested.filter_map(|item| folder_of(root, item)) {
             self.disk_usage().forget(&folder);
         }
@@ -69,10 +72,7 @@ impl Containers {
         };
         let root = self.settings().work_dir.root();
         let mut limit = None;
-        let requested = subject
-            .share
-            .iter()
-            .flat_map(|share| share.requested.iter());
+        let requested = subject.requested();
         for item in requested.filter(|item| item.name() == "disk") {
             let Some(folder) = folder_of(root, item) else {
                 limit = Some(limit.unwrap_or(0) + bytes(item));
@@ -130,10 +130,7 @@ impl Containers {
             return Vec::new();
         };
         let root = self.settings().work_dir.root();
-        let requested = subject
-            .share
-            .iter()
-            .flat_map(|share| share.requested.iter());
+        let requested = subject.requested();
         // The search for deleted files costs time, so it is only made for quotas.
         let has_quota = requested.clone().any(|item| item.name() == "disk");
         let holders = |with_images| Holders {

@@ -32,7 +32,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub struct Mirror(Arc<Shared>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
     changes: Changes,
     timeline: Timeline,
@@ -52,24 +52,6 @@ struct Shared {
     reads: watch::Sender<u64>,
     /// Held while an operator's change is carried out.
     acting: Arc<tokio::sync::Mutex<()>>,
-}
-
-impl Default for Shared {
-    fn default() -> Shared {
-        Shared {
-            changes: Changes::default(),
-            timeline: Timeline::default(),
-            cluster: RwLock::new(None),
-            used: Mutex::new(None),
-            updates: watch::Sender::new(Update::default()),
-            hurry: Notify::new(),
-            is_all_wanted: AtomicBool::new(false),
-            is_reading: AtomicBool::new(false),
-            wanted: AtomicU64::new(0),
-            reads: watch::Sender::new(0),
-            acting: Arc::default(),
-        }
-    }
 }
 
 /// How much has changed since the copy was filled. Counts only grow.
