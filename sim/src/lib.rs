@@ -44,15 +44,13 @@ pub mod replicated;
 #[doc(hidden)]
 pub mod run;
 #[doc(hidden)]
-pub mod scenario;
-#[doc(hidden)]
 pub mod slab;
 #[doc(hidden)]
 pub mod time;
-#[doc(hidden)]
-pub mod units;
 #[doc(hidden)]
 pub mod world;
 
 #[doc(hidden)]
 pub use check::check;
+#[doc(hidden)]
+pub use tepui_scenario::{self as scenario, units};

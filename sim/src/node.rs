@@ -9,6 +9,7 @@ use crate::world::Delivery;
 use std::collections::VecDeque;
 use tepui_core::ids::Peer;
 use tepui_core::wire::Format;
+pub use tepui_scenario::Role;
 
 /// Identifies a node during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,19 +21,6 @@ impl NodeIndex {
     pub const fn slot(self) -> usize {
         self.0 as usize
     }
-}
-
-/// What a node is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// A master, or a bare replica of the log.
-    Master,
-    /// An agent.
-    Agent,
-    /// An executor in a container of an agent.
-    Executor,
-    /// A framework's scheduler.
-    Framework,
 }
 
 /// The state of a process.

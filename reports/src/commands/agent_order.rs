@@ -6,7 +6,7 @@ use clap::Args;
 use std::path::PathBuf;
 use tepui_plan::churn::{self, Options as Churn};
 use tepui_plan::input::{self, Mapping};
-use tepui_plan::report::agent_order::Compared;
+use tepui_plan_cli::report::agent_order::Compared;
 use tepui_show::progress;
 
 /// What to compare.

@@ -32,7 +32,7 @@ pub(super) fn run(command: Command) -> ExitCode {
             let schedulers = tepui_sim_schedulers::schedulers();
             tepui_sim::cli::run_watched(arguments, &schedulers, &process::watch_interrupts)
         }
-        Command::Plan { arguments } => tepui_plan::cli::run(arguments, &ask_master),
+        Command::Plan { arguments } => tepui_plan_cli::cli::run(arguments, &ask_master),
     }
 }
 

@@ -9,29 +9,21 @@
 //!
 //! - [`cluster`]: machines, tasks, and the rules for where a task may run.
 //! - [`place`]: places tasks on machines, and proves how many machines are needed at least.
-//! - [`input`]: reads a cluster from a live master, from lists, or from a YAML file.
-//! - [`fit`], [`compact`], [`grow`], [`replay`], [`churn`], `what_if`: each answers one question.
-//! - `report`, `cli`: print the answers, and parse the flags of `tepui plan`.
+//! - [`input`]: reads a cluster from a live master or from lists.
+//! - [`fit`], [`compact`], [`grow`], [`replay`], [`churn`]: each answers one question.
 //!
-//! The modules without a link need the feature `cli`. Only `what_if` uses the simulator.
+//! Two packages build on this one: `what-if` answers with the simulator, and `cli` has the flags,
+//! YAML files and reports of `tepui plan`, and the tests of all three.
 
 pub mod churn;
-#[cfg(feature = "cli")]
-pub mod cli;
 pub mod cluster;
 pub mod compact;
 mod error;
 pub mod fit;
-#[cfg(feature = "cli")]
-pub mod generate;
 pub mod grow;
 pub mod input;
 pub mod parallel;
 pub mod place;
 pub mod replay;
-#[cfg(feature = "cli")]
-pub mod report;
-#[cfg(feature = "cli")]
-pub mod what_if;
 
 pub use error::PlanError;

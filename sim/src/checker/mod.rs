@@ -11,7 +11,6 @@ mod positions;
 mod quota;
 mod receipts;
 mod registry;
-mod table;
 mod tasks;
 mod terms;
 mod volumes;
@@ -26,8 +25,8 @@ pub use outcomes::OutcomeChecker;
 pub use quota::QuotaChecker;
 pub use receipts::ReceiptChecker;
 pub use registry::RegistryChecker;
-pub use table::{CLUSTER_INVARIANTS, known_invariants};
 pub use tasks::TaskChecker;
+pub use tepui_scenario::invariants::{CLUSTER_INVARIANTS, known_invariants};
 pub use terms::TermChecker;
 pub use volumes::VolumeChecker;
 

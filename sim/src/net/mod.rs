@@ -1,14 +1,13 @@
 //! The network between hosts: latency, loss, partitions and connections.
 
 mod connection;
-mod latency;
 mod partition;
 mod rules;
 
 pub use connection::{Connection, ConnectionKey, Connections, End, Side};
-pub use latency::Latency;
 pub use partition::{CUTS_MAX, Cut, Partitions};
 pub use rules::{Held, NodeFilter, Rule, RuleAction, RuleKey, Rules};
+pub use tepui_scenario::Latency;
 
 use crate::node::NodeIndex;
 use crate::time::SimTime;

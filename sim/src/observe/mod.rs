@@ -9,6 +9,7 @@ mod scheduler_events;
 mod timeline;
 mod witnesses;
 
+pub use tepui_scenario::OCCURRENCES;
 pub use timeline::{Line, Timeline};
 pub use witnesses::{Witness, Witnesses};
 
@@ -120,51 +121,6 @@ const fn task_occurrence(state: TaskState) -> &'static str {
         TaskState::Unknown => "task-unknown",
     }
 }
-
-/// The names of everything that a scenario may wait for.
-pub const OCCURRENCES: &[&str] = &[
-    "leader-elected",
-    "leader-serves",
-    "leader-demoted",
-    "halted",
-    "appended",
-    "agent-registered",
-    "agent-reregistered",
-    "agent-disconnected",
-    "agent-unreachable",
-    "agent-removed",
-    "agent-gone",
-    "asked-to-leave",
-    "agent-draining",
-    "agent-drained",
-    "agent-deactivated",
-    "agent-reactivated",
-    "operator-done",
-    "operator-refused",
-    "framework-subscribed",
-    "framework-failed-over",
-    "framework-removed",
-    "subscribed",
-    "instance-leads",
-    "offered",
-    "rescinded",
-    "settled",
-    "process-started",
-    "task-staging",
-    "task-starting",
-    "task-running",
-    "task-killing",
-    "task-finished",
-    "task-failed",
-    "task-killed",
-    "task-error",
-    "task-lost",
-    "task-dropped",
-    "task-unreachable",
-    "task-gone",
-    "task-gone-by-operator",
-    "task-unknown",
-];
 
 /// The counts of a run, which a scenario can bound and which reports show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

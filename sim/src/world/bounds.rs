@@ -4,9 +4,7 @@
 use super::{Event, World};
 use crate::net::Side;
 use crate::node::NodeIndex;
-
-/// The name of the invariant that a run with too many events violates.
-pub const NO_PROGRESS: &str = "run.makes-progress";
+use tepui_scenario::invariants::NO_PROGRESS;
 
 /// How many events a run may have.
 #[derive(Clone, Copy, Debug)]

@@ -15,10 +15,10 @@ mod storage;
 mod stream;
 mod users;
 
-pub use bounds::{Bounds, NO_PROGRESS};
+pub use bounds::Bounds;
 pub use event::{Delivery, Event, Payload};
 pub use process::Death;
-pub use releases::NEIGHBOURS;
+pub use tepui_scenario::invariants::{NEIGHBOURS, NO_PROGRESS};
 
 use event::map_payload;
 

@@ -8,9 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::LazyLock;
 use tepui_core::wire::{self, Format};
-
-/// The name of the invariant that nodes of both releases can read each other's data.
-pub const NEIGHBOURS: &str = "releases.neighbours-read-each-other";
+use tepui_scenario::invariants::NEIGHBOURS;
 
 static FORMER: LazyLock<Format> = LazyLock::new(Format::former);
 static OLDEST: LazyLock<Format> = LazyLock::new(Format::oldest);

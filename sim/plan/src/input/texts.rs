@@ -8,7 +8,7 @@ use tepui_core::resources::{Resources, Role, Value};
 
 /// The largest amount of a resource. It is small enough that the sum over all machines does not
 /// overflow.
-pub(super) const AMOUNT_MAX: i64 = 1 << 40;
+pub const AMOUNT_MAX: i64 = 1 << 40;
 
 /// Parses the text form of the agents' flag, such as `cpus:16;ports:[31000-32000];cpus(web):2`,
 /// into amounts by role. Unreserved amounts are under `*`.
@@ -49,7 +49,7 @@ pub fn parse_resources(text: &str) -> Result<BTreeMap<Arc<str>, Amounts>, String
 ///
 /// # Errors
 /// If there are too many GPUs, or not a whole number of them.
-pub(super) fn capacity(amounts: &Amounts) -> Result<Capacity, String> {
+pub fn capacity(amounts: &Amounts) -> Result<Capacity, String> {
     let (gpus, whole) = (amounts[Dimension::Gpu], i64::from(WHOLE_GPU_MILLI));
     if gpus % whole != 0 || gpus / whole > GPUS_MAX as i64 {
         return Err(format!(

@@ -10,7 +10,7 @@ use tepui_core::placement::{Amounts, Capacity};
 ///
 /// # Errors
 /// If more of a resource is reserved than the machine has.
-pub(super) fn reservations(
+pub fn reservations(
     by_role: BTreeMap<Arc<str>, Amounts>,
     capacity: &Capacity,
 ) -> Result<BTreeMap<Arc<str>, Amounts>, String> {
@@ -55,7 +55,7 @@ pub(super) fn attributes(text: &str) -> Result<BTreeMap<String, String>, String>
 ///
 /// # Errors
 /// If the text is invalid.
-pub(super) fn price(text: &str) -> Result<i64, String> {
+pub fn price(text: &str) -> Result<i64, String> {
     match text.parse::<f64>() {
         Ok(price) if (0.0..=1e9).contains(&price) => Ok((price * 1000.0).round() as i64),
         _ => Err(format!("'{text}' is no price: write a number such as 1.25")),

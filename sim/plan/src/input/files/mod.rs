@@ -1,7 +1,6 @@
-//! Reads files that users write: lists of machines, tasks and machine types, and clusters in YAML.
+//! Reads files that users write: lists of machines, tasks and machine types.
 
 mod cells;
-mod cluster;
 mod columns;
 mod lists;
 mod numbers;
@@ -9,10 +8,10 @@ mod order;
 mod running;
 mod table;
 mod text;
-mod types;
 
-pub use cluster::{load as read_cluster, parse as parse_cluster, read_release};
+pub use cells::{price, reservations};
 pub use columns::{ColumnName, Mapping};
-pub use lists::{read, read_lists};
+pub use lists::{read, read_lists, read_types};
 pub use order::{read_arrivals, read_order};
-pub use types::{read_growth, read_types};
+pub use running::on_machines;
+pub use text::read_text;

@@ -128,10 +128,7 @@ pub(super) fn repeated(table: &Table, placed: &[Listed], arrivals: &[Listed]) ->
 ///
 /// # Errors
 /// The index of the first task that does not fit beside those before it.
-pub(super) fn on_machines(
-    machines: &[Machine],
-    tasks: &[(&Task, usize)],
-) -> Result<Vec<Running>, usize> {
+pub fn on_machines(machines: &[Machine], tasks: &[(&Task, usize)]) -> Result<Vec<Running>, usize> {
     let open = machines.iter().map(|machine| Machine {
         closed: false,
         ..machine.clone()

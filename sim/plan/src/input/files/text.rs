@@ -4,7 +4,11 @@ use crate::PlanError;
 use std::fs;
 use std::path::Path;
 
-pub(super) fn read_text(path: &Path) -> Result<String, PlanError> {
+/// Reads a file of text.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn read_text(path: &Path) -> Result<String, PlanError> {
     let bytes = fs::read(path).map_err(|source| PlanError::file(path, source))?;
     String::from_utf8(bytes).map_err(|_| {
         let path = path.display();

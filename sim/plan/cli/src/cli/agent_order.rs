@@ -1,0 +1,145 @@
+//! `tepui plan agent-order`
+
+use super::answer::{Done, say_first, say_json, say_next};
+use super::outputs::Outputs;
+use super::source::{Read, Source};
+use crate::report::agent_order::Compared;
+use crate::report::{Headline, Step};
+use clap::Args;
+use serde_json::{Value, json};
+use std::ops::RangeInclusive;
+use std::process::ExitCode;
+use tepui_core::allocator::AgentOrder;
+use tepui_plan::churn::{Options, Outcome, Point, run_all};
+use tepui_plan::input::Ask;
+use tepui_scenario::units::parse_seeds;
+use tepui_show::{progress, say_part};
+
+#[derive(Debug, Args)]
+pub(super) struct AgentOrders {
+    #[command(flatten)]
+    input: Source,
+    /// The orders of agents to compare.
+    #[arg(
+        long = "agent_order",
+        value_name = "ORDER,..",
+        value_delimiter = ',',
+        default_value = "random,bestfit,fgd"
+    )]
+    orders: Vec<AgentOrder>,
+    /// The load: how much of all GPUs the running tasks would use, in percent, if every task found
+    /// a place.
+    #[arg(
+        long = "load",
+        value_name = "PERCENT,..",
+        value_delimiter = ',',
+        default_value = "95"
+    )]
+    loads: Vec<u32>,
+    /// How many frameworks share the cluster, each with a role of its own.
+    #[arg(long, default_value_t = 10)]
+    frameworks: usize,
+    /// The mean run time of tasks, in seconds.
+    #[arg(long, default_value_t = 300)]
+    mean: u64,
+    /// How long a task waits before it is given up and counts as failed, in seconds.
+    #[arg(long, default_value_t = 30)]
+    patience: u64,
+    /// The seeds to simulate, from A to B, both included.
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds, default_value = "1..1")]
+    seeds: RangeInclusive<u64>,
+    /// Print JSON only: one object for each run.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub(super) outputs: Outputs,
+}
+
+pub(super) fn run(arguments: &AgentOrders, ask: Ask<'_>) -> Done {
+    let Read {
+        workload,
+        notes,
+        doubts,
+        ..
+    } = arguments.input.read(ask)?;
+    let mut runs = Vec::new();
+    for load_percent in &arguments.loads {
+        for order in &arguments.orders {
+            for seed in arguments.seeds.clone() {
+                runs.push(Options {
+                    order: *order,
+                    frameworks: arguments.frameworks,
+                    load_percent: *load_percent,
+                    mean_s: arguments.mean,
+                    patience_s: arguments.patience,
+                    seed,
+                });
+            }
+        }
+    }
+    let bar = progress::bar("orders", runs.len() as u64, "runs");
+    let done = run_all(&workload, &runs, || bar.inc(1))?;
+    bar.finish_and_clear();
+    let compared = Compared {
+        machines: workload.machines.len(),
+        runs: &done,
+    };
+    let replay = arguments.input.command("replay", None);
+    let headline = Headline {
+        verdict: compared.verdict(),
+        baseline: compared.baseline(),
+        notes: doubts,
+        next: vec![Step::new(
+            "See which policy finds places for the most tasks",
+            replay,
+        )],
+    };
+    let inputs = arguments.input.described(&workload, &notes);
+    arguments
+        .outputs
+        .write(inputs, &headline, || compared.report())?;
+    if arguments.json {
+        let lines = done.iter().map(|(options, outcome)| line(options, outcome));
+        say_json(&headline, lines);
+    } else {
+        say_first(&headline);
+        say_part!("{}", compared.table().plain());
+        say_next(&headline);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn thousandths(value: f64) -> f64 {
+    (value * 1e3).round() / 1e3
+}
+
+fn point(point: &Point) -> Value {
+    json!({
+        "at_s": point.at_s,
+        "alloc_pct": thousandths(point.alloc_pct),
+        "frag_pct": thousandths(point.frag_pct),
+        "frag_idle_pct": thousandths(point.frag_idle_pct),
+        "waiting": point.waiting,
+        "share_spread_pct": thousandths(point.spread_pct),
+    })
+}
+
+fn line(options: &Options, outcome: &Outcome) -> Value {
+    json!({
+        "order": options.order.to_string(),
+        "load": options.load_percent,
+        "seed": options.seed,
+        "frameworks": options.frameworks,
+        "arrived": outcome.arrived,
+        "failed": outcome.failed,
+        "failed_pct": thousandths(outcome.failed_pct()),
+        "arrived_large": outcome.arrived_large,
+        "failed_large": outcome.failed_large,
+        "failed_large_pct": thousandths(outcome.failed_large_pct()),
+        "wait_s": thousandths(outcome.wait_s()),
+        "offers": outcome.offers,
+        "invariant_checks": outcome.checks,
+        "mean": point(&outcome.mean),
+        "points": outcome.points.iter().map(point).collect::<Vec<_>>(),
+    })
+}

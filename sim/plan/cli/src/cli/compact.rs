@@ -1,0 +1,381 @@
+//! `tepui plan compact`
+
+use super::answer::{Done, exit_code, say_first, say_json, say_next};
+use super::outputs::Outputs;
+use super::rearrange::{self, Rearrange, Shared};
+use super::source::{Filling, Read, Source};
+use crate::report::compact::{Compacted, Needed};
+use crate::report::{Headline, Report, Step};
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use tepui_core::placement::Policy;
+use tepui_plan::cluster::{Constraint, Workload};
+use tepui_plan::compact::{Compaction, Soft, nearest_rank, soften};
+use tepui_plan::input::{Ask, Given};
+use tepui_plan::parallel::in_parallel;
+use tepui_plan::place::usual_policies;
+use tepui_scenario::units::parse_seeds;
+use tepui_show::{progress, say_part};
+
+/// The load that stands for all arrivals. No user gives a percentage this high.
+const ALL: u32 = u32::MAX;
+
+/// The seeds if the user names none.
+const SEEDS: RangeInclusive<u64> = 1..=11;
+
+/// The most applications to name whose constraints are given up.
+const GIVEN_UP_MAX: usize = 8;
+
+#[derive(Debug, Args)]
+pub(super) struct Compact {
+    #[command(flatten)]
+    input: Source,
+    /// Use only the first arrivals, until they request this much of all GPUs, in percent. By
+    /// default, all arrivals are used.
+    #[arg(long, value_name = "PERCENT")]
+    load: Option<u32>,
+    /// The placement policies. By default FirstFit, or another policy if FirstFit does not find a
+    /// place for all tasks.
+    #[arg(long, value_delimiter = ',', value_name = "P,..")]
+    policy: Vec<Policy>,
+    /// The seeds to try, from A to B, both included. Each seed removes machines in another order.
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
+    seeds: Option<RangeInclusive<u64>>,
+    /// Try only this seed. With --drain and --moves, it determines the order of arrivals.
+    #[arg(long, conflicts_with = "seeds")]
+    seed: Option<u64>,
+    /// Ignore constraints, so that a few applications do not keep machines on: those of
+    /// applications with more instances than half of the machines, or all constraints.
+    #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "large")]
+    soft_constraints: Option<SoftName>,
+    /// Print JSON only: one object for each policy.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub(super) outputs: Outputs,
+    #[command(flatten)]
+    rearrange: Rearrange,
+}
+
+impl Compact {
+    fn seeds(&self) -> RangeInclusive<u64> {
+        let seeds = self.seeds.clone().unwrap_or(SEEDS);
+        self.seed.map_or(seeds, |seed| seed..=seed)
+    }
+
+    /// Whether the question is what of a running cluster could be switched off. That is the answer
+    /// to --drain, unless flags ask for something that it does not have.
+    fn is_about_now(&self, given: &Given) -> bool {
+        let random = self.seeds.is_some() || self.seed.is_some();
+        let other = random || self.load.is_some() || self.policy.len() > 1;
+        !given.snapshot.running.is_empty() && !other
+    }
+
+    fn filling(&self) -> Filling {
+        Filling {
+            load: self.load,
+            policy: self.policy.first().copied(),
+            seed: *self.seeds().start(),
+        }
+    }
+
+    /// The flags that apply to `--drain` and `--moves` as well.
+    fn shared(&self) -> Shared<'_> {
+        Shared {
+            input: &self.input,
+            filling: self.filling(),
+            json: self.json,
+            outputs: &self.outputs,
+            soft: self.soft_constraints.map(SoftName::into),
+        }
+    }
+}
+
+pub(super) fn run(arguments: &Compact, ask: Ask<'_>) -> Done {
+    let policy = arguments.policy.first().copied();
+    let given = arguments.input.given(ask, policy)?;
+    if arguments.rearrange.is_wanted() || arguments.is_about_now(&given) {
+        return rearrange::run(&arguments.rearrange, &arguments.shared(), given);
+    }
+    let running = given.snapshot.running.clone();
+    let Read {
+        mut workload,
+        measure,
+        daemons,
+        notes,
+        mut doubts,
+    } = Source::workload(given)?;
+    let mut soft = None;
+    if let Some(which) = arguments.soft_constraints {
+        let (softer, applications) = soften(&workload, which.into(), &daemons);
+        doubts.extend(given_up(&workload.constraints, &applications));
+        workload = softer;
+        soft = Some(applications.len());
+    }
+    let seeds: Vec<u64> = arguments.seeds().collect();
+    let mut order = arguments.input.arrivals(&workload, seeds[0])?;
+    let inputs = arguments.input.described(&workload, &notes);
+    workload.leave_out(&daemons, &mut order);
+    let load = arguments.load.unwrap_or(ALL);
+    let compaction = |policy| {
+        let compaction = Compaction::new(&workload, &order, &measure, policy, load);
+        match arguments.load {
+            None => compaction.from_present(&running),
+            Some(_) => compaction,
+        }
+    };
+    let found = try_policies(arguments, &workload, &seeds, compaction);
+    if found.needed.is_empty() {
+        return too_few(arguments, &found, workload.machines.len(), (doubts, inputs));
+    }
+    let compacted = Compacted {
+        machines: workload.machines.len(),
+        load: arguments.load,
+        seeds: &seeds,
+        needed: &found.needed,
+    };
+    let headline = Headline {
+        notes: found.note().into_iter().chain(doubts).collect(),
+        ..headline(arguments, &compacted)
+    };
+    arguments
+        .outputs
+        .write(inputs, &headline, || compacted.report())?;
+    if arguments.json {
+        let lines = found.needed.iter();
+        let lines = lines.map(|needed| line(needed, (arguments.load, soft), &seeds));
+        say_json(&headline, lines);
+    } else {
+        say_first(&headline);
+        say_part!("{}", compacted.table().plain());
+        say_next(&headline);
+    }
+    Ok(exit_code(true))
+}
+
+/// The policies that were tried.
+struct Tried {
+    /// How many machines are needed with each policy that finds a place for all tasks.
+    needed: Vec<Needed>,
+    /// The other policies, and how many tasks they leave without a place even if all machines are
+    /// used.
+    short: Vec<(Policy, usize)>,
+    /// How many tasks there are.
+    tasks: usize,
+    has_gpus: bool,
+}
+
+impl Tried {
+    /// A sentence about the policies that do not find a place for all tasks.
+    fn note(&self) -> Option<String> {
+        let instead = self.needed.first()?.policy;
+        let short: Vec<String> = self.short.iter().map(|(one, _)| one.to_string()).collect();
+        (!short.is_empty()).then(|| {
+            format!(
+                "Not all tasks have a place if they are placed by {}. With --policy {instead} they \
+                 have.",
+                short.join(" or by ")
+            )
+        })
+    }
+}
+
+/// Tries the policies that the user named, or the default. If none of them finds a place for all
+/// tasks, the usual ones are tried until one does.
+fn try_policies<'w>(
+    arguments: &Compact,
+    workload: &Workload,
+    seeds: &[u64],
+    compaction: impl Fn(Policy) -> Compaction<'w>,
+) -> Tried {
+    let has_gpus = workload.gpu_milli() > 0;
+    let others = usual_policies(has_gpus).into_iter();
+    let others = others.filter(|policy| !arguments.policy.contains(policy));
+    let named = arguments.policy.len();
+    let policies: Vec<Policy> = arguments.policy.iter().copied().chain(others).collect();
+    let mut tried = Tried {
+        needed: Vec::new(),
+        short: Vec::new(),
+        tasks: compaction(policies[0]).tasks(),
+        has_gpus,
+    };
+    let tries = seeds.len() * named.max(1);
+    let bar = progress::bar("compacting", tries as u64, "tries");
+    for (number, policy) in policies.into_iter().enumerate() {
+        if number >= named && !tried.needed.is_empty() {
+            break;
+        }
+        let compaction = compaction(policy);
+        let machines = in_parallel(seeds, |seed| {
+            let machines = compaction.machines(*seed);
+            bar.inc(1);
+            machines
+        });
+        let machines: Option<Vec<usize>> = machines.into_iter().collect();
+        let Some(machines) = machines else {
+            tried.short.push((policy, compaction.without_place()));
+            continue;
+        };
+        tried.needed.push(Needed {
+            policy,
+            tasks: compaction.tasks(),
+            allow_pending: compaction.allowed_pending(),
+            median: nearest_rank(&machines, 50),
+            p90: nearest_rank(&machines, 90),
+            bound: compaction.bound(),
+            machines,
+        });
+    }
+    bar.finish_and_clear();
+    tried
+}
+
+/// The answer when no policy finds a place for all tasks on all machines.
+fn too_few(
+    arguments: &Compact,
+    tried: &Tried,
+    machines: usize,
+    (doubts, inputs): (Vec<String>, Vec<(String, String)>),
+) -> Done {
+    let least = tried.short.iter().min_by_key(|(_, pending)| *pending);
+    let (policy, pending) = least.copied().expect("a policy was tried");
+    let filling = |policy| Filling {
+        policy,
+        ..arguments.filling()
+    };
+    let command = |name: &str, policy| arguments.input.command(name, Some(&filling(policy)));
+    let mut next = vec![
+        Step::new("See what is missing", command("fit", Some(policy))),
+        Step::new(
+            "Find the cheapest machines to buy, of those that you list in types.yaml",
+            format!("{} --types types.yaml", command("grow", None)),
+        ),
+    ];
+    if tried.has_gpus && arguments.load.is_none() {
+        let compact = arguments.input.command("compact", None);
+        next.push(Step::new(
+            "Take only the first tasks, which ask for 80 % of all GPUs",
+            format!("{compact} --load 80"),
+        ));
+    }
+    let policies: Vec<String> = tried.short.iter().map(|(one, _)| one.to_string()).collect();
+    let headline = Headline {
+        verdict: format!(
+            "No machine can be switched off: {pending} of {} tasks have no place even on all \
+             {machines} machines.",
+            tried.tasks
+        ),
+        baseline: format!(
+            "Tasks were placed by {}; {policy} leaves the fewest without a place.",
+            policies.join(", ")
+        ),
+        notes: doubts,
+        next,
+    };
+    let report = || Report {
+        title: "How many machines are needed".to_owned(),
+        ..Report::default()
+    };
+    arguments.outputs.write(inputs, &headline, report)?;
+    if arguments.json {
+        let answer = json!({
+            "policy": policy.to_string(),
+            "load": arguments.load,
+            "tasks": tried.tasks,
+            "without_place": pending,
+            "machines": null,
+        });
+        say_json(&headline, [answer]);
+    } else {
+        say_first(&headline);
+        say_next(&headline);
+    }
+    Ok(exit_code(false))
+}
+
+fn headline(arguments: &Compact, compacted: &Compacted<'_>) -> Headline {
+    let filling = Filling {
+        policy: compacted.best().map(|best| best.policy),
+        ..arguments.filling()
+    };
+    let drain = arguments.input.command("compact", Some(&filling));
+    let soft = arguments
+        .soft_constraints
+        .map(|soft| soft_flag(soft.into()));
+    Headline {
+        verdict: compacted.verdict(),
+        baseline: compacted.baseline(),
+        next: vec![Step::new(
+            "Choose the machines one by one, which often saves more",
+            format!("{drain} --drain{}", soft.unwrap_or_default()),
+        )],
+        ..Headline::default()
+    }
+}
+
+/// One sentence that names these applications and their constraints, which are ignored.
+pub(super) fn given_up(
+    constraints: &BTreeMap<Arc<str>, Vec<Constraint>>,
+    applications: &[Arc<str>],
+) -> Option<String> {
+    let named = applications.iter().take(GIVEN_UP_MAX).map(|application| {
+        let all = constraints.get(application).into_iter().flatten();
+        let all: Vec<String> = all.map(ToString::to_string).collect();
+        format!("{application} ({})", all.join(", "))
+    });
+    let named: Vec<String> = named.collect();
+    let more = match applications.len().saturating_sub(GIVEN_UP_MAX) {
+        0 => String::new(),
+        more => format!(", and of {more} more applications"),
+    };
+    (!named.is_empty()).then(|| {
+        let named = named.join(", ");
+        format!("These constraints were given up, and the result may violate them: {named}{more}.")
+    })
+}
+
+/// The flag that ignores these constraints.
+pub(super) fn soft_flag(soft: Soft) -> &'static str {
+    match soft {
+        Soft::Large => " --soft-constraints",
+        Soft::All => " --soft-constraints=all",
+    }
+}
+
+/// Which constraints to ignore.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum SoftName {
+    /// The constraints of applications with more instances than half of the machines.
+    Large,
+    /// The constraints of all applications.
+    All,
+}
+
+impl From<SoftName> for Soft {
+    fn from(name: SoftName) -> Soft {
+        match name {
+            SoftName::Large => Soft::Large,
+            SoftName::All => Soft::All,
+        }
+    }
+}
+
+fn line(needed: &Needed, (load, soft): (Option<u32>, Option<usize>), seeds: &[u64]) -> Value {
+    let by = needed.bound.and_then(|bound| bound.by);
+    json!({
+        "policy": needed.policy.to_string(),
+        "load": load,
+        "tasks": needed.tasks,
+        "allow_pending": needed.allow_pending,
+        "seeds": seeds,
+        "machines": needed.machines,
+        "median": needed.median,
+        "p90": needed.p90,
+        "soft_applications": soft,
+        "bound": needed.bound.map(|bound| bound.machines),
+        "bound_by": by.map(|scale| scale.to_string()),
+    })
+}

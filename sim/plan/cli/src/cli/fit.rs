@@ -1,0 +1,344 @@
+//! `tepui plan fit`
+
+use super::answer::{Done, exit_code, say_first, say_json, say_next};
+use super::outputs::{Outputs, quoted};
+use super::source::{Filled, Filling, Source, doubts};
+use crate::report::fit::Fitted;
+use crate::report::{Headline, Step, fit as report};
+use crate::yaml::read_release;
+use clap::Args;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tepui_core::placement::{Dimension, Lacks};
+use tepui_plan::PlanError;
+use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
+use tepui_plan::fit::{self, Cause, Found, Headroom, explain, place_all};
+use tepui_plan::grow::mix_left;
+use tepui_plan::input::{Ask, Wanted};
+use tepui_plan::place::usual_policies;
+use tepui_show::{say, say_part};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Exit status: 0 all that was wanted fits, 1 bad flags or input, 2 it does \
+                        not."
+)]
+pub(super) struct Fit {
+    #[command(flatten)]
+    input: Source,
+    /// The role of the tasks. They cannot use what is reserved for other roles.
+    #[arg(long, default_value = "*")]
+    role: String,
+    #[command(flatten)]
+    filling: Filling,
+    /// A shape that should fit: `cpus=1.5,mem=2048,disk=100,ports=1,gpus=0.5,count=10`, and
+    /// optionally `model=A|B`, `role=web`, `app=shop`, `constraint=hostname:UNIQUE`. May be given
+    /// more than once: shapes with a count must fit together. Each shape without a count is then
+    /// tried alone in the room that is left. By default, each shape of the workload's tasks is
+    /// tried alone.
+    #[arg(long = "shape", value_name = "SHAPE")]
+    shapes: Vec<Wanted>,
+    /// A YAML file with applications that should fit together: a list with name, instances, shape,
+    /// role and constraints of each.
+    #[arg(long, value_name = "FILE", conflicts_with = "shapes")]
+    release: Option<PathBuf>,
+    /// Print JSON only: one object.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub(super) outputs: Outputs,
+}
+
+pub(super) fn run(arguments: &Fit, ask: Ask<'_>) -> Done {
+    let given = arguments.input.given(ask, arguments.filling.policy)?;
+    let mut filled = arguments.input.filled(&given, &arguments.filling)?;
+    let baseline = arguments
+        .input
+        .baseline(&given, &arguments.filling, &filled);
+    // Describe the input only for reports: counting the tasks of a large cluster takes longer than
+    // the answer.
+    let inputs = match arguments.outputs.are_wanted() {
+        true => arguments.input.described(&given.workload(), &given.notes),
+        false => Vec::new(),
+    };
+    let wanted = match &arguments.release {
+        Some(release) => read_release(release)?,
+        None => arguments.shapes.clone(),
+    };
+    if wanted.is_empty() {
+        let headline = Headline {
+            baseline,
+            notes: doubts(&given, &filled.snapshot),
+            ..Headline::default()
+        };
+        return show_all(arguments, &given.workload(), &filled, (headline, inputs));
+    }
+    let snapshot = &mut filled.snapshot;
+    let machines = snapshot.machines.len();
+    let mut models = ModelNames(std::mem::take(&mut snapshot.models));
+    let found = place_all(snapshot, &wanted, &arguments.role, &mut models);
+    let found = found.map_err(PlanError::Mismatch)?;
+    let fits = found.iter().all(Found::fits);
+    let headline = Headline {
+        verdict: explain::verdict(&found),
+        baseline,
+        notes: doubts(&given, snapshot),
+        next: next(arguments, &found),
+    };
+    arguments.outputs.write(inputs, &headline, || {
+        let shapes: Vec<Fitted> = found.iter().map(fitted).collect();
+        let report = report::Headroom {
+            machines,
+            shapes: &shapes,
+            mix: None,
+        };
+        report.report()
+    })?;
+    if arguments.json {
+        let shapes: Vec<Value> = found.iter().map(line).collect();
+        let orders = found.iter().find_map(|one| one.orders);
+        let answer = json!({ "fits": fits, "orders_tried": orders, "shapes": shapes });
+        say_json(&headline, [answer]);
+    } else {
+        say_first(&headline);
+        found.iter().for_each(print);
+        say_next(&headline);
+    }
+    Ok(exit_code(fits))
+}
+
+/// Suggests commands: how to make room if something does not fit, otherwise a further question.
+fn next(arguments: &Fit, found: &[Found]) -> Vec<Step> {
+    let command = |name: &str| arguments.input.command(name, Some(&arguments.filling));
+    let Some(short) = found.iter().find(|found| !found.fits()) else {
+        let lose = format!("{} --lose-any host", command("what-if"));
+        return vec![Step::new(
+            "See whether the cluster survives the loss of any machine",
+            lose,
+        )];
+    };
+    let mut steps = Vec::new();
+    // `compact --moves` makes room for amounts of resources, but does not consider rules.
+    if !short.has_rules {
+        let shape = quoted(&short.wanted.without_rules().flag());
+        let moves = format!("{} --moves 20 --for-shape {shape}", command("compact"));
+        steps.push(Step::new("Make room by moving tasks", moves));
+    }
+    let all = found.iter().map(|found| {
+        let wanted = Wanted {
+            role: Arc::clone(&found.role),
+            ..found.wanted.clone()
+        };
+        format!(" --headroom-shape {}", quoted(&wanted.flag_with_count()))
+    });
+    let all: String = all.collect();
+    let buy = format!("{} --types types.yaml{all}", command("grow"));
+    steps.push(Step::new("Find the cheapest machines to buy", buy));
+    steps
+}
+
+fn class(workload: &Workload, headroom: &Headroom) -> Value {
+    let shape = &headroom.demand.shape;
+    let mut class = json!({
+        "cpu_milli": shape.cpu_milli,
+        "memory_mib": shape.memory_mib,
+        "disk_mib": shape.disk_mib,
+        "ports": shape.ports,
+        "num_gpu": shape.gpus,
+        "gpu_milli": shape.gpu_milli,
+        "gpu_spec": workload.models_text(shape.models),
+        "count": headroom.count,
+        "fit_more": headroom.fit_more,
+        "by_totals": headroom.by_totals,
+    });
+    for (key, text) in [
+        ("role", &headroom.demand.role),
+        ("application", &headroom.demand.application),
+    ] {
+        if !text.is_empty() {
+            class[key] = json!(text);
+        }
+    }
+    class
+}
+
+/// Tries each shape of the workload by itself.
+fn show_all(
+    arguments: &Fit,
+    workload: &Workload,
+    filled: &Filled,
+    (headline, inputs): (Headline, Vec<(String, String)>),
+) -> Done {
+    let all = fit::headroom(&filled.snapshot, workload);
+    let owners = owners(workload);
+    let (snapshot, daemons) = (&filled.snapshot, filled.snapshot.daemons());
+    let policies = match arguments.filling.policy {
+        None => usual_policies(snapshot.has_gpus()),
+        Some(policy) => vec![policy],
+    };
+    let seeded = (&workload.measure(), arguments.filling.seed);
+    let mix = match filled.pending.is_empty() {
+        true => mix_left(snapshot, &policies, seeded),
+        false => None,
+    };
+    // There is one instance of a daemon on each host, so that no more are ever wanted.
+    let usual = all
+        .iter()
+        .filter(|one| !daemons.contains(&one.demand.application));
+    let shapes: Vec<Fitted> = usual
+        .map(|one| Fitted {
+            shape: described(workload, &one.demand, owners.get(&one.demand)),
+            in_workload: Some(one.count),
+            wanted: None,
+            fit_more: one.fit_more,
+            by_totals: one.by_totals,
+            runs_out: by_name(&one.causes),
+        })
+        .collect();
+    let report = report::Headroom {
+        machines: workload.machines.len(),
+        shapes: &shapes,
+        mix,
+    };
+    let command = arguments
+        .input
+        .command("fragmentation", Some(&arguments.filling));
+    let headline = Headline {
+        verdict: report.verdict(),
+        next: vec![Step::new(
+            "See what is idle but of no use, and where",
+            command,
+        )],
+        ..headline
+    };
+    arguments
+        .outputs
+        .write(inputs, &headline, || report.report())?;
+    if arguments.json {
+        let classes: Vec<Value> = all.iter().map(|one| class(workload, one)).collect();
+        let answer = json!({
+            "policy": filled.policy.to_string(),
+            "load": arguments.filling.load,
+            "mix_more_pct": mix.map(|mix| mix.percent),
+            "mix_more_tasks": mix.map(|mix| mix.tasks),
+            "classes": classes,
+        });
+        say_json(&headline, [answer]);
+    } else {
+        say_first(&headline);
+        say_part!("{}", report.table().plain());
+        say_next(&headline);
+    }
+    Ok(exit_code(true))
+}
+
+/// The applications whose tasks have each shape.
+fn owners(workload: &Workload) -> BTreeMap<&Demand, BTreeSet<&str>> {
+    let mut owners: BTreeMap<&Demand, BTreeSet<&str>> = BTreeMap::new();
+    for (task, shape) in workload.tasks.iter().zip(&workload.shape_of) {
+        if !task.application.is_empty() {
+            let owners = owners.entry(&workload.demands[*shape]).or_default();
+            owners.insert(&task.application);
+        }
+    }
+    owners
+}
+
+/// Describes a shape in words, with its GPU models. Names its role and application if the shape
+/// depends on them, or the applications that have it if there are at most two.
+fn described(workload: &Workload, demand: &Demand, owners: Option<&BTreeSet<&str>>) -> String {
+    const NAMED_MAX: usize = 2;
+    let few = owners.filter(|owners| owners.len() <= NAMED_MAX && demand.application.is_empty());
+    let few = few.into_iter().flatten().copied();
+    let whose = [&*demand.application, &*demand.role].into_iter().chain(few);
+    let whose: Vec<&str> = whose.filter(|text| !text.is_empty()).collect();
+    let mut text = match whose.is_empty() {
+        true => String::new(),
+        false => format!("{}: ", whose.join(", ")),
+    };
+    text += &shape_in_words(&demand.shape);
+    match workload.models_text(demand.shape.models) {
+        models if models.is_empty() => text,
+        models => format!("{text} ({models})"),
+    }
+}
+
+fn by_name(causes: &BTreeMap<Cause, usize>) -> BTreeMap<String, usize> {
+    let named = causes
+        .iter()
+        .map(|(cause, n)| (name(*cause).to_owned(), *n));
+    named.collect()
+}
+
+fn fitted(found: &Found) -> Fitted {
+    let shape = &found.wanted.shape;
+    Fitted {
+        shape: match &*found.wanted.application {
+            "" => shape_in_words(shape),
+            application => format!("{application} ({})", shape_in_words(shape)),
+        },
+        in_workload: None,
+        wanted: found.wanted.count,
+        fit_more: found.fit,
+        // No more tasks were placed than were requested, so limit this figure to the same number.
+        by_totals: found.by_totals.min(found.wanted.count.unwrap_or(i64::MAX)),
+        runs_out: by_name(&found.causes),
+    }
+}
+
+fn name(cause: Cause) -> &'static str {
+    let lacks = match cause {
+        Cause::Forbidden => return "constraints or limits",
+        Cause::Lacks(lacks) => lacks,
+    };
+    match lacks {
+        Lacks::Cpu => "cpus",
+        Lacks::Memory => "mem",
+        Lacks::Disk => "disk",
+        Lacks::Ports => "ports",
+        Lacks::Gpu => "gpus",
+        Lacks::Model => "gpu_model",
+    }
+}
+
+fn line(found: &Found) -> Value {
+    let Wanted { shape, count, .. } = &found.wanted;
+    let why = &found.why;
+    let obstacles = why.obstacles.iter();
+    let obstacles: Map<String, Value> = obstacles.map(|(o, n)| (o.to_string(), json!(n))).collect();
+    let missing = why.shortfalls.iter().map(|(resource, short)| {
+        let figures = json!({
+            "machines": short.machines,
+            "alone": short.alone,
+            "least": resource.shown(short.least),
+            "median": resource.shown(short.median),
+        });
+        (resource.to_string(), figures)
+    });
+    json!({
+        "application": &*found.wanted.application,
+        "role": &*found.role,
+        "cpus": shape.cpu_milli as f64 / 1000.0,
+        "mem": shape.memory_mib,
+        "disk": shape.disk_mib,
+        "ports": shape.ports,
+        "gpus": Dimension::Gpu.shown(shape.gpu_milli_total()),
+        "count": count,
+        "fit_more": found.fit,
+        "by_totals": found.by_totals,
+        "runs_out": by_name(&found.causes),
+        "machines": why.machines,
+        "would_take_one_more": why.would_take,
+        "obstacles": obstacles,
+        "missing": missing.collect::<Map<String, Value>>(),
+    })
+}
+
+fn print(found: &Found) {
+    say!("{}", explain::headline(found));
+    for line in explain::obstacles(found) {
+        say!("  {line}");
+    }
+}

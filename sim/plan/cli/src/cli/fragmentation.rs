@@ -1,0 +1,171 @@
+//! `tepui plan fragmentation`
+
+use super::answer::{Done, say_first, say_json, say_next};
+use super::outputs::Outputs;
+use super::source::{Filling, Source, doubts};
+use crate::report::fragmentation::{Fragmented, OfMachine};
+use crate::report::{Headline, Step};
+use clap::Args;
+use serde_json::{Map, Value, json};
+use std::process::ExitCode;
+use tepui_core::placement::Policy;
+use tepui_plan::cluster::shape_in_words;
+use tepui_plan::fit::stranded::{self, Kind, RESOURCES};
+use tepui_plan::input::Ask;
+use tepui_show::{say, say_part};
+
+#[derive(Debug, Args)]
+pub(super) struct Fragmentation {
+    #[command(flatten)]
+    input: Source,
+    #[command(flatten)]
+    filling: Filling,
+    /// How many machines to show, those with the most fragments first.
+    #[arg(long, default_value_t = 20)]
+    top: usize,
+    /// Print JSON only: one object.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub(super) outputs: Outputs,
+}
+
+pub(super) fn run(arguments: &Fragmentation, ask: Ask<'_>) -> Done {
+    let given = arguments.input.given(ask, arguments.filling.policy)?;
+    let filled = arguments.input.filled(&given, &arguments.filling)?;
+    let snapshot = &filled.snapshot;
+    let workload = given.workload();
+    let measure = workload.measure();
+    let found = stranded::of_cluster(snapshot, &workload);
+    let count = measure.count.max(1) as f64;
+    let mut f_count = 0;
+    let mut machines = Vec::new();
+    let all = snapshot
+        .machines
+        .iter()
+        .zip(snapshot.free())
+        .zip(&found.machines);
+    for ((machine, free), stranded) in all {
+        // The idle resources of a machine that accepts no more tasks are not counted.
+        if machine.closed {
+            continue;
+        }
+        let fragment = measure.of(&free);
+        f_count += fragment;
+        let model = workload.models_text(machine.capacity.model);
+        let fragment_milli = fragment as f64 / count;
+        let found = OfMachine::new(machine, &model, (&free, fragment_milli), stranded);
+        machines.push(found);
+    }
+    let fragmented = Fragmented {
+        machines: &machines,
+        kinds: &found.kinds,
+        asked: found.asked(),
+        top: arguments.top,
+    };
+    let headline = Headline {
+        verdict: fragmented.verdict(),
+        baseline: arguments
+            .input
+            .baseline(&given, &arguments.filling, &filled),
+        notes: doubts(&given, snapshot),
+        next: next_steps(arguments, workload.gpu_milli() > 0),
+    };
+    let inputs = arguments.input.described(&workload, &given.notes);
+    arguments
+        .outputs
+        .write(inputs, &headline, || fragmented.report())?;
+    if arguments.json {
+        let (policy, load) = (filled.policy, arguments.filling.load);
+        let answer = answer((policy, load), &fragmented, f_count);
+        say_json(&headline, [answer]);
+        return Ok(ExitCode::SUCCESS);
+    }
+    say_first(&headline);
+    for line in fragmented.summary() {
+        say!("{line}");
+    }
+    say_part!("\n{}", fragmented.table().plain());
+    say_next(&headline);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {
+    let mut steps = Vec::new();
+    // Moves are found for fragments of GPUs.
+    if has_gpus {
+        let compact = arguments.input.command("compact", Some(&arguments.filling));
+        let what = "Find the moves that make the most of it useful";
+        steps.push(Step::new(what, format!("{compact} --moves 20")));
+    }
+    let replay = arguments.input.command("replay", None);
+    let what = "See which policy finds places for the most tasks";
+    steps.push(Step::new(what, replay));
+    steps
+}
+
+fn percent(part: f64, whole: f64) -> f64 {
+    100.0 * part / whole.max(1.0)
+}
+
+fn answer((policy, load): (Policy, Option<u32>), found: &Fragmented<'_>, f_count: i64) -> Value {
+    let all = found.sum();
+    let (has, idle) = (all.has[stranded::GPUS], all.idle[stranded::GPUS]);
+    let line = |machine: &&OfMachine| {
+        json!({
+            "name": machine.name,
+            "frag_gpu_milli": machine.fragment_milli,
+            "idle_gpu_milli": machine.idle[stranded::GPUS],
+            "idle_cpu_milli": machine.idle[0],
+            "idle_memory_mib": machine.idle[1],
+            "stranded": by_resource(machine.stranded.map(Value::from)),
+        })
+    };
+    let groups = found.groups().into_iter().map(|(attribute, values)| {
+        let values = values.into_iter().map(|(value, sum)| {
+            let sum = json!({
+                "machines": sum.machines,
+                "idle": by_resource(sum.idle.map(whole)),
+                "stranded": by_resource(sum.stranded.map(whole)),
+                "frag_gpu_milli": sum.fragment_milli,
+            });
+            (value, sum)
+        });
+        (attribute, Value::from(values.collect::<Map<_, _>>()))
+    });
+    json!({
+        "policy": policy.to_string(),
+        "load": load,
+        "f_count": f_count,
+        "frag_gpu_milli": all.fragment_milli,
+        "frag_pct": percent(all.fragment_milli, has),
+        "frag_idle_pct": percent(all.fragment_milli, idle),
+        "idle_gpu_milli": whole(idle),
+        "idle": by_resource(all.idle.map(whole)),
+        "stranded": by_resource(all.stranded.map(whole)),
+        "kinds": found.kinds.iter().map(kind).collect::<Vec<Value>>(),
+        "groups": groups.collect::<Map<_, _>>(),
+        "machines": found.worst().iter().map(line).collect::<Vec<_>>(),
+    })
+}
+
+/// The JSON object for one kind of tasks.
+fn kind(kind: &Kind) -> Value {
+    json!({
+        "applications": kind.applications,
+        "shape": shape_in_words(&kind.shape),
+        "tasks": kind.tasks,
+        "machines_with_room": kind.machines,
+    })
+}
+
+/// Sums of integers, as integers.
+fn whole(sum: f64) -> Value {
+    Value::from(sum as i64)
+}
+
+/// Cpus and GPUs in milli, memory and disk in MiB.
+fn by_resource(amounts: [Value; stranded::COUNT]) -> Map<String, Value> {
+    let names = RESOURCES.iter().map(|name| (*name).to_owned());
+    names.zip(amounts).collect()
+}

@@ -1,0 +1,350 @@
+//! What to do when a cluster does not survive a change.
+
+use super::outputs::{Outputs, quoted};
+use super::source::{Filling, Source};
+use crate::report::Step;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::allocator::AgentOrder;
+use tepui_plan::PlanError;
+use tepui_plan::cluster::{Demand, Snapshot, Task, Workload};
+use tepui_plan::input::Wanted;
+use tepui_plan::parallel::in_parallel;
+use tepui_what_if::{
+    Addition, Answer, BestCase, Changes, Plan, Remedy, Settings, fewest_waiting, remedy, what_if,
+};
+
+/// If the proposed machines are not enough, more of the same are tried. Each entry is by how many
+/// percent the first kind of machines, and all other kinds, are increased. The first entry with
+/// which the simulated cluster survives is used.
+const MORE_PERCENT: [(usize, usize); 9] = [
+    (0, 0),
+    (20, 0),
+    (50, 0),
+    (20, 20),
+    (50, 50),
+    (100, 50),
+    (100, 100),
+    (200, 200),
+    (300, 300),
+];
+
+/// At most this many more simulations are run to find out which of the added machines are not
+/// needed.
+const REMOVED_MAX: usize = 6;
+
+/// A simulation that the cluster did not survive.
+#[derive(Clone, Copy)]
+pub(super) struct Failed<'a> {
+    pub(super) changes: &'a Changes,
+    pub(super) seed: u64,
+    pub(super) answer: &'a Answer,
+}
+
+/// Whether machines are enough.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Enough {
+    /// The cluster survives with them in all simulations.
+    Survives,
+    /// All tasks have a place with them, but the simulated master leaves some of them waiting.
+    HasPlaces,
+    No,
+}
+
+/// What helps, and what else is known about the tasks that wait.
+pub(super) struct Mend {
+    /// Machines to add.
+    remedy: Remedy,
+    enough: Enough,
+    /// The tasks that the change adds, by kind, if nothing is lost.
+    grown: Vec<Wanted>,
+    /// Whether there is a place for all tasks, so that no machine is needed.
+    is_order: bool,
+    /// The order of agents with which the cluster survives, if that is all that it needs.
+    order: Option<AgentOrder>,
+}
+
+type Now<'a> = (&'a Snapshot, &'a [Task]);
+
+impl Mend {
+    /// Finds machines to add, so that the cluster survives each of these changes. Each change comes
+    /// with the seed of a simulation that the cluster did not survive, and the worst change is the
+    /// first.
+    pub(super) fn find(
+        now: Now<'_>,
+        runs: &[(&Changes, u64)],
+        failed: &[Failed<'_>],
+        best_cases: &[BestCase],
+        settings: &Settings,
+    ) -> Result<Mend, PlanError> {
+        let best = |one: &Failed<'_>| {
+            let mut all = best_cases.iter();
+            all.find(|best| best.lost == one.answer.lost)
+        };
+        let short = failed
+            .iter()
+            .filter(|one| best(one).is_none_or(|best| best.most > 0));
+        let short: Vec<Failed<'_>> = short.copied().collect();
+        let Some(worst) = short.first() else {
+            return Ok(Mend {
+                remedy: Remedy::default(),
+                enough: Enough::No,
+                grown: Vec::new(),
+                is_order: true,
+                order: other_order(now, runs, failed, settings)?,
+            });
+        };
+        let (remedy, enough) = buy(now, &short, failed, best, settings)?;
+        let grown = match worst.changes.lose.is_empty() {
+            true => grown(now, worst.changes, settings)?,
+            false => Vec::new(),
+        };
+        Ok(Mend {
+            remedy,
+            enough,
+            grown,
+            is_order: false,
+            order: None,
+        })
+    }
+
+    /// Sentences about tasks that no machine helps.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.remedy.left_out.iter().map(|one| {
+            let tasks = match one.tasks {
+                1 => "1 task".to_owned(),
+                tasks => format!("{tasks} tasks"),
+            };
+            format!(
+                "No new machine helps {tasks}, such as {}: {}.",
+                one.example, one.why
+            )
+        })
+    }
+
+    /// Suggests commands: one that simulates the proposed machines, and one that finds the cheapest
+    /// machines for the same tasks.
+    pub(super) fn steps(&self, input: &Source, filling: &Filling, outputs: &Outputs) -> Vec<Step> {
+        let mut steps = Vec::new();
+        if let Some(order) = self.order {
+            steps.push(Step::new(
+                "The cluster survives if the master offers agents in another order",
+                format!("{} --agent_order {order}", outputs.command),
+            ));
+        }
+        if self.is_order {
+            steps.push(Step::new(
+                "Write to the file places.csv where each task fits",
+                format!("{} --csv .", outputs.command),
+            ));
+        }
+        if !self.remedy.add.is_empty() {
+            let add = self.remedy.add.iter();
+            let add = add.map(|one| format!(" --add {}", quoted(&one.to_string())));
+            let what = match (self.enough, self.remedy.left_out.is_empty()) {
+                (Enough::Survives, true) => {
+                    "The cluster survives with these additional machines; others may be cheaper"
+                }
+                (Enough::HasPlaces, true) => {
+                    "All tasks fit with these additional machines if they are placed well; others \
+                     may be cheaper"
+                }
+                (Enough::No, _) => "See how far more machines help",
+                _ => "These additional machines help all tasks that machines can help",
+            };
+            let command = format!("{}{}", outputs.command, add.collect::<String>());
+            steps.push(Step::new(what, command));
+        }
+        if !self.grown.is_empty() {
+            let grow = input.command("grow", Some(filling));
+            let shapes = self.grown.iter();
+            let shapes =
+                shapes.map(|one| format!(" --headroom-shape {}", quoted(&one.flag_with_count())));
+            steps.push(Step::new(
+                "Find the cheapest machines for these tasks, of those that you list in types.yaml",
+                format!("{grow} --types types.yaml{}", shapes.collect::<String>()),
+            ));
+        }
+        if steps.is_empty() {
+            steps.push(Step::new(
+                "See how many more tasks of each kind fit now, and what runs out",
+                input.command("fit", Some(filling)),
+            ));
+        }
+        steps
+    }
+}
+
+/// Finds machines with which the tasks of all losses in `short` have a place, and checks whether
+/// the cluster then survives all that it `failed` to survive.
+fn buy<'a>(
+    now: Now<'_>,
+    short: &[Failed<'_>],
+    failed: &[Failed<'_>],
+    best: impl Fn(&Failed<'_>) -> Option<&'a BestCase> + Sync,
+    settings: &Settings,
+) -> Result<(Remedy, Enough), PlanError> {
+    let mut remedy = remedy(now, short[0].changes, settings.policy, short[0].seed)?;
+    let hopeless: usize = remedy.left_out.iter().map(|one| one.tasks).sum();
+    let with = |one: &Failed<'_>, add: &[Addition]| {
+        let mut changes = Changes::clone(one.changes);
+        changes.add.extend_from_slice(add);
+        changes
+    };
+    let survives = |one: &Failed<'_>, add: &[Addition]| {
+        let answer = what_if(now, &with(one, add), &settings.with_seed(one.seed))?;
+        Ok::<bool, PlanError>(answer.refused.is_empty() && answer.more_waiting() <= hopeless)
+    };
+    let has_places = |one: &Failed<'_>, add: &[Addition]| match best(one) {
+        None => survives(one, add),
+        Some(_) => {
+            let before = (one.answer.lost.as_str(), one.answer.best().waits);
+            let found = fewest_waiting(now, &with(one, add), settings.policy, before)?;
+            Ok(found.most <= hopeless)
+        }
+    };
+    // The best case is the same with each seed.
+    let mut seen = BTreeSet::new();
+    let cases = short.iter();
+    let cases = cases.filter(|one| best(one).is_none() || seen.insert(&one.answer.lost));
+    let cases: Vec<Failed<'_>> = cases.copied().collect();
+    let is_enough = enlarge(&mut remedy.add, |add| {
+        all(&cases, |one| has_places(one, add))
+    })?;
+    let mut enough = Enough::No;
+    if is_enough {
+        // One machine more may be enough for any order of the offers.
+        let mut more = remedy.add.clone();
+        more[0].count += 1;
+        let all_survive = |add: &[Addition]| all(failed, |one| survives(one, add));
+        enough = Enough::Survives;
+        if !all_survive(&remedy.add)? {
+            match all_survive(&more)? {
+                true => remedy.add = more,
+                false => enough = Enough::HasPlaces,
+            }
+        }
+    }
+    Ok((remedy, enough))
+}
+
+/// Whether something is true for all of these, the first one first: it is the worst.
+fn all(
+    failed: &[Failed<'_>],
+    is_it: impl Fn(&Failed<'_>) -> Result<bool, PlanError> + Sync,
+) -> Result<bool, PlanError> {
+    let Some((worst, others)) = failed.split_first() else {
+        return Ok(true);
+    };
+    if !is_it(worst)? {
+        return Ok(false);
+    }
+    let others = in_parallel(others, is_it);
+    let others: Vec<bool> = others.into_iter().collect::<Result<_, PlanError>>()?;
+    Ok(others.into_iter().all(|is_it| is_it))
+}
+
+/// Finds an order of agents with which the cluster survives all simulations. Only the usual order
+/// is replaced: another one was chosen by the user.
+fn other_order(
+    now: Now<'_>,
+    runs: &[(&Changes, u64)],
+    failed: &[Failed<'_>],
+    settings: &Settings,
+) -> Result<Option<AgentOrder>, PlanError> {
+    if settings.agent_order != AgentOrder::default() {
+        return Ok(None);
+    }
+    for order in AgentOrder::all().filter(|order| *order != settings.agent_order) {
+        let survives = |changes: &Changes, seed: u64| {
+            let settings = Settings {
+                agent_order: order,
+                ..settings.with_seed(seed)
+            };
+            what_if(now, changes, &settings).map(|answer| answer.survives)
+        };
+        if !all(failed, |one| survives(one.changes, one.seed))? {
+            continue;
+        }
+        let others = in_parallel(runs, |(changes, seed)| survives(changes, *seed));
+        let others: Vec<bool> = others.into_iter().collect::<Result<_, PlanError>>()?;
+        if others.into_iter().all(|survives| survives) {
+            return Ok(Some(order));
+        }
+    }
+    Ok(None)
+}
+
+/// Adds machines until the cluster survives with them, and then removes those that it survives
+/// without. Returns whether it does; if not, nothing is changed.
+fn enlarge(
+    add: &mut Vec<Addition>,
+    survives: impl Fn(&[Addition]) -> Result<bool, PlanError>,
+) -> Result<bool, PlanError> {
+    if add.is_empty() {
+        return Ok(false);
+    }
+    let larger = |(first, others): (usize, usize)| {
+        let all = add.iter().enumerate();
+        let all = all.map(|(number, one)| {
+            let percent = if number == 0 { first } else { others };
+            Addition {
+                what: one.what.clone(),
+                count: one.count + (one.count * percent).div_ceil(100),
+            }
+        });
+        all.collect::<Vec<Addition>>()
+    };
+    let mut enough = None;
+    for percent in MORE_PERCENT {
+        let larger = larger(percent);
+        if survives(&larger)? {
+            enough = Some(larger);
+            break;
+        }
+    }
+    let Some(mut enough) = enough else {
+        return Ok(false);
+    };
+    let mut tries = REMOVED_MAX;
+    for number in 0..enough.len() {
+        while tries > 0 && enough[number].count > add[number].count {
+            tries -= 1;
+            enough[number].count -= 1;
+            if !survives(&enough)? {
+                enough[number].count += 1;
+                break;
+            }
+        }
+    }
+    *add = enough;
+    Ok(true)
+}
+
+/// The tasks that the changes add, by kind. This includes tasks that fit on the present machines,
+/// because `plan grow` places tasks there, too.
+fn grown(
+    now: (&Snapshot, &[Task]),
+    changes: &Changes,
+    settings: &Settings,
+) -> Result<Vec<Wanted>, PlanError> {
+    let plan = Plan::new(now, changes, settings.policy)?;
+    let mut kinds: BTreeMap<Demand, i64> = BTreeMap::new();
+    for unit in plan.units.iter().filter(|unit| unit.to_come) {
+        let demand = Demand {
+            shape: unit.shape,
+            role: unit.role.clone(),
+            application: unit.application.clone(),
+        };
+        *kinds.entry(demand).or_insert(0) += 1;
+    }
+    let names = Workload::new(Vec::new(), Vec::new(), plan.models);
+    let wanted = kinds.into_iter().map(|(demand, count)| Wanted {
+        shape: demand.shape,
+        models: names.models_text(demand.shape.models),
+        role: demand.role,
+        application: demand.application,
+        constraints: Vec::new(),
+        count: Some(count),
+    });
+    Ok(wanted.collect())
+}

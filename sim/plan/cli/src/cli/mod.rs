@@ -1,0 +1,62 @@
+//! `tepui plan`: the command line of the planner.
+
+mod agent_order;
+mod answer;
+mod args;
+mod compact;
+mod fit;
+mod fragmentation;
+mod generate;
+mod grow;
+mod mend;
+mod outputs;
+mod rearrange;
+mod replay;
+mod source;
+mod what_if;
+
+use args::{Arguments, Command};
+use clap::Parser;
+use std::ffi::OsString;
+use std::process::ExitCode;
+use tepui_plan::input::Ask;
+
+/// The exit status for invalid flags or input.
+const EXIT_BAD: u8 = 1;
+
+/// Runs `tepui plan ARGS`. `ask` requests a page of a master.
+#[must_use]
+pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitCode {
+    let name = std::iter::once(OsString::from("tepui plan"));
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let typed = outputs::command(&arguments);
+    let mut arguments = match Arguments::try_parse_from(name.chain(arguments)) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let _ = error.print();
+            // Help goes to standard output and is no failure.
+            let code = if error.use_stderr() { EXIT_BAD } else { 0 };
+            return ExitCode::from(code);
+        }
+    };
+    if let Some(outputs) = arguments.command.outputs() {
+        outputs.command = typed;
+    }
+    let result = match arguments.command {
+        Command::Replay(arguments) => replay::run(&arguments, ask),
+        Command::Fit(arguments) => fit::run(&arguments, ask),
+        Command::Fragmentation(arguments) => fragmentation::run(&arguments, ask),
+        Command::Compact(arguments) => compact::run(&arguments, ask),
+        Command::Generate(arguments) => generate::run(&arguments),
+        Command::Grow(arguments) => grow::run(&arguments, ask),
+        Command::WhatIf(arguments) => what_if::run(&arguments, ask),
+        Command::AgentOrder(arguments) => agent_order::run(&arguments, ask),
+    };
+    match result {
+        Ok(code) => code,
+        Err(error) => {
+            eprintln!("tepui plan: {error}");
+            ExitCode::from(EXIT_BAD)
+        }
+    }
+}

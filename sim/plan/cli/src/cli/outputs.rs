@@ -1,0 +1,113 @@
+//! Writes a command's report to files, in addition to what is printed.
+
+use crate::report::{Headline, Origin, Report};
+use clap::Args;
+use std::ffi::OsString;
+use std::fs;
+use std::path::PathBuf;
+use tepui_plan::PlanError;
+
+/// Files that a report can be written to.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct Outputs {
+    /// Write the report as a single HTML file with pictures and tables.
+    #[arg(long, value_name = "FILE", help_heading = "Reports")]
+    html: Option<PathBuf>,
+    /// Write all figures to this folder, each table as a CSV file.
+    #[arg(long, value_name = "FOLDER", help_heading = "Reports")]
+    csv: Option<PathBuf>,
+    /// Write each picture to this folder as PNG.
+    #[arg(long, value_name = "FOLDER", help_heading = "Reports")]
+    png: Option<PathBuf>,
+    /// The command line, as the user can repeat it.
+    #[arg(skip)]
+    pub(super) command: String,
+}
+
+impl Outputs {
+    /// Whether any file is to be written.
+    pub(super) fn are_wanted(&self) -> bool {
+        self.html.is_some() || self.csv.is_some() || self.png.is_some()
+    }
+
+    /// Writes the report to the requested files. If there are none, `report` is not called.
+    pub(super) fn write(
+        &self,
+        inputs: Vec<(String, String)>,
+        headline: &Headline,
+        report: impl FnOnce() -> Report,
+    ) -> Result<(), PlanError> {
+        if !self.are_wanted() {
+            return Ok(());
+        }
+        let report = Report {
+            headline: headline.clone(),
+            ..report()
+        };
+        if let Some(path) = &self.html {
+            let origin = Origin {
+                command: self.command.clone(),
+                inputs,
+            };
+            let written = fs::write(path, report.html(&origin)?);
+            written.map_err(|source| PlanError::file(path, source))?;
+        }
+        if let Some(folder) = &self.csv {
+            report.write_csv(folder)?;
+        }
+        match &self.png {
+            Some(folder) => report.write_png(folder),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Flags that only choose where reports are written.
+const WHERE_TO: [&str; 3] = ["--html", "--csv", "--png"];
+
+/// The command line, quoted for a shell. Leaves out `--json` and the files for reports, so that a
+/// report does not depend on them.
+pub(super) fn command(arguments: &[OsString]) -> String {
+    let mut text = "tepui plan".to_owned();
+    let mut arguments = arguments.iter().map(|a| a.to_string_lossy());
+    while let Some(argument) = arguments.next() {
+        let flag = argument.split('=').next().unwrap_or_default();
+        if flag == "--json" {
+            continue;
+        }
+        if WHERE_TO.contains(&flag) {
+            if !argument.contains('=') {
+                arguments.next();
+            }
+            continue;
+        }
+        text.push(' ');
+        text += &quoted(&argument);
+    }
+    text
+}
+
+/// A word of a command, in quotes where a shell would change it.
+pub(super) fn quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./,:=+@%".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_can_be_typed_again_wherever_its_report_went() {
+        let typed = [
+            "fit", "--html", "a.html", "--role", "*", "--csv=x", "--shape", "cpus=1", "--json",
+            "it's",
+        ];
+        let typed: Vec<OsString> = typed.iter().map(OsString::from).collect();
+        let expected = r"tepui plan fit --role '*' --shape cpus=1 'it'\''s'";
+        assert_eq!(command(&typed), expected);
+    }
+}

@@ -1,0 +1,164 @@
+//! `tepui plan replay`
+
+use super::answer::{Done, say_first, say_json, say_next};
+use super::outputs::Outputs;
+use super::source::{Read, Source};
+use crate::report::replay::Compared;
+use crate::report::{Headline, Step};
+use clap::Args;
+use serde_json::{Map, Value, json};
+use std::num::NonZeroUsize;
+use std::ops::RangeInclusive;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use tepui_plan::input::Ask;
+use tepui_plan::parallel::in_parallel;
+use tepui_plan::replay::{ReplayPolicy, Replayed, replay, replay_offers};
+use tepui_scenario::units::parse_seeds;
+use tepui_show::{Cell, Table, progress, say, say_part};
+
+#[derive(Debug, Args)]
+pub(super) struct Replay {
+    #[command(flatten)]
+    input: Source,
+    /// The policies to compare; by default, all that place single tasks. With DRF, frameworks place
+    /// their tasks on the resources that the allocator offers them; there is one framework for each
+    /// application and role.
+    #[arg(long, value_delimiter = ',', value_name = "P,..")]
+    policy: Vec<ReplayPolicy>,
+    /// With DRF: how many tasks arrive at the same time, so that their frameworks compete for the
+    /// same offers. 1 is closest to the other policies, but slow.
+    #[arg(long, value_name = "COUNT", default_value = "10")]
+    burst: NonZeroUsize,
+    /// The seed for the order of arrivals, if there is no --order, and for the policy Random.
+    #[arg(long, default_value_t = 1, conflicts_with = "seeds")]
+    seed: u64,
+    /// Several seeds, from A to B, both included.
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
+    seeds: Option<RangeInclusive<u64>>,
+    /// Print JSON only: one object for each policy and seed.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    pub(super) outputs: Outputs,
+}
+
+impl Replay {
+    fn policies(&self) -> Vec<ReplayPolicy> {
+        match self.policy.is_empty() {
+            true => ReplayPolicy::usual().collect(),
+            false => self.policy.clone(),
+        }
+    }
+
+    fn seeds(&self) -> RangeInclusive<u64> {
+        self.seeds.clone().unwrap_or(self.seed..=self.seed)
+    }
+}
+
+pub(super) fn run(arguments: &Replay, ask: Ask<'_>) -> Done {
+    let Read {
+        workload,
+        measure,
+        notes,
+        doubts,
+        daemons: _,
+    } = arguments.input.read(ask)?;
+    let mut orders = Vec::new();
+    for seed in arguments.seeds() {
+        orders.push((seed, arguments.input.order(&workload, seed)?));
+    }
+    let mut wanted = Vec::new();
+    for policy in arguments.policies() {
+        wanted.extend(orders.iter().map(|(seed, order)| (policy, *seed, order)));
+    }
+    let bar = progress::bar("replaying", wanted.len() as u64, "runs");
+    let done = in_parallel(&wanted, |(policy, seed, order)| {
+        let began = Instant::now();
+        let replayed = match *policy {
+            ReplayPolicy::Placed(policy) => Ok(replay(&workload, order, &measure, policy, *seed)),
+            ReplayPolicy::Drf => replay_offers(&workload, order, &measure, arguments.burst, *seed),
+        };
+        bar.inc(1);
+        replayed.map(|replayed| ((*seed, replayed), began.elapsed()))
+    });
+    bar.finish_and_clear();
+    let done: Vec<_> = done.into_iter().collect::<Result<_, _>>()?;
+    let (runs, took): (Vec<(u64, Replayed)>, Vec<Duration>) = done.into_iter().unzip();
+    let policies = arguments.policies();
+    let compared = Compared {
+        machines: workload.machines.len(),
+        gpu_milli: workload.gpu_milli(),
+        policies: &policies,
+        runs: &runs,
+    };
+    let fragments = arguments.input.command("fragmentation", None);
+    let headline = Headline {
+        verdict: compared.verdict(),
+        baseline: compared.summary(),
+        notes: doubts,
+        next: vec![Step::new(
+            "See what is idle but of no use, and where",
+            fragments,
+        )],
+    };
+    let inputs = arguments.input.described(&workload, &notes);
+    arguments
+        .outputs
+        .write(inputs, &headline, || compared.report())?;
+    if arguments.json {
+        let lines = runs.iter().map(|(seed, replayed)| line(replayed, *seed));
+        say_json(&headline, lines);
+        return Ok(ExitCode::SUCCESS);
+    }
+    say_first(&headline);
+    say!("{} typical classes of tasks", measure.classes().len());
+    say_part!("\n{}", compared.table().plain());
+    say_part!("\n{}", times(&policies, &runs, &took).plain());
+    say_next(&headline);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn hundredths(value: f64) -> f64 {
+    (value * 100.0).round() / 100.0
+}
+
+fn line(replayed: &Replayed, seed: u64) -> Value {
+    let loads = replayed.loads.iter().map(|(load, at)| {
+        let figures = json!({
+            "load": load,
+            "alloc_pct": hundredths(at.alloc_pct),
+            "frag_pct": hundredths(at.frag_pct),
+            "frag_idle_pct": (at.frag_idle_pct * 1000.0).round() / 1000.0,
+        });
+        (load.to_string(), figures)
+    });
+    json!({
+        "policy": replayed.policy.to_string(),
+        "seed": seed,
+        "arrivals": replayed.arrivals,
+        "failed": replayed.failed,
+        "allocated_gpu_milli": replayed.allocated_gpu_milli,
+        "f_count": replayed.f_count,
+        "loads": loads.collect::<Map<String, Value>>(),
+    })
+}
+
+/// How long the runs of each policy took on this host. These figures differ each time, so they have
+/// a table of their own and are not part of reports.
+fn times(policies: &[ReplayPolicy], runs: &[(u64, Replayed)], took: &[Duration]) -> Table {
+    let mut table = Table::new(&["time taken, ms", "mean", "shortest"]);
+    for policy in policies {
+        let own = runs.iter().zip(took);
+        let own = own.filter(|((_, run), _)| run.policy == *policy);
+        let own: Vec<f64> = own.map(|(_, took)| took.as_secs_f64() * 1e3).collect();
+        let mean = own.iter().sum::<f64>() / own.len().max(1) as f64;
+        let shortest = own.iter().copied().fold(f64::INFINITY, f64::min);
+        table.row([
+            Cell::from(policy.to_string()),
+            Cell::number(mean, 1),
+            Cell::number(shortest, 1),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,420 @@
+//! The flags that select a command's machines and tasks. All commands share them.
+
+use super::outputs::quoted;
+use crate::report::{Baseline, Placed};
+use crate::yaml::read_cluster;
+use clap::Args;
+use std::fs;
+use std::path::{Path, PathBuf};
+use tepui_core::placement::{Free, Measure, Policy};
+use tepui_core::rng::SplitMix64;
+use tepui_plan::PlanError;
+use tepui_plan::cluster::{
+    Daemons, Machine, Order, Running, Snapshot, Task, Workload, arrivals_up_to_load, unmatched,
+};
+use tepui_plan::grow::{places, why_nowhere};
+use tepui_plan::input::{self, Ask, ColumnName, Given, Mapping, Pages};
+use tepui_plan::place::usual_policies;
+use tepui_show::Cell;
+
+/// How arrivals are placed before the cluster is examined.
+#[derive(Clone, Copy, Debug, Args)]
+#[command(next_help_heading = "What is to come")]
+pub(super) struct Filling {
+    /// Place arrivals until they have requested this much of all GPUs, in percent. By default, all
+    /// arrivals are placed.
+    #[arg(long, value_name = "PERCENT")]
+    pub(super) load: Option<u32>,
+    /// The policy that places arrivals. By default FirstFit, or the policy that finds a place for
+    /// the most of them.
+    #[arg(long)]
+    pub(super) policy: Option<Policy>,
+    /// The seed for the order of arrivals, if there is no --order.
+    #[arg(long, default_value_t = 1)]
+    pub(super) seed: u64,
+}
+
+/// The input: lists of machines and tasks, a YAML file, a live master, or saved answers of a
+/// master.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Input, one of")]
+pub(super) struct Source {
+    /// A CSV file of machines, with the columns sn, `cpu_milli`, `memory_mib`, gpu, and optionally
+    /// model, `disk_mib`, ports, attributes (`rack=r1;zone=z1`), reservations
+    /// (`cpus(web):2;mem(web):1024`, which are part of the machine's resources), hostname, price.
+    #[arg(long, value_name = "FILE")]
+    nodes: Option<PathBuf>,
+    /// With --nodes: a CSV file of tasks that arrive, with the columns name, `cpu_milli`,
+    /// `memory_mib`, `num_gpu`, and optionally `gpu_milli`, `gpu_spec`, `disk_mib`, ports, role,
+    /// application, constraints (`hostname:UNIQUE;rack:GROUP_BY:3`).
+    #[arg(long, value_name = "FILE", requires = "nodes")]
+    tasks: Option<PathBuf>,
+    /// With --tasks: a JSON file with the order in which tasks arrive (`arrivals`), and in which
+    /// machines win ties (`nodes`), as positions in the lists sorted by name. By default, both
+    /// orders are random.
+    #[arg(long, value_name = "FILE", requires = "tasks")]
+    order: Option<PathBuf>,
+    /// A column with another name or other units than above: `cpu_milli=Cores*1000`,
+    /// `tasks.memory_mib=RAM_GiB*1024`. Applies to both lists, unless it begins with `nodes.` or
+    /// `tasks.`; may be given more than once.
+    #[arg(long = "column", value_name = "USUAL=THEIRS[*FACTOR]")]
+    columns: Vec<ColumnName>,
+    /// A column of --nodes that contains an attribute; may be given more than once.
+    #[arg(long = "attribute-column", value_name = "NAME", requires = "nodes")]
+    attributes: Vec<String>,
+    /// A cluster as YAML: machines, roles, running applications, arrivals.
+    #[arg(long, value_name = "FILE")]
+    cluster: Option<PathBuf>,
+    /// A live cluster: host:port[,host:port..] of any masters, or zk://host:port/path.
+    #[arg(long, value_name = "MASTERS")]
+    from: Option<String>,
+    /// A file with a master's answer to /state, /slaves or /roles; may be given once for each.
+    #[arg(long = "state", value_name = "FILE")]
+    states: Vec<PathBuf>,
+}
+
+/// The input with empty machines: all tasks are arrivals.
+pub(super) struct Read {
+    pub(super) workload: Workload,
+    pub(super) measure: Measure,
+    pub(super) daemons: Daemons,
+    /// How the input was interpreted.
+    pub(super) notes: Vec<String>,
+    /// What may make an answer wrong.
+    pub(super) doubts: Vec<String>,
+}
+
+/// A cluster after its arrivals were placed.
+pub(super) struct Filled {
+    pub(super) snapshot: Snapshot,
+    /// The tasks without a place.
+    pub(super) pending: Vec<Task>,
+    /// The policy that placed the other arrivals.
+    pub(super) policy: Policy,
+    /// Whether they make room for each other, because the policy alone found no place for all.
+    pub(super) together: bool,
+}
+
+impl Filling {
+    /// The flags that select the same filling in another command.
+    fn flags(&self) -> String {
+        let load = self
+            .load
+            .map_or(String::new(), |load| format!(" --load {load}"));
+        let policy = self
+            .policy
+            .map_or(String::new(), |policy| format!(" --policy {policy}"));
+        let seed = match self.seed {
+            1 => String::new(),
+            seed => format!(" --seed {seed}"),
+        };
+        load + &policy + &seed
+    }
+}
+
+impl Source {
+    /// The beginning of another command about the same cluster: `plan grow --nodes ..`.
+    pub(super) fn command(&self, name: &str, filling: Option<&Filling>) -> String {
+        let path = |path: &PathBuf| path.display().to_string();
+        let one = |flag: &'static str, value: &Option<PathBuf>| {
+            value
+                .iter()
+                .map(|value| (flag, path(value)))
+                .collect::<Vec<_>>()
+        };
+        let mut flags = one("--nodes", &self.nodes);
+        flags.extend(one("--tasks", &self.tasks));
+        flags.extend(one("--order", &self.order));
+        flags.extend(
+            self.columns
+                .iter()
+                .map(|column| ("--column", column.to_string())),
+        );
+        let attributes = self.attributes.iter();
+        flags.extend(attributes.map(|name| ("--attribute-column", name.clone())));
+        flags.extend(one("--cluster", &self.cluster));
+        flags.extend(self.from.iter().map(|masters| ("--from", masters.clone())));
+        flags.extend(self.states.iter().map(|file| ("--state", path(file))));
+        let flags = flags
+            .iter()
+            .map(|(flag, value)| format!(" {flag} {}", quoted(value)));
+        let filling = filling.map_or_else(String::new, Filling::flags);
+        format!("tepui plan {name}{}{filling}", flags.collect::<String>())
+    }
+
+    /// Describes the cluster that the answer is about: the running tasks, how arrivals were placed,
+    /// and the tasks without a place.
+    pub(super) fn baseline(&self, given: &Given, filling: &Filling, filled: &Filled) -> String {
+        let (snapshot, pending) = (&filled.snapshot, &filled.pending);
+        let known = given.snapshot.running.len();
+        let placed = Placed {
+            tasks: snapshot.running.len() - known,
+            policy: filled.policy,
+            seed: self.order.is_none().then_some(filling.seed),
+            together: filled.together,
+        };
+        let mut text = Baseline {
+            machines: snapshot.machines.len(),
+            running: known,
+            placed: (!given.arrivals.is_empty()).then_some(placed),
+            pending: pending.len(),
+        }
+        .to_string();
+        let empty: Vec<Free> = snapshot.machines.iter().map(Machine::free).collect();
+        let too_large = pending.iter().find(|task| {
+            let shape = &task.shape;
+            !empty.iter().any(|free| free.fits(shape))
+        });
+        if let Some(task) = too_large {
+            let why = why_nowhere(&task.shape, &empty, &snapshot.models);
+            text += &format!(" {} fits on no machine: {why}.", task.name);
+        }
+        text
+    }
+
+    /// The masters of a live cluster.
+    pub(super) fn masters(&self) -> Option<&str> {
+        self.from.as_deref()
+    }
+
+    /// Reads the cluster and its arrivals. The running applications in a YAML file are placed by
+    /// `policy`, or by the first usual policy that finds a place for all of them.
+    pub(super) fn given(&self, ask: Ask<'_>, policy: Option<Policy>) -> Result<Given, PlanError> {
+        let sources = [
+            self.nodes.is_some(),
+            self.cluster.is_some(),
+            self.from.is_some(),
+            !self.states.is_empty(),
+        ];
+        if sources.iter().filter(|given| **given).count() != 1 {
+            return Err(PlanError::Mismatch(
+                "name one cluster: --nodes FILE with --tasks FILE, --cluster FILE, --from \
+                 HOST:PORT or --state FILE"
+                    .to_owned(),
+            ));
+        }
+        if let Some(nodes) = &self.nodes {
+            let mapping = Mapping {
+                columns: self.columns.clone(),
+                attributes: self.attributes.clone(),
+            };
+            let given = input::read_lists(nodes, self.tasks.as_deref(), &mapping)?;
+            // Doubts are printed with the answer.
+            let notes = given.notes.iter();
+            let notes = notes.filter(|note| !given.doubts.contains(note));
+            notes.for_each(|note| eprintln!("tepui plan: {note}"));
+            return Ok(given);
+        }
+        if let Some(cluster) = &self.cluster {
+            let policies = policy.map_or_else(|| usual_policies(true), |policy| vec![policy]);
+            let mut read = policies.iter().map(|one| read_cluster(cluster, *one));
+            let first = read.next().expect("there is a policy");
+            return first.or_else(|error| read.find_map(Result::ok).ok_or(error));
+        }
+        match &self.from {
+            Some(masters) => input::read_master(masters, ask),
+            None => saved(&self.states),
+        }
+    }
+
+    /// Places the arrivals on the cluster, up to the load in `filling`.
+    pub(super) fn filled(&self, given: &Given, filling: &Filling) -> Result<Filled, PlanError> {
+        let policies = usual_policies(given.snapshot.has_gpus());
+        let first = filling.policy.unwrap_or(policies[0]);
+        if given.arrivals.is_empty() {
+            return match filling.load {
+                None => Ok(Filled {
+                    snapshot: given.snapshot.clone(),
+                    pending: Vec::new(),
+                    policy: first,
+                    together: false,
+                }),
+                Some(_) => Err(PlanError::Mismatch(
+                    "--load needs tasks that are to come: --tasks, or arrivals in --cluster".into(),
+                )),
+            };
+        }
+        let arrivals = given.arrivals();
+        let order = self.order(&arrivals, filling.seed)?;
+        let measure = given.workload().measure();
+        let seeded = (filling.load.unwrap_or(u32::MAX), filling.seed);
+        let fill = |policy: Policy| {
+            let start = given.snapshot.clone();
+            let (snapshot, pending) = start.filled_up(&arrivals, &order, &measure, policy, seeded);
+            Filled {
+                snapshot,
+                pending,
+                policy,
+                together: false,
+            }
+        };
+        let mut best = fill(first);
+        for policy in policies.iter().copied().skip(1) {
+            if filling.policy.is_some() || best.pending.is_empty() {
+                break;
+            }
+            let other = fill(policy);
+            if other.pending.len() < best.pending.len() {
+                best = other;
+            }
+        }
+        // With a given order or load, the question is what a policy makes of it.
+        if best.pending.is_empty() || self.order.is_some() || filling.load.is_some() {
+            return Ok(best);
+        }
+        let asked = filling.policy.map_or(policies, |policy| vec![policy]);
+        let pending = self.coming(given, filling)?;
+        let together = together(given, &pending, &asked, (&measure, filling.seed));
+        Ok(match together {
+            Some(together) if together.pending.len() < best.pending.len() => together,
+            _ => best,
+        })
+    }
+
+    /// The tasks that arrive, up to the load in `filling`, in order.
+    pub(super) fn coming(&self, given: &Given, filling: &Filling) -> Result<Vec<Task>, PlanError> {
+        let arrivals = given.arrivals();
+        let order = self.order(&arrivals, filling.seed)?;
+        let there = given.snapshot.running.iter();
+        let there = there.map(|running| running.task.shape.gpu_milli_total());
+        let load = filling.load.unwrap_or(u32::MAX);
+        let coming = arrivals_up_to_load(&arrivals, &order, there.sum(), load);
+        Ok(coming.map(|task| arrivals.tasks[task].clone()).collect())
+    }
+
+    /// Whether the user chose the order in which tasks arrive.
+    pub(super) fn has_order(&self) -> bool {
+        self.order.is_some()
+    }
+
+    /// Reads the input with empty machines: all tasks are arrivals.
+    pub(super) fn read(&self, ask: Ask<'_>) -> Result<Read, PlanError> {
+        Source::workload(self.given(ask, None)?)
+    }
+
+    /// The same from what was read before.
+    pub(super) fn workload(given: Given) -> Result<Read, PlanError> {
+        let workload = given.workload();
+        if workload.tasks.is_empty() {
+            let text = "there are no tasks to place: --tasks is needed with --nodes";
+            return Err(PlanError::Mismatch(text.to_owned()));
+        }
+        let measure = workload.measure();
+        Ok(Read {
+            workload,
+            measure,
+            daemons: given.daemons(),
+            doubts: doubts(&given, &given.snapshot),
+            notes: given.notes,
+        })
+    }
+
+    /// Which inputs there are, what is in them, and how they were read.
+    pub(super) fn described(&self, workload: &Workload, notes: &[String]) -> Vec<(String, String)> {
+        let shown = |path: &PathBuf| path.display().to_string();
+        let machines = Cell::from(workload.machines.len()).shown();
+        let gpus = Cell::from(workload.gpu_milli() / 1000).shown();
+        let machines = format!("{machines} machines, {gpus} GPUs");
+        let shapes = Cell::from(workload.shapes.len()).shown();
+        let tasks = Cell::from(workload.tasks.len()).shown();
+        let tasks = format!("{tasks} tasks of {shapes} shapes");
+        let both = format!("{machines}; {tasks}");
+        let mut inputs = Vec::new();
+        inputs.extend(
+            self.nodes
+                .iter()
+                .map(|path| (shown(path), machines.clone())),
+        );
+        inputs.extend(self.tasks.iter().map(|path| (shown(path), tasks.clone())));
+        let order = "the order of arrivals".to_owned();
+        inputs.extend(self.order.iter().map(|path| (shown(path), order.clone())));
+        inputs.extend(self.cluster.iter().map(|path| (shown(path), both.clone())));
+        inputs.extend(self.from.iter().map(|from| (from.clone(), both.clone())));
+        let pages = self.states.iter();
+        inputs.extend(pages.map(|path| (shown(path), "what a master answered".to_owned())));
+        if self.states.len() == 1 {
+            inputs[0].1 = both;
+        }
+        let notes = notes.iter().filter_map(|note| note.split_once(": "));
+        inputs.extend(notes.map(|(file, note)| (file.to_owned(), note.to_owned())));
+        inputs
+    }
+
+    /// The orders of arrivals and machines in the user's file, or random ones.
+    pub(super) fn order(&self, workload: &Workload, seed: u64) -> Result<Order, PlanError> {
+        match &self.order {
+            Some(path) => input::read_order(path, workload),
+            None => {
+                let mut random = SplitMix64::new(seed);
+                Ok(Order {
+                    arrivals: random.shuffled(workload.tasks.len()),
+                    machines: random.shuffled(workload.machines.len()),
+                })
+            }
+        }
+    }
+
+    /// The order of arrivals, for commands to which the order of machines does not matter.
+    pub(super) fn arrivals(&self, workload: &Workload, seed: u64) -> Result<Order, PlanError> {
+        match &self.order {
+            Some(path) => input::read_arrivals(path, workload),
+            None => self.order(workload, seed),
+        }
+    }
+}
+
+/// The cluster with all tasks that have room on some machine, if there is a placement for all of
+/// them.
+fn together(
+    given: &Given,
+    pending: &[Task],
+    policies: &[Policy],
+    seeded: (&Measure, u64),
+) -> Option<Filled> {
+    let mut snapshot = given.snapshot.clone();
+    let free = snapshot.free();
+    let has_room = |task: &Task| free.iter().any(|free| free.fits(&task.shape));
+    let (coming, pending): (Vec<Task>, Vec<Task>) = pending.iter().cloned().partition(has_room);
+    let places = places(&snapshot, &coming, policies, seeded)?;
+    let placed = coming.into_iter().zip(places).map(|(task, at)| Running {
+        task,
+        machine: at.place,
+        devices: at.devices,
+        pinned: false,
+    });
+    snapshot.running.extend(placed);
+    let running = &mut snapshot.running;
+    running.sort_by(|left, right| left.task.name.cmp(&right.task.name));
+    Some(Filled {
+        snapshot,
+        pending,
+        policy: policies[0],
+        together: true,
+    })
+}
+
+/// What a reader of an answer needs to consider: parts of the input that were not understood,
+/// constraints on attributes that no machine of the snapshot has, and per-host daemons.
+pub(super) fn doubts(given: &Given, snapshot: &Snapshot) -> Vec<String> {
+    let mut doubts = given.doubts.clone();
+    doubts.extend(unmatched(&snapshot.constraints, &snapshot.machines));
+    doubts.extend(given.daemons().sentence());
+    doubts
+}
+
+/// Reads saved answers of a master.
+fn saved(paths: &[PathBuf]) -> Result<Given, PlanError> {
+    let read = |path: &PathBuf| {
+        fs::read(path).map_err(|source| PlanError::File {
+            path: path.display().to_string(),
+            source,
+        })
+    };
+    let bodies: Result<Vec<Vec<u8>>, PlanError> = paths.iter().map(read).collect();
+    let bodies = bodies?;
+    let mut pages = Pages::default();
+    for (path, body) in paths.iter().zip(&bodies) {
+        pages.add(&Path::display(path).to_string(), body)?;
+    }
+    pages.given()
+}

@@ -1,0 +1,88 @@
+//! Lists the kinds of tasks that could use idle resources. What none of them can use is stranded.
+
+use super::Fragmented;
+use crate::report::Part;
+use crate::report::words::{count, counted};
+use tepui_plan::cluster::shape_in_words;
+use tepui_plan::fit::stranded::Kind;
+use tepui_show::{Cell, Table};
+
+/// The most kinds of tasks in the table on the page.
+const SHOWN_MAX: usize = 30;
+
+/// The headers of the table of kinds: on the page, and in the CSV file.
+const HEADERS: [&str; 4] = ["tasks of", "each requests", "tasks", "machines with room"];
+pub(super) const COLUMNS: [&str; 4] = ["applications", "shape", "tasks", "machines_with_room"];
+
+/// The most applications that are named for a kind.
+const NAMED_MAX: usize = 3;
+
+impl Fragmented<'_> {
+    /// One sentence that names the kinds of tasks which could use idle resources.
+    pub(super) fn which_count(&self) -> String {
+        let names: Vec<String> = self.kinds.iter().take(NAMED_MAX).map(named).collect();
+        let more = match self.kinds.len().saturating_sub(NAMED_MAX) {
+            0 => String::new(),
+            more => format!(" and {} more", count(more)),
+        };
+        let kinds = counted(self.kinds.len(), "kind", "kinds");
+        match names.is_empty() {
+            true => "No tasks run or are to come, so all that is idle is stranded.".to_owned(),
+            false => format!("{kinds} of tasks count: {}{more}.", names.join("; ")),
+        }
+    }
+
+    pub(super) fn kinds(&self) -> Part {
+        let mut text = vec![
+            "A machine is filled with any mix of these. Tasks of the same kind request the same \
+             resources, and may run on the same machines."
+                .to_owned(),
+        ];
+        if self.kinds.len() > SHOWN_MAX {
+            text.push(format!(
+                "The {SHOWN_MAX} most frequent; --csv writes all {}.",
+                count(self.kinds.len())
+            ));
+        }
+        Part {
+            heading: "The tasks that count".to_owned(),
+            text,
+            figures: Vec::new(),
+            tables: vec![self.table_of_kinds(&HEADERS, SHOWN_MAX)],
+        }
+    }
+
+    /// A table of the most frequent kinds.
+    pub(super) fn table_of_kinds(&self, headers: &[&str; 4], most: usize) -> Table {
+        let mut table = Table::new(headers);
+        for kind in self.kinds.iter().take(most) {
+            table.row([
+                Cell::from(applications(kind)),
+                Cell::from(shape_in_words(&kind.shape)),
+                Cell::from(kind.tasks),
+                Cell::from(kind.machines),
+            ]);
+        }
+        table
+    }
+}
+
+/// The applications of a kind, if they have names.
+fn applications(kind: &Kind) -> String {
+    let names = kind.applications.iter().filter(|name| !name.is_empty());
+    let names: Vec<&str> = names.map(|name| &**name).collect();
+    let more = match names.len().saturating_sub(NAMED_MAX) {
+        0 => String::new(),
+        more => format!(" and {} more", count(more)),
+    };
+    names[..names.len().min(NAMED_MAX)].join(", ") + &more
+}
+
+/// A kind in a sentence, such as `api (2.5 cpus, 6 GiB)`.
+fn named(kind: &Kind) -> String {
+    let shape = shape_in_words(&kind.shape);
+    match applications(kind) {
+        names if names.is_empty() => shape,
+        names => format!("{names} ({shape})"),
+    }
+}

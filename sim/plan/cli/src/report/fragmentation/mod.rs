@@ -1,0 +1,354 @@
+//! Reports on idle resources that tasks cannot use: how much, where and why.
+
+mod groups;
+mod kinds;
+mod pictures;
+
+use super::Report;
+use super::words::{counted, number, percent};
+use std::collections::BTreeMap;
+use tepui_core::placement::{Amounts, Free, Lacks};
+use tepui_plan::cluster::Machine;
+use tepui_plan::fit::Cause;
+use tepui_plan::fit::stranded::{COUNT, GPUS, Kind, Stranded};
+
+/// The names of resources in the text.
+const NAMES: [&str; COUNT] = ["cpus", "memory", "disk", "ports", "GPUs"];
+
+/// The unit of each resource in the text, and how many units of the input it has.
+const UNITS: [(&str, f64); COUNT] = [
+    ("cpus", 1000.0),
+    ("GiB", 1024.0),
+    ("GiB", 1024.0),
+    ("ports", 1.0),
+    ("GPUs", 1000.0),
+];
+
+/// One machine.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OfMachine {
+    /// Its name.
+    pub name: String,
+    /// The attributes of the machine with their values. The kind of machine is one of them, which
+    /// the report adds.
+    pub groups: BTreeMap<String, String>,
+    /// How much of each resource the machine has, in the units of the input.
+    pub has: [i64; COUNT],
+    /// How much of each resource is idle.
+    pub idle: [i64; COUNT],
+    /// How much of each resource is stranded.
+    pub stranded: [i64; COUNT],
+    /// Why each stranded resource is stranded.
+    pub because: [Option<Cause>; COUNT],
+    /// The fragmentation of the machine by the measure, in thousandths of a GPU.
+    pub fragment_milli: f64,
+}
+
+/// An attribute that the report adds to every machine: how many GPUs the machine has, and of which
+/// model.
+const KIND: &str = "kind of machine";
+
+impl OfMachine {
+    /// Collects the values of a machine: `model` is the name of its GPU model, `free` has its free
+    /// resources.
+    #[must_use]
+    pub fn new(
+        machine: &Machine,
+        model: &str,
+        (free, fragment_milli): (&Free, f64),
+        stranded: &Stranded,
+    ) -> OfMachine {
+        let mut groups = machine.attributes.clone();
+        let has = &machine.capacity;
+        let kind = match (has.gpus, model) {
+            (0, _) => format!(
+                "{} cpus and {} GiB",
+                has.cpu_milli as f64 / 1000.0,
+                has.memory_mib / 1024
+            ),
+            (1, "") => "1 GPU".to_owned(),
+            (gpus, "") => format!("{gpus} GPUs"),
+            (gpus, model) => format!("{gpus} × {model}"),
+        };
+        groups.insert(KIND.to_owned(), kind);
+        OfMachine {
+            name: machine.name.clone(),
+            groups,
+            has: Amounts::of_capacity(&machine.capacity).to_array(),
+            idle: Amounts::of_free(free).to_array(),
+            stranded: stranded.amounts,
+            because: stranded.because,
+            fragment_milli,
+        }
+    }
+}
+
+/// The machines and tasks of a cluster, to report what is stranded.
+#[derive(Clone, Debug)]
+pub struct Fragmented<'a> {
+    /// The values of each machine.
+    pub machines: &'a [OfMachine],
+    /// The kinds of tasks that could use idle resources, the most frequent first.
+    pub kinds: &'a [Kind],
+    /// For each resource, whether any task requests it. Other resources are left out of the report,
+    /// except for GPUs.
+    pub asked: [bool; COUNT],
+    /// The number of machines in tables.
+    pub top: usize,
+}
+
+/// Sums over some machines.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Sum {
+    /// How many machines.
+    pub machines: usize,
+    /// How much of each resource these machines have.
+    pub has: [f64; COUNT],
+    /// How much of each resource is idle on these machines.
+    pub idle: [f64; COUNT],
+    /// How much of each resource is stranded on these machines.
+    pub stranded: [f64; COUNT],
+    /// The fragmentation of the machines together, in thousandths of a GPU.
+    pub fragment_milli: f64,
+}
+
+impl Sum {
+    fn of<'a>(machines: impl IntoIterator<Item = &'a OfMachine>) -> Sum {
+        let mut sum = Sum::default();
+        for machine in machines {
+            sum.machines += 1;
+            sum.fragment_milli += machine.fragment_milli;
+            for resource in 0..COUNT {
+                sum.has[resource] += machine.has[resource] as f64;
+                sum.idle[resource] += machine.idle[resource] as f64;
+                sum.stranded[resource] += machine.stranded[resource] as f64;
+            }
+        }
+        sum
+    }
+
+    fn share(&self, of: &[f64; COUNT], resource: usize) -> Option<f64> {
+        (self.has[resource] > 0.0).then(|| of[resource] / self.has[resource])
+    }
+}
+
+/// Why no more tasks fit on a machine after as many as possible were added.
+fn blamed(cause: Cause) -> &'static str {
+    let lacks = match cause {
+        Cause::Forbidden => return "a constraint or a limit",
+        Cause::Lacks(lacks) => lacks,
+    };
+    match lacks {
+        Lacks::Cpu => "cpus run out first",
+        Lacks::Memory => "memory runs out first",
+        Lacks::Disk => "disk runs out first",
+        Lacks::Ports => "ports run out first",
+        Lacks::Gpu => "GPUs run out first",
+        Lacks::Model => "GPUs of the wrong model",
+    }
+}
+
+/// Describes the machines on which a resource is stranded for this reason.
+fn machines_with(cause: Cause) -> String {
+    match cause {
+        Cause::Forbidden => "machines where a constraint or a limit allows no more".to_owned(),
+        Cause::Lacks(Lacks::Model) => format!("machines with {}", blamed(cause)),
+        cause => format!("machines where {} if tasks are added", blamed(cause)),
+    }
+}
+
+/// The names of the groups with the most of a stranded resource, and the amount on each of them.
+/// Groups count as equal if their amounts look the same in the report.
+fn most_on(groups: &BTreeMap<String, Sum>, resource: usize) -> Option<(String, f64)> {
+    let stranded = |sum: &Sum| sum.stranded[resource];
+    let most = groups.values().map(stranded).max_by(f64::total_cmp)?;
+    let shown = |value: f64| number(amount(value, resource), 1);
+    let same = groups
+        .iter()
+        .filter(|(_, sum)| shown(stranded(sum)) == shown(most));
+    let names: Vec<&str> = same.map(|(name, _)| name.as_str()).collect();
+    let on = match names.as_slice() {
+        [one] => (*one).to_owned(),
+        [one, other] => format!("{one} and {other} each"),
+        [one, others @ ..] => format!("{one} and {} others each", others.len()),
+        [] => return None,
+    };
+    Some((on, most))
+}
+
+/// The verb after the name of a resource: memory and disk are singular, the others are plural.
+fn is(resource: usize) -> &'static str {
+    if matches!(NAMES[resource], "memory" | "disk") {
+        "is"
+    } else {
+        "are"
+    }
+}
+
+fn amount(value: f64, resource: usize) -> f64 {
+    value / UNITS[resource].1
+}
+
+impl Fragmented<'_> {
+    /// The resources that machines have and tasks request, and GPUs if there are any.
+    fn resources(&self) -> Vec<usize> {
+        let sum = self.sum();
+        let counts = |resource: &usize| {
+            sum.has[*resource] > 0.0 && (self.asked[*resource] || *resource == GPUS)
+        };
+        (0..COUNT).filter(counts).collect()
+    }
+
+    /// The most important resource, by which machines are sorted: GPUs if any are stranded.
+    /// Otherwise, it is the stranded resource of which the least is idle, because a cluster with
+    /// much of a resource does not miss the stranded part.
+    fn dearest(&self) -> usize {
+        let sum = self.sum();
+        let idle = |resource: &usize| sum.share(&sum.idle, *resource).unwrap_or(0.0);
+        let resources = self.resources().into_iter();
+        let first = resources.min_by(|left, right| {
+            let rank = |resource: usize| (sum.stranded[resource] <= 0.0, resource != GPUS);
+            let idle = || idle(left).total_cmp(&idle(right));
+            rank(*left).cmp(&rank(*right)).then_with(idle)
+        });
+        first.unwrap_or(0)
+    }
+
+    /// The sum of all machines.
+    #[must_use]
+    pub fn sum(&self) -> Sum {
+        Sum::of(self.machines)
+    }
+
+    /// The most fragmented machines, the worst first. Without GPUs, those with the most stranded
+    /// resources.
+    #[must_use]
+    pub fn worst(&self) -> Vec<&OfMachine> {
+        let dearest = self.dearest();
+        let mut worst: Vec<&OfMachine> = self.machines.iter().collect();
+        worst.sort_by(|left, right| {
+            let more = match dearest {
+                GPUS => right.fragment_milli.total_cmp(&left.fragment_milli),
+                other => right.stranded[other].cmp(&left.stranded[other]),
+            };
+            more.then(left.name.cmp(&right.name))
+        });
+        worst.truncate(self.top);
+        worst
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let mut parts = vec![self.by_resource(), self.by_machine()];
+        let groups = self.groups().into_iter();
+        let groups = groups.filter(|(_, values)| values.len() > 1);
+        parts.extend(groups.map(|(name, _)| self.by_group(&name)));
+        parts.extend([self.one_by_one(), self.kinds()]);
+        Report {
+            title: "What is stranded, and where".to_owned(),
+            summary: self.summary(),
+            parts,
+            data: self.data(),
+            ..Report::default()
+        }
+    }
+
+    /// One sentence about how much of the idle resources is stranded.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let (sum, dearest) = (self.sum(), self.dearest());
+        let (name, unit) = (NAMES[dearest], UNITS[dearest].0);
+        if sum.idle[dearest] <= 0.0 {
+            return format!("No {name} {} idle.", is(dearest));
+        }
+        if sum.stranded[dearest] <= 0.0 {
+            return "All that is idle can be used by some mix of tasks.".to_owned();
+        }
+        format!(
+            "{} % of the idle {name} {} stranded: {} {unit} that no mix of tasks can use.",
+            number(percent(sum.stranded[dearest], sum.idle[dearest]), 0),
+            is(dearest),
+            number(amount(sum.stranded[dearest], dearest), 1),
+        )
+    }
+
+    /// A summary in a few sentences.
+    #[must_use]
+    pub fn summary(&self) -> Vec<String> {
+        let sum = self.sum();
+        let mut text = vec![format!(
+            "{}. Stranded is what is idle on a machine and would stay idle with any mix of the \
+             tasks that run or are to come. {} Constraints, limits and reservations count.",
+            counted(self.machines.len(), "machine", "machines"),
+            self.which_count()
+        )];
+        if sum.has[GPUS] > 0.0 {
+            text.push(format!(
+                "{} of {} GPUs are idle, {} of them stranded.",
+                number(amount(sum.idle[GPUS], GPUS), 1),
+                number(amount(sum.has[GPUS], GPUS), 0),
+                number(amount(sum.stranded[GPUS], GPUS), 1),
+            ));
+        }
+        if sum.idle[GPUS] > 0.0 {
+            text.push(format!(
+                "Fragments are another measure: the part of the idle GPUs that one of the usual \
+                 tasks cannot use, on average {} % ({} GPUs). Tasks without GPUs count as well, so \
+                 that this part is large where few tasks use GPUs.",
+                number(percent(sum.fragment_milli, sum.idle[GPUS]), 1),
+                number(sum.fragment_milli / 1000.0, 1),
+            ));
+        }
+        for resource in self.resources() {
+            text.extend(self.where_and_why(&sum, resource));
+        }
+        text
+    }
+
+    /// A sentence about how much of a resource is stranded, where most of it is, and the main
+    /// reason.
+    fn where_and_why(&self, sum: &Sum, resource: usize) -> Option<String> {
+        if sum.stranded[resource] <= 0.0 {
+            return None;
+        }
+        let mut text = format!(
+            "Of the idle {} {} % {} stranded ({} {})",
+            NAMES[resource],
+            number(percent(sum.stranded[resource], sum.idle[resource]), 0),
+            is(resource),
+            number(amount(sum.stranded[resource], resource), 1),
+            UNITS[resource].0
+        );
+        if let Some((why, part)) = self.reasons(resource).first() {
+            text += &format!(
+                ": {} % of that on {}",
+                number(percent(*part, sum.stranded[resource]), 0),
+                machines_with(*why)
+            );
+        }
+        for (attribute, groups) in self.groups() {
+            if let Some((on, most)) = most_on(&groups, resource).filter(|_| groups.len() > 1) {
+                text += &format!(
+                    "; by {attribute}, the most on {on} ({} {})",
+                    number(amount(most, resource), 1),
+                    UNITS[resource].0
+                );
+            }
+        }
+        Some(text + ".")
+    }
+
+    /// The reasons why a resource is stranded, with the amount of each, the largest first.
+    fn reasons(&self, resource: usize) -> Vec<(Cause, f64)> {
+        let mut reasons: BTreeMap<Cause, f64> = BTreeMap::new();
+        for machine in self.machines {
+            if let Some(why) = machine.because[resource] {
+                *reasons.entry(why).or_default() += machine.stranded[resource] as f64;
+            }
+        }
+        let mut reasons: Vec<_> = reasons.into_iter().collect();
+        reasons.sort_by(|left, right| right.1.total_cmp(&left.1).then(left.0.cmp(&right.0)));
+        reasons
+    }
+}

@@ -1,0 +1,285 @@
+//! The first sentences of an answer about losses: after which of them all tasks have a place.
+
+use super::words::{count, counted};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use tepui_show::{Cell, Table};
+use tepui_what_if::{BestCase, TooFew};
+
+/// The most losses to name together.
+const NAMES_MAX: usize = 8;
+
+/// The most numbers of tasks without a place to name.
+const NUMBERS_MAX: usize = 6;
+
+/// The most applications to name.
+const APPLICATIONS_MAX: usize = 4;
+
+/// What happens after one loss, or after a change without a loss.
+#[derive(Clone, Debug)]
+pub(super) struct Outcome<'a> {
+    /// What is lost: `rack=r1`.
+    pub(super) lost: String,
+    /// Whether the simulated cluster survives with every seed.
+    pub(super) survives: bool,
+    /// How many more tasks wait in the simulation: the median and the most.
+    pub(super) waits: (usize, usize),
+    /// How few need to wait; `None` if that is unknown.
+    pub(super) best: Option<&'a BestCase>,
+}
+
+/// What decides whether tasks wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    /// At least and at most so many have no place, whatever is done.
+    NoPlace(usize, usize),
+    /// There is a place for all if so many running tasks are moved.
+    Moves(usize),
+    /// There is a place for all if they are placed well.
+    Order,
+    /// Something else, such as a quota.
+    Other,
+}
+
+impl Outcome<'_> {
+    fn reason(&self) -> Reason {
+        match self.best {
+            None => Reason::Other,
+            Some(best) if best.most > 0 => Reason::NoPlace(best.least, best.most),
+            Some(best) if best.without_moves > 0 => Reason::Moves(best.moved),
+            Some(_) => Reason::Order,
+        }
+    }
+
+    /// How many tasks have no place at all, for a table.
+    pub(super) fn without_a_place(&self) -> Cell {
+        match self.reason() {
+            _ if self.survives => Cell::from(0_usize),
+            Reason::NoPlace(least, most) if least < most => {
+                Cell::from(format!("{} to {}", count(least), count(most)))
+            }
+            Reason::NoPlace(_, most) => Cell::from(most),
+            Reason::Moves(_) | Reason::Order => Cell::from(0_usize),
+            Reason::Other => Cell::from("-"),
+        }
+    }
+
+    /// How many tasks wait in the best case; in the median simulation if that is unknown.
+    pub(super) fn fewest(&self) -> usize {
+        self.best.map_or(self.waits.0, |best| best.most)
+    }
+}
+
+/// Where each task fits after each loss, for programs.
+pub(super) fn places(best_cases: &[BestCase]) -> Table {
+    let mut table = Table::new(&["lost", "task", "from", "to"]);
+    for best in best_cases {
+        for one in &best.places {
+            table.row([
+                Cell::from(best.lost.clone()),
+                Cell::from(one.task.clone()),
+                Cell::from(one.from.clone().unwrap_or_default()),
+                Cell::from(one.to.clone()),
+            ]);
+        }
+    }
+    table
+}
+
+fn range_alone((least, most): (usize, usize)) -> String {
+    match least {
+        least if least == most => count(most),
+        0 => format!("up to {}", count(most)),
+        least => format!("{} to {}", count(least), count(most)),
+    }
+}
+
+fn tasks((least, most): (usize, usize)) -> String {
+    let tasks = if most == 1 { "task" } else { "tasks" };
+    format!("{} {tasks}", range_alone((least, most)))
+}
+
+/// One sentence about a single change, named by `title`, that the cluster does not survive.
+pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
+    let why = match outcome.reason() {
+        Reason::NoPlace(1, 1) => "1 task has no place, whatever is done".to_owned(),
+        Reason::NoPlace(least, most) if least == most => {
+            format!("{} have no place, whatever is done", tasks((least, most)))
+        }
+        Reason::NoPlace(least, most) => format!("{} have no place", tasks((least, most))),
+        Reason::Moves(moved) => {
+            let moved = counted(moved, "running task is moved", "running tasks are moved");
+            format!("all tasks fit, but only if {moved}")
+        }
+        Reason::Order => format!(
+            "all tasks fit if they are placed well, but the order of the offers leaves up to {} \
+             waiting",
+            count(outcome.waits.1)
+        ),
+        Reason::Other => counted(outcome.waits.0, "more task waits", "more tasks wait"),
+    };
+    let first = format!("The cluster does not survive {title}: {why}.");
+    let too_few = too_few(std::slice::from_ref(outcome));
+    [vec![first], too_few].concat().join(" ")
+}
+
+/// Sentences about several losses, called `cases`, of which the cluster does not survive all.
+pub(super) fn of_many(outcomes: &[Outcome<'_>], cases: &str) -> String {
+    let held = outcomes.iter().filter(|one| one.survives).count();
+    let all = count(outcomes.len());
+    let failed: Vec<&Outcome<'_>> = outcomes.iter().filter(|one| !one.survives).collect();
+    let with = |is_it: fn(Reason) -> bool| -> Vec<&Outcome<'_>> {
+        let found = failed.iter().filter(|one| is_it(one.reason()));
+        found.copied().collect()
+    };
+    let mut sentences = Vec::new();
+    if held > 0 {
+        sentences.push(format!(
+            "The cluster survives {} of {all} {cases}.",
+            count(held)
+        ));
+    }
+    let no_place = with(|reason| matches!(reason, Reason::NoPlace(..)));
+    if !no_place.is_empty() {
+        sentences.push(format!("{}, whatever is done.", numbers(&no_place)));
+    }
+    sentences.extend(too_few(outcomes));
+    let after = |group: &[&Outcome<'_>]| match group.len() {
+        many if many == outcomes.len() => format!("After each of {all} {cases}"),
+        many if many > 1 && many + no_place.len() == outcomes.len() => {
+            format!("After the other {} {cases}", count(many))
+        }
+        _ => format!("After the loss of {}", names(group)),
+    };
+    let most = |group: &[&Outcome<'_>]| {
+        let waits = group.iter().map(|one| one.waits.1);
+        count(waits.max().unwrap_or(0))
+    };
+    let moved = with(|reason| matches!(reason, Reason::Moves(_)));
+    if !moved.is_empty() {
+        let moves = moved.iter().filter_map(|one| one.best);
+        let moves = moves.map(|best| best.moved).max().unwrap_or(0);
+        sentences.push(format!(
+            "{} all tasks fit, but only if up to {} moved.",
+            after(&moved),
+            counted(moves, "running task is", "running tasks are")
+        ));
+    }
+    let order = with(|reason| reason == Reason::Order);
+    if !order.is_empty() {
+        sentences.push(format!(
+            "{} all tasks fit if they are placed well, but the order of the offers leaves up to {} \
+             waiting.",
+            after(&order),
+            most(&order)
+        ));
+    }
+    let other = with(|reason| reason == Reason::Other);
+    if !other.is_empty() {
+        sentences.push(format!(
+            "{} up to {} more wait.",
+            after(&other),
+            most(&other)
+        ));
+    }
+    sentences.join(" ")
+}
+
+/// How many tasks have no place after which losses, the most first: `16 tasks have no place after
+/// the loss of rack=r1, 2 after r2 or r3`.
+fn numbers(outcomes: &[&Outcome<'_>]) -> String {
+    let range = |one: &Outcome<'_>| one.best.map(|best| (best.most, best.least));
+    let ranges = outcomes.iter().filter_map(|one| range(one)).map(Reverse);
+    let ranges: BTreeSet<Reverse<(usize, usize)>> = ranges.collect();
+    let field = common_field(outcomes);
+    let shown = ranges.iter().take(NUMBERS_MAX).enumerate();
+    let shown = shown.map(|(number, Reverse((most, least)))| {
+        let same = outcomes
+            .iter()
+            .filter(|one| range(one) == Some((*most, *least)));
+        let same: Vec<&Outcome<'_>> = same.copied().collect();
+        let names = names(&same);
+        let range = (*least, *most);
+        if number == 0 {
+            let have = if *most == 1 { "has" } else { "have" };
+            return format!("{} {have} no place after the loss of {names}", tasks(range));
+        }
+        let names = field
+            .and_then(|field| names.strip_prefix(field))
+            .unwrap_or(&names);
+        format!("{} after {names}", range_alone(range))
+    });
+    let mut text = shown.collect::<Vec<String>>().join(", ");
+    if ranges.len() > NUMBERS_MAX {
+        text += ", fewer after others";
+    }
+    text
+}
+
+/// `rack=` if a single rack is lost each time.
+fn common_field<'a>(outcomes: &[&'a Outcome<'_>]) -> Option<&'a str> {
+    let field = |one: &&'a Outcome<'_>| match one.lost.contains(", ") {
+        true => None,
+        false => one.lost.find('=').map(|end| &one.lost[..=end]),
+    };
+    let first = outcomes.first().and_then(field)?;
+    outcomes
+        .iter()
+        .all(|one| field(one) == Some(first))
+        .then_some(first)
+}
+
+/// The names of these losses: `rack=r1, r2 or r3`.
+fn names(outcomes: &[&Outcome<'_>]) -> String {
+    let field = common_field(outcomes);
+    let shown = outcomes.iter().take(NAMES_MAX).enumerate();
+    let shown = shown.map(|(number, one)| {
+        let rest = field.and_then(|field| one.lost.strip_prefix(field));
+        rest.filter(|_| number > 0).unwrap_or(&one.lost).to_owned()
+    });
+    let mut shown: Vec<String> = shown.collect();
+    if outcomes.len() > NAMES_MAX {
+        shown.push(format!("{} others", count(outcomes.len() - NAMES_MAX)));
+    }
+    let comma = if field.is_some() { ", " } else { "; " };
+    match shown.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(comma)),
+        _ => shown.concat(),
+    }
+}
+
+/// A sentence for each constraint that needs more values, such as racks, than are left.
+fn too_few(outcomes: &[Outcome<'_>]) -> Vec<String> {
+    let all = outcomes.iter().filter_map(|one| one.best);
+    let all = all.flat_map(|best| &best.too_few);
+    let mut constraints: BTreeSet<(&str, u32, usize)> = BTreeSet::new();
+    constraints.extend(
+        all.clone()
+            .map(|one| (one.field.as_str(), one.needs, one.left)),
+    );
+    let sentence = |(field, needs, left): &(&str, u32, usize)| {
+        let same =
+            |one: &&TooFew| (one.field.as_str(), one.needs, one.left) == (*field, *needs, *left);
+        let names = all.clone().filter(same).flat_map(|one| &one.applications);
+        let names: BTreeSet<&str> = names.map(|name| &**name).collect();
+        let mut shown: Vec<String> = names
+            .iter()
+            .take(APPLICATIONS_MAX)
+            .map(|one| (*one).to_owned())
+            .collect();
+        if names.len() > APPLICATIONS_MAX {
+            shown.push(format!("{} more", names.len() - APPLICATIONS_MAX));
+        }
+        let names = match shown.split_last() {
+            Some((last, others)) if !others.is_empty() => {
+                format!("{} and {last} need", others.join(", "))
+            }
+            _ => format!("{} needs", shown.concat()),
+        };
+        let are = if *left == 1 { "is" } else { "are" };
+        format!(
+            "{names} {needs} values of {field} ({field}:GROUP_BY:{needs}), and {left} {are} left."
+        )
+    };
+    constraints.iter().map(sentence).collect()
+}

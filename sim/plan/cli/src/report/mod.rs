@@ -1,0 +1,161 @@
+//! Reports of plans: text, tables and pictures on one HTML page without external files. The same
+//! figures are also written as CSV, and the pictures as PNG.
+//!
+//! A report depends only on the results: the same results give the same bytes. Each picture has a
+//! sentence that explains it, generated from its figures.
+
+pub mod agent_order;
+pub mod compact;
+pub mod fit;
+pub mod fragmentation;
+pub mod grow;
+mod headline;
+mod losses;
+pub mod rearrange;
+pub mod replay;
+mod states;
+pub mod what_if;
+mod words;
+
+pub use headline::{Baseline, Headline, Placed, Step};
+
+use std::fs;
+use std::path::Path;
+use tepui_plan::PlanError;
+use tepui_show::{Page, Plot, Table};
+
+/// A picture.
+#[derive(Clone, Debug)]
+pub struct Figure {
+    /// The name of the picture's file, without the extension.
+    pub name: String,
+    /// One sentence that says what the picture shows.
+    pub reading: String,
+    /// What to draw.
+    pub plot: Plot,
+}
+
+/// One section of a report: text, then pictures, then tables.
+#[derive(Clone, Debug, Default)]
+pub struct Part {
+    /// The heading of the section.
+    pub heading: String,
+    /// Paragraphs.
+    pub text: Vec<String>,
+    /// Pictures.
+    pub figures: Vec<Figure>,
+    /// Tables.
+    pub tables: Vec<Table>,
+}
+
+/// A report.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// The title of the page.
+    pub title: String,
+    /// The answer, at the top of the page.
+    pub headline: Headline,
+    /// A summary in a few sentences.
+    pub summary: Vec<String>,
+    /// The sections.
+    pub parts: Vec<Part>,
+    /// All values of the report as tables, with the names of their CSV files. Columns have the same
+    /// names as in JSON.
+    pub data: Vec<(String, Table)>,
+}
+
+/// Where a report comes from: the command and its inputs.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    /// The command line.
+    pub command: String,
+    /// The name of each input, and a description of its content.
+    pub inputs: Vec<(String, String)>,
+}
+
+impl Report {
+    /// The report as an HTML page.
+    ///
+    /// # Errors
+    /// If a picture cannot be drawn.
+    pub fn html(&self, origin: &Origin) -> Result<String, PlanError> {
+        let mut page = Page::new(&self.title);
+        let Headline {
+            verdict,
+            baseline,
+            notes,
+            next,
+        } = &self.headline;
+        page.verdict(verdict, baseline);
+        for note in notes {
+            page.text(&format!("Note: {note}"));
+        }
+        for text in &self.summary {
+            page.text(text);
+        }
+        for part in &self.parts {
+            page.heading(&part.heading);
+            for text in &part.text {
+                page.text(text);
+            }
+            for figure in &part.figures {
+                let svg = figure.plot.svg().map_err(|e| undrawn(&figure.name, &e))?;
+                page.figure(&svg, &figure.reading);
+            }
+            for table in &part.tables {
+                page.table(table);
+            }
+        }
+        // Commands are long: they must not hide the answer on a small screen.
+        if !next.is_empty() {
+            page.heading("What to do next");
+        }
+        for step in next {
+            page.step(&step.what, &step.command);
+        }
+        page.heading("Where this comes from");
+        page.command(&origin.command);
+        let mut inputs = Table::new(&["input", "what it holds"]);
+        for (name, holds) in &origin.inputs {
+            inputs.row([name.as_str(), holds]);
+        }
+        if !inputs.is_empty() {
+            page.table(&inputs);
+        }
+        Ok(page.html("Made by tepui plan. The same inputs and seeds give the same page."))
+    }
+
+    /// Writes each table to a CSV file.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn write_csv(&self, folder: &Path) -> Result<(), PlanError> {
+        let made = fs::create_dir_all(folder);
+        made.map_err(|source| PlanError::file(folder, source))?;
+        for (name, table) in &self.data {
+            let path = folder.join(format!("{name}.csv"));
+            let written = fs::write(&path, table.csv());
+            written.map_err(|source| PlanError::file(&path, source))?;
+        }
+        Ok(())
+    }
+
+    /// Writes each picture to a PNG file.
+    ///
+    /// # Errors
+    /// If a picture cannot be drawn or written.
+    pub fn write_png(&self, folder: &Path) -> Result<(), PlanError> {
+        let made = fs::create_dir_all(folder);
+        made.map_err(|source| PlanError::file(folder, source))?;
+        for figure in self.parts.iter().flat_map(|part| &part.figures) {
+            let path = folder.join(format!("{}.png", figure.name));
+            let drawn = figure.plot.png(&path);
+            drawn.map_err(|error| undrawn(&path.display().to_string(), &error))?;
+        }
+        Ok(())
+    }
+}
+
+fn undrawn(what: &str, why: &dyn std::fmt::Display) -> PlanError {
+    PlanError::Mismatch(format!("{what} cannot be drawn: {why}"))
+}

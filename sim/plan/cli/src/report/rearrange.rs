@@ -1,0 +1,500 @@
+//! Reports on machines that could be switched off, and on moves that free resources.
+
+use super::words::{count, counted, number, percent};
+use super::{Figure, Part, Report};
+use std::collections::BTreeMap;
+use tepui_core::placement::{Dimension, Measure, Policy};
+use tepui_plan::cluster::{Machine, Snapshot, Task, shape_in_words};
+use tepui_plan::compact::defragment::{Defragmented, Figures, Goal};
+use tepui_plan::compact::drain::{Drainable, Drained};
+use tepui_plan::compact::moves::Move;
+use tepui_show::{Cell, Curve, Curves, Plot, Row, Shape, Stacks, Table, Tone};
+
+/// The machines that could be switched off.
+#[derive(Clone, Copy, Debug)]
+pub struct Emptied<'a> {
+    /// The cluster.
+    pub snapshot: &'a Snapshot,
+    /// Which machines can be drained, and the moves for that.
+    pub drained: &'a Drained,
+    /// The policy that placed the tasks of the drained machines.
+    pub policy: Policy,
+}
+
+/// The headers for [`cells`]. The shape is in the last column, because a narrow screen may hide it.
+const MOVE: [&str; 4] = ["task", "from", "to", "shape"];
+
+/// The cells of a move in a table.
+fn cells(snapshot: &Snapshot, step: &Move) -> [Cell; 4] {
+    let task = &snapshot.running[step.task].task;
+    let [from, to] = [step.from, step.to].map(|machine| snapshot.machines[machine].name.clone());
+    [task.name.clone(), from, to, shape_in_words(&task.shape)].map(Cell::from)
+}
+
+/// The most applications that are named as the reason why machines must stay on.
+const BLOCKING_MAX: usize = 4;
+
+/// The most characters in a line of names.
+const LINE_MAX: usize = 96;
+
+/// Machines, each with the result of whether it can be drained.
+type Group<'a> = Vec<(&'a Drainable, &'a Machine)>;
+
+impl Emptied<'_> {
+    /// One sentence about how many machines can be switched off.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let off = self.drained.freed.machines;
+        if off == 0 && self.drained.most == 0 {
+            return "No machine can be switched off now.".to_owned();
+        }
+        if off == 0 {
+            let most = self.most();
+            return format!("No machine was found that can be switched off; {most}.");
+        }
+        let machines = self.drained.machines.iter();
+        let idle = machines.filter(|one| one.tasks == 0 && !one.held).count();
+        let moves = match self.drained.moves.len() {
+            0 => "without any move".to_owned(),
+            moves => {
+                let idle = if idle == 0 {
+                    "none".to_owned()
+                } else {
+                    count(idle)
+                };
+                format!(
+                    "after {}, {idle} without moves",
+                    counted(moves, "move", "moves")
+                )
+            }
+        };
+        format!(
+            "{} of {} can be switched off {moves}; {}. {}",
+            count(off),
+            counted(self.drained.machines.len(), "machine", "machines"),
+            self.most(),
+            self.spare()
+        )
+    }
+
+    /// What is proven about how many machines any plan could drain.
+    fn most(&self) -> String {
+        match self.drained.most {
+            most if most == self.drained.freed.machines => "no plan could free more".to_owned(),
+            most => format!("no plan could free more than {}", count(most)),
+        }
+    }
+
+    /// What still runs on a machine that has no tasks to move: nothing, or only per-host daemons.
+    fn nothing(&self) -> String {
+        let daemons = self.snapshot.daemons();
+        match daemons.is_empty() {
+            true => "nothing".to_owned(),
+            false => format!("only {}", daemons.in_words()),
+        }
+    }
+
+    /// One sentence about how many of the remaining machines could fail after the others were
+    /// switched off.
+    fn spare(&self) -> String {
+        let left = self.drained.machines.len() - self.drained.freed.machines;
+        let (least, most) = (*self.drained.spare.start(), *self.drained.spare.end());
+        let spare = match (least, most) {
+            (least, _) if least == left => {
+                return "Then any one of the others may fail.".to_owned();
+            }
+            (_, 0) => return "Then no other machine may fail: some task would wait.".to_owned(),
+            (least, most) if least == most => format!("{} of the other", count(least)),
+            (0, most) => format!("at most {} of the other", count(most)),
+            (least, most) if most == left => format!("at least {} of the other", count(least)),
+            (least, most) => format!("{} to {} of the other", count(least), count(most)),
+        };
+        let left = count(left);
+        format!("Then {spare} {left} may fail, any one of them, and all tasks still have a place.")
+    }
+
+    /// The machines that can be switched off, grouped by rack, or by zone without racks.
+    #[must_use]
+    pub fn groups(&self) -> Vec<(String, Group<'_>)> {
+        let all = self.drained.machines.iter().zip(&self.snapshot.machines);
+        let off: Group<'_> = all.filter(|(one, _)| one.together).collect();
+        let attribute = ["rack", "zone"].into_iter().find(|name| {
+            off.iter()
+                .any(|(_, machine)| machine.attributes.contains_key(*name))
+        });
+        let mut groups: BTreeMap<String, Group<'_>> = BTreeMap::new();
+        for one in off {
+            let group = match attribute {
+                None => "all of them".to_owned(),
+                Some(name) => {
+                    let value = one.1.attributes.get(name);
+                    value.map_or(format!("those without a {name}"), |v| format!("{name} {v}"))
+                }
+            };
+            groups.entry(group).or_default().push(one);
+        }
+        groups.into_iter().collect()
+    }
+
+    /// The names of all machines that can be switched off, as lines for a terminal.
+    #[must_use]
+    pub fn lists(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (group, machines) in self.groups() {
+            let idle = machines.iter().filter(|(one, _)| one.tasks == 0).count();
+            let many = counted(machines.len(), "machine", "machines");
+            let nothing = self.nothing();
+            lines.push(format!("{group}: {many}, {} run {nothing}", count(idle)));
+            let mut line = String::from(" ");
+            for (one, machine) in machines {
+                let busy = if one.tasks > 0 { "*" } else { "" };
+                let name = format!(" {}{busy}", machine.name);
+                if line.len() + name.len() > LINE_MAX {
+                    lines.push(std::mem::replace(&mut line, String::from(" ")));
+                }
+                line += &name;
+            }
+            lines.push(line);
+        }
+        if self.drained.moves.is_empty() {
+            return lines;
+        }
+        lines.push("(* after its tasks were moved)".to_owned());
+        lines.push(String::new());
+        lines
+    }
+
+    /// A summary in a few sentences.
+    #[must_use]
+    pub fn summary(&self) -> Vec<String> {
+        let machines = &self.drained.machines;
+        let idle = machines.iter().filter(|one| one.together && one.tasks == 0);
+        let alone = machines.iter().filter(|one| one.alone);
+        let freed = &self.drained.freed;
+        let blocked = self.blocked();
+        if freed.machines == 0 {
+            return blocked;
+        }
+        let first = [
+            format!(
+                "Of {} with {}, {} can be switched off together, {} of which run {}. Each of {} \
+                 could be switched off if all others stayed.",
+                counted(machines.len(), "machine", "machines"),
+                counted(self.snapshot.running.len(), "task", "tasks"),
+                count(freed.machines),
+                count(idle.count()),
+                self.nothing(),
+                count(alone.count())
+            ),
+            format!(
+                "That takes {}{}, and frees {} cpus, {} GiB of memory and {} GPUs.",
+                counted(self.drained.moves.len(), "move", "moves"),
+                self.making_room(),
+                number(freed.amounts.cpu_milli as f64 / 1000.0, 1),
+                number(freed.amounts.memory_mib as f64 / 1024.0, 0),
+                number(Dimension::Gpu.shown(freed.amounts.gpu_milli), 0)
+            ),
+        ];
+        first.into_iter().chain(blocked).collect()
+    }
+
+    /// For a sentence: how many moves only make room on machines that stay on. Empty if there are
+    /// none.
+    fn making_room(&self) -> String {
+        let moves = self.drained.moves.iter();
+        let stays = |step: &&Move| !self.drained.machines[step.from].together;
+        match moves.filter(stays).count() {
+            0 => String::new(),
+            moves => format!(
+                " ({} of them to make room on machines that stay on)",
+                count(moves)
+            ),
+        }
+    }
+
+    /// The tasks that keep machines on because they have no other place.
+    fn blocking(&self) -> impl Iterator<Item = &Task> {
+        let machines = self.drained.machines.iter();
+        let blocking = machines.filter_map(|one| one.blocked_by);
+        blocking.map(|task| &self.snapshot.running[task].task)
+    }
+
+    /// Whether any machine must stay on because of a task of an application with constraints.
+    #[must_use]
+    pub fn is_blocked_by_constraints(&self) -> bool {
+        let constraints = &self.snapshot.constraints;
+        self.blocking()
+            .any(|task| constraints.contains_key(&task.application))
+    }
+
+    /// One sentence for each of the applications that keep the most machines on, with its
+    /// constraints.
+    fn blocked(&self) -> Vec<String> {
+        let mut machines: BTreeMap<&str, usize> = BTreeMap::new();
+        for task in self.blocking() {
+            let name = match &*task.application {
+                "" => &task.name,
+                application => application,
+            };
+            *machines.entry(name).or_insert(0) += 1;
+        }
+        let mut machines: Vec<(&str, usize)> = machines.into_iter().collect();
+        machines.sort_by_key(|(_, machines)| std::cmp::Reverse(*machines));
+        let sentence = |(application, machines): (&str, usize)| {
+            let constraints = self.snapshot.constraints.get(application);
+            let constraints = constraints.into_iter().flatten();
+            let constraints: Vec<String> = constraints.map(ToString::to_string).collect();
+            let constraints = match constraints.is_empty() {
+                true => String::new(),
+                false => format!(" ({})", constraints.join(", ")),
+            };
+            format!(
+                "{} on because a task of {application}{constraints} has no other place.",
+                counted(machines, "machine stays", "machines stay")
+            )
+        };
+        machines
+            .into_iter()
+            .take(BLOCKING_MAX)
+            .map(sentence)
+            .collect()
+    }
+
+    /// A table of the machines that can be switched off, by group.
+    #[must_use]
+    pub fn agents(&self) -> Table {
+        let mut table = Table::new(&["where", "machine", "tasks", "cost", "cpus", "gpus"]);
+        let groups = self.groups().into_iter();
+        let all = groups.flat_map(|(group, machines)| {
+            machines.into_iter().map(move |one| (group.clone(), one))
+        });
+        for (group, (one, machine)) in all {
+            table.row([
+                Cell::from(group),
+                Cell::from(machine.name.clone()),
+                Cell::from(one.tasks),
+                Cell::from(one.cost),
+                Cell::number(machine.capacity.cpu_milli as f64 / 1000.0, 1),
+                Cell::from(machine.capacity.gpus),
+            ]);
+        }
+        table
+    }
+
+    /// A table of the first `most` moves that drain these machines.
+    #[must_use]
+    pub fn moves(&self, most: usize) -> Table {
+        let mut table = Table::new(&MOVE);
+        for step in self.drained.moves.iter().take(most) {
+            table.row(cells(self.snapshot, step));
+        }
+        table
+    }
+
+    /// A picture of how many machines must stay on, and how many can be switched off.
+    fn picture(&self) -> Figure {
+        let machines = &self.drained.machines;
+        let idle = machines.iter().filter(|one| one.together && one.tasks == 0);
+        let (idle, off) = (idle.count(), self.drained.freed.machines);
+        let kinds = [
+            "run on",
+            "off once their tasks are moved",
+            "off now, nothing runs there",
+        ];
+        let values = [machines.len() - off, off - idle, idle];
+        Figure {
+            name: "agents".to_owned(),
+            reading: format!(
+                "{} % of all machines can be switched off.",
+                number(percent(off as f64, machines.len() as f64), 0)
+            ),
+            plot: Plot {
+                title: "Machines that can be switched off together".to_owned(),
+                x: "machines".to_owned(),
+                y: String::new(),
+                shape: Shape::Stacks(Stacks {
+                    kinds: kinds.map(str::to_owned).to_vec(),
+                    rows: vec![Row {
+                        name: "machines".to_owned(),
+                        values: values.map(|number| number as f64).to_vec(),
+                    }],
+                    decimals: 0,
+                    shares: false,
+                    tones: vec![Tone::Neutral, Tone::Bad, Tone::Good],
+                }),
+            },
+        }
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let (agents, moves) = (self.agents(), self.moves(usize::MAX));
+        Report {
+            title: "What could be switched off".to_owned(),
+            summary: self.summary(),
+            parts: vec![Part {
+                heading: "Machines that can be switched off, and where their tasks go".to_owned(),
+                figures: vec![self.picture()],
+                tables: vec![agents.clone(), moves.clone()],
+                ..Part::default()
+            }],
+            data: vec![("agents".to_owned(), agents), ("moves".to_owned(), moves)],
+            ..Report::default()
+        }
+    }
+}
+
+/// Moves that free GPUs or whole machines, or make room for more tasks.
+#[derive(Clone, Copy, Debug)]
+pub struct Moved<'a> {
+    /// The cluster.
+    pub snapshot: &'a Snapshot,
+    /// The moves.
+    pub found: &'a Defragmented,
+    /// The measure of fragmentation.
+    pub measure: &'a Measure,
+    /// The goal of the moves.
+    pub goal: Goal,
+}
+
+impl Moved<'_> {
+    /// Converts a benefit to GPUs, machines or tasks.
+    #[must_use]
+    pub fn in_units(&self, benefit: i64) -> f64 {
+        benefit as f64 / self.goal.unit(self.measure) as f64
+    }
+
+    /// The unit of [`Moved::in_units`].
+    #[must_use]
+    pub fn unit(&self) -> &'static str {
+        match self.goal {
+            Goal::Fragments => "GPUs",
+            Goal::Machines => "machines",
+            Goal::Headroom(_) => "tasks",
+        }
+    }
+
+    /// One sentence about the benefit of the moves.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let what = match self.goal {
+            Goal::Fragments => "GPUs that were of no use to the tasks that come".to_owned(),
+            Goal::Machines => "agents without tasks".to_owned(),
+            Goal::Headroom(shape) => format!("more tasks of {}", shape_in_words(&shape)),
+        };
+        format!(
+            "{} at a cost of {} bring {} {what}.",
+            counted(self.found.moves().count(), "move", "moves"),
+            number(self.found.cost() as f64, 0),
+            number(self.in_units(self.found.benefit()), 2)
+        )
+    }
+
+    /// A table of the cluster's values before and after the moves.
+    #[must_use]
+    pub fn figures(&self) -> Table {
+        let mut table = Table::new(&["", "before", "after"]);
+        let gpus = Goal::Fragments.unit(self.measure) as f64;
+        let mut row = |name: String, of: &dyn Fn(&Figures) -> Cell| {
+            let [before, after] = [&self.found.before, &self.found.after].map(of);
+            table.row([Cell::from(name), before, after]);
+        };
+        row("fragments, in GPUs".to_owned(), &|figures| {
+            Cell::number(figures.f_count as f64 / gpus, 2)
+        });
+        row("idle GPUs".to_owned(), &|figures| {
+            Cell::number(Dimension::Gpu.shown(figures.idle_gpu_milli), 2)
+        });
+        row("agents without tasks".to_owned(), &|figures| {
+            Cell::from(figures.empty_machines)
+        });
+        if let Goal::Headroom(shape) = self.goal {
+            row(format!("room for {}", shape_in_words(&shape)), &|figures| {
+                Cell::from(figures.headroom.unwrap_or(0))
+            });
+        }
+        table
+    }
+
+    /// A table of the first `most` moves. Moves that only help together form a group, whose benefit
+    /// and cost are in the row of its last move.
+    #[must_use]
+    pub fn moves(&self, most: usize) -> Table {
+        let mut table = Table::new(&[&MOVE[..], &[self.unit(), "cost"]].concat());
+        let steps = self.found.groups.iter().flat_map(|group| {
+            let last = group.moves.len() - 1;
+            let steps = group.moves.iter().enumerate();
+            steps.map(move |(number, step)| (step, (number == last).then_some(group)))
+        });
+        for (step, ends) in steps.take(most) {
+            let ends = match ends {
+                Some(group) => [
+                    Cell::number(self.in_units(group.benefit), 3),
+                    Cell::from(group.cost),
+                ],
+                None => ["", ""].map(Cell::from),
+            };
+            table.row(cells(self.snapshot, step).into_iter().chain(ends));
+        }
+        table
+    }
+
+    /// A picture of how much benefit the moves bring up to each total cost.
+    fn picture(&self) -> Figure {
+        let (mut cost, mut benefit) = (0, 0);
+        let mut points = vec![(0.0, 0.0)];
+        let mut half = None;
+        for group in &self.found.groups {
+            cost += group.cost;
+            benefit += group.benefit;
+            points.push((cost as f64, self.in_units(benefit)));
+            if half.is_none() && 2 * benefit >= self.found.benefit() {
+                half = Some(cost);
+            }
+        }
+        let reading = match half {
+            Some(half) if cost > 0 => format!(
+                "Half of it is gained with the first {} % of the cost.",
+                number(percent(half as f64, cost as f64), 0)
+            ),
+            _ => "No move brings anything.".to_owned(),
+        };
+        Figure {
+            name: "benefit".to_owned(),
+            reading,
+            plot: Plot {
+                title: "What the moves bring, by what they cost".to_owned(),
+                x: "cost of all moves until then".to_owned(),
+                y: format!("{} gained", self.unit()),
+                shape: Shape::Curves(Curves {
+                    curves: vec![Curve {
+                        name: "gained".to_owned(),
+                        color: 0,
+                        points,
+                        band: Vec::new(),
+                    }],
+                    from_zero: true,
+                    guide: None,
+                }),
+            },
+        }
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let (figures, moves) = (self.figures(), self.moves(usize::MAX));
+        Report {
+            title: "The moves that free the most".to_owned(),
+            parts: vec![Part {
+                heading: "The moves, in order".to_owned(),
+                figures: vec![self.picture()],
+                tables: vec![figures.clone(), moves.clone()],
+                ..Part::default()
+            }],
+            data: vec![("figures".to_owned(), figures), ("moves".to_owned(), moves)],
+            ..Report::default()
+        }
+    }
+}

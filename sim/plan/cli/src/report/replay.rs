@@ -1,0 +1,472 @@
+//! Compares the results of placement policies.
+
+use super::words::{count, counted, mean, number};
+use super::{Figure, Part, Report};
+use std::collections::BTreeMap;
+use tepui_plan::replay::{AtLoad, ReplayPolicy, Replayed};
+use tepui_show::{Cell, Curve, Curves, Groups, Plot, Row, Shape, Table};
+
+/// The loads that tables show, in percent of all GPUs, if enough tasks arrive to reach them.
+const SHOWN: [u32; 4] = [80, 90, 100, 130];
+
+/// The load at which sentences compare policies, in percent of all GPUs. If it is not reached, the
+/// highest load in the tables is used.
+const COMPARED: u32 = 100;
+
+/// All tasks count as placed up to a load if the allocated GPUs are at most this many percentage
+/// points below this load.
+const LAGS: f64 = 0.5;
+
+/// The replays to compare.
+#[derive(Clone, Debug)]
+pub struct Compared<'a> {
+    /// How many machines the cluster has.
+    pub machines: usize,
+    /// The GPUs of all machines, in thousandths of a GPU.
+    pub gpu_milli: i64,
+    /// The policies, in the order in which they are shown.
+    pub policies: &'a [ReplayPolicy],
+    /// The result of each run, with its seed.
+    pub runs: &'a [(u64, Replayed)],
+}
+
+/// The mean, the smallest and the largest value over all seeds, at one load.
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    mean: f64,
+    low: f64,
+    high: f64,
+}
+
+/// The results by which policies are ranked.
+#[derive(Clone, Copy, Debug)]
+struct Ranked {
+    policy: ReplayPolicy,
+    /// How many tasks fitted on no machine, as a mean over the seeds.
+    failed: f64,
+    /// The allocated part of all GPUs at the compared load, in percent.
+    allocated: f64,
+}
+
+/// The values at a load. If no task arrived exactly at this load, the values at the last load below
+/// it.
+fn at(by_load: &BTreeMap<u32, Seen>, load: u32) -> Option<&Seen> {
+    by_load.range(..=load).next_back().map(|(_, seen)| seen)
+}
+
+impl Compared<'_> {
+    fn of(&self, policy: ReplayPolicy) -> impl Iterator<Item = &Replayed> {
+        let own = self
+            .runs
+            .iter()
+            .filter(move |(_, run)| run.policy == policy);
+        own.map(|(_, run)| run)
+    }
+
+    fn seeds(&self) -> usize {
+        self.policies
+            .first()
+            .map_or(0, |policy| self.of(*policy).count())
+    }
+
+    /// One value of a policy at each load, over all seeds.
+    fn by_load(&self, policy: ReplayPolicy, of: fn(&AtLoad) -> f64) -> BTreeMap<u32, Seen> {
+        let mut values: BTreeMap<u32, Vec<f64>> = BTreeMap::new();
+        for run in self.of(policy) {
+            for (load, at) in &run.loads {
+                values.entry(*load).or_default().push(of(at));
+            }
+        }
+        let seen = |values: Vec<f64>| Seen {
+            mean: mean(&values),
+            low: values.iter().copied().fold(f64::INFINITY, f64::min),
+            high: values.iter().copied().fold(f64::NEG_INFINITY, f64::max),
+        };
+        let seen = values.into_iter().map(|(load, all)| (load, seen(all)));
+        seen.collect()
+    }
+
+    fn failed(&self, policy: ReplayPolicy) -> f64 {
+        mean(
+            &self
+                .of(policy)
+                .map(|run| run.failed as f64)
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    /// The loads that tables show.
+    fn shown(&self) -> Vec<u32> {
+        let loads = self.runs.iter().flat_map(|(_, run)| run.loads.keys());
+        let Some(last) = loads.max().copied() else {
+            return Vec::new();
+        };
+        let mut shown: Vec<u32> = SHOWN.into_iter().filter(|load| *load <= last).collect();
+        if shown.is_empty() {
+            shown.push(last);
+        }
+        shown
+    }
+
+    /// The load at which the text compares policies.
+    fn compared_at(&self) -> Option<u32> {
+        let shown = self.shown();
+        let usual = shown.contains(&COMPARED).then_some(COMPARED);
+        usual.or(shown.last().copied())
+    }
+
+    /// A table with a row for each policy. Values are means over the seeds.
+    #[must_use]
+    pub fn table(&self) -> Table {
+        let shown = self.shown();
+        let mut headers = vec!["policy".to_owned(), "failed".to_owned()];
+        headers.extend(shown.iter().map(|load| format!("alloc % at {load}")));
+        headers.extend(shown.iter().map(|load| format!("frag % at {load}")));
+        let mut table = Table::new(&headers);
+        for policy in self.policies {
+            let mut row = vec![
+                Cell::from(policy.to_string()),
+                Cell::number(self.failed(*policy), 0),
+            ];
+            for of in [(|at| at.alloc_pct) as fn(&AtLoad) -> f64, |at| at.frag_pct] {
+                let by_load = self.by_load(*policy, of);
+                row.extend(shown.iter().map(|load| match at(&by_load, *load) {
+                    Some(seen) => Cell::number(seen.mean, 2),
+                    None => Cell::from("-"),
+                }));
+            }
+            table.row(row);
+        }
+        table
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let mut parts = Vec::new();
+        let mut summary = Vec::new();
+        if self.gpu_milli > 0 {
+            parts.push(self.allocated());
+            parts.push(self.fragments());
+        } else {
+            let text = "No machine has GPUs, so there is no load in GPUs to compare them by.";
+            summary.push(text.to_owned());
+        }
+        parts.push(self.left_over());
+        Report {
+            title: "Placement policies compared".to_owned(),
+            summary,
+            parts,
+            data: self.data(),
+            ..Report::default()
+        }
+    }
+
+    /// One sentence about what was replayed.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        format!(
+            "{} with {} GPUs; {}; {} placed one after another; {} of each policy.",
+            counted(self.machines, "machine", "machines"),
+            number(self.gpu_milli as f64 / 1000.0, 0),
+            counted(self.policies.len(), "policy", "policies"),
+            counted(self.arrivals(), "task", "tasks"),
+            counted(self.seeds(), "run", "runs"),
+        )
+    }
+
+    fn arrivals(&self) -> usize {
+        self.runs.first().map_or(0, |(_, run)| run.arrivals)
+    }
+
+    /// Ranks the policies, the best one first: by the number of tasks that fitted on no machine,
+    /// and then by the GPUs that are allocated at the load for comparisons.
+    fn ranked(&self) -> Option<(u32, Vec<Ranked>)> {
+        let load = self.compared_at()?;
+        let figure = |policy: &ReplayPolicy| {
+            let by_load = self.by_load(*policy, |at| at.alloc_pct);
+            Some(Ranked {
+                policy: *policy,
+                failed: self.failed(*policy),
+                allocated: at(&by_load, load)?.mean,
+            })
+        };
+        let mut ranked: Vec<_> = self.policies.iter().filter_map(figure).collect();
+        ranked.sort_by(|left, right| {
+            let fewer = left.failed.total_cmp(&right.failed);
+            let more = right.allocated.total_cmp(&left.allocated);
+            fewer.then(more).then(left.policy.cmp(&right.policy))
+        });
+        Some((load, ranked))
+    }
+
+    /// One sentence that names the policies which leave the fewest tasks without a machine.
+    /// Policies that differ by less than 0.1 % of the tasks count as equal.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let failed = self
+            .policies
+            .iter()
+            .map(|policy| (self.failed(*policy), *policy));
+        let mut failed: Vec<_> = failed.collect();
+        failed.sort_by(|left, right| left.0.total_cmp(&right.0).then(left.1.cmp(&right.1)));
+        let (Some(least), Some(most)) = (failed.first(), failed.last()) else {
+            return String::new();
+        };
+        let tie = self.arrivals() as f64 / 1000.0;
+        let best = failed.iter().filter(|(tasks, _)| tasks - least.0 <= tie);
+        let best: Vec<String> = best.map(|(_, policy)| policy.to_string()).collect();
+        if failed.len() == 1 {
+            let left = number(least.0, 0);
+            return format!("{left} tasks find no place under {}.", least.1);
+        }
+        if best.len() == failed.len() {
+            return format!(
+                "It makes no difference here which policy places the tasks: {} to {} find no \
+                 place.",
+                number(least.0, 0),
+                number(most.0, 0)
+            );
+        }
+        let verb = if best.len() == 1 { "leaves" } else { "leave" };
+        format!(
+            "{} {verb} the fewest tasks without a place: {}, against {} under {}.",
+            best.join(" and "),
+            number(least.0, 0),
+            number(most.0, 0),
+            most.1
+        )
+    }
+
+    /// The highest load up to which all tasks fit with every policy.
+    fn all_fit_up_to(&self) -> u32 {
+        let mut up_to = u32::MAX;
+        for policy in self.policies {
+            let by_load = self.by_load(*policy, |at| at.alloc_pct);
+            let lags = |(load, seen): &(&u32, &Seen)| f64::from(**load) - seen.mean > LAGS;
+            let last = by_load.keys().last().copied().unwrap_or(0);
+            let first = by_load
+                .iter()
+                .find(lags)
+                .map(|(load, _)| load.saturating_sub(1));
+            up_to = up_to.min(first.unwrap_or(last));
+        }
+        up_to
+    }
+
+    fn allocated(&self) -> Part {
+        let up_to = self.all_fit_up_to();
+        // The curves of all policies are the same at low loads, so only the upper part is drawn.
+        let last = self.shown().last().copied().unwrap_or(0);
+        let from = last * 6 / 100 * 10;
+        let mut curves = self.curves(|at| at.alloc_pct, from);
+        curves.from_zero = false;
+        let guide = (from..=200).map(|load| (f64::from(load), f64::from(load)));
+        curves.guide = Some(("all that was asked for".to_owned(), guide.collect()));
+        let reading = match self.ranked() {
+            Some((load, ranked)) if ranked.len() > 1 => {
+                let name = |one: &Ranked| format!("{} {} %", one.policy, number(one.allocated, 1));
+                let names: Vec<String> = ranked.iter().map(name).collect();
+                format!(
+                    "Up to a load of {up_to} % all tasks find a place under every policy. \
+                     Allocated at {load} %: {}.",
+                    names.join(", ")
+                )
+            }
+            _ => format!("Up to a load of {up_to} % all tasks find a place."),
+        };
+        Part {
+            heading: "How much of the GPUs is put to use".to_owned(),
+            text: vec![self.about_lines()],
+            figures: vec![Figure {
+                name: "allocated".to_owned(),
+                reading,
+                plot: Plot {
+                    title: "Allocated GPUs, by how many were asked for".to_owned(),
+                    x: "asked for by the tasks that came, % of all GPUs".to_owned(),
+                    y: "allocated, % of all GPUs".to_owned(),
+                    shape: Shape::Curves(curves),
+                },
+            }],
+            tables: vec![self.table()],
+        }
+    }
+
+    fn about_lines(&self) -> String {
+        let band = match self.seeds() {
+            0 | 1 => String::new(),
+            _ => " The shade around a line reaches from the least to the most of all seeds, the \
+                  line is their mean."
+                .to_owned(),
+        };
+        format!(
+            "Tasks come one after another and stay; what does not fit when it comes is not tried \
+             again.{band}"
+        )
+    }
+
+    fn fragments(&self) -> Part {
+        let least = |of: fn(&AtLoad) -> f64| {
+            let load = self.compared_at()?;
+            let figure = |policy: &ReplayPolicy| {
+                let by_load = self.by_load(*policy, of);
+                Some((*policy, at(&by_load, load)?.mean))
+            };
+            let all: Vec<_> = self.policies.iter().filter_map(figure).collect();
+            let least = all.iter().copied().min_by(|l, r| l.1.total_cmp(&r.1))?;
+            let most = all.iter().copied().max_by(|l, r| l.1.total_cmp(&r.1))?;
+            Some((load, least, most))
+        };
+        let reading = |of, what: &str| match least(of) {
+            Some((load, least, most)) => format!(
+                "At a load of {load} %, {} % {what} is fragments under {}, and {} % under {}.",
+                number(least.1, 1),
+                least.0,
+                number(most.1, 1),
+                most.0
+            ),
+            None => String::new(),
+        };
+        let figure =
+            |name: &str, of: fn(&AtLoad) -> f64, title: &str, y: &str, what: &str| Figure {
+                name: name.to_owned(),
+                reading: reading(of, what),
+                plot: Plot {
+                    title: title.to_owned(),
+                    x: "asked for by the tasks that came, % of all GPUs".to_owned(),
+                    y: y.to_owned(),
+                    shape: Shape::Curves(self.curves(of, 0)),
+                },
+            };
+        Part {
+            heading: "How much is idle and of no use".to_owned(),
+            text: vec![
+                "A fragment is an idle part of a GPU that the tasks which usually come cannot use, \
+                 because too little of the GPU, of the cpus, or of the other GPUs beside it is \
+                 free (Weng et al., USENIX ATC 2023)."
+                    .to_owned(),
+            ],
+            figures: vec![
+                figure(
+                    "fragments",
+                    |at| at.frag_pct,
+                    "Fragments, of all GPUs",
+                    "fragments, % of all GPUs",
+                    "of all GPUs",
+                ),
+                figure(
+                    "fragments_of_idle",
+                    |at| at.frag_idle_pct,
+                    "Fragments, of what is idle",
+                    "fragments, % of the idle GPUs",
+                    "of what is idle",
+                ),
+            ],
+            tables: Vec::new(),
+        }
+    }
+
+    fn curves(&self, of: fn(&AtLoad) -> f64, from: u32) -> Curves {
+        let curve = |policy: &ReplayPolicy| {
+            let by_load = self.by_load(*policy, of);
+            let seen = || by_load.range(from..);
+            let place = ReplayPolicy::all().position(|known| known == *policy);
+            Curve {
+                name: policy.to_string(),
+                color: place.unwrap_or(0),
+                points: seen().map(|(load, s)| (f64::from(*load), s.mean)).collect(),
+                band: match self.seeds() {
+                    0 | 1 => Vec::new(),
+                    _ => seen().map(|(_, s)| (s.low, s.high)).collect(),
+                },
+            }
+        };
+        Curves {
+            curves: self.policies.iter().map(curve).collect(),
+            from_zero: true,
+            guide: None,
+        }
+    }
+
+    fn left_over(&self) -> Part {
+        let mut rows: Vec<Row> = self
+            .policies
+            .iter()
+            .map(|policy| Row {
+                name: policy.to_string(),
+                values: vec![self.failed(*policy)],
+            })
+            .collect();
+        rows.sort_by(|left, right| left.values[0].total_cmp(&right.values[0]));
+        let reading = match (rows.first(), rows.last()) {
+            (Some(least), Some(most)) if rows.len() > 1 => format!(
+                "Of {} tasks {} find no place under {}, and {} under {}.",
+                count(self.arrivals()),
+                number(least.values[0], 0),
+                least.name,
+                number(most.values[0], 0),
+                most.name
+            ),
+            _ => "Tasks that found no place when they came.".to_owned(),
+        };
+        Part {
+            heading: "How many tasks find no place".to_owned(),
+            text: Vec::new(),
+            figures: vec![Figure {
+                name: "failed".to_owned(),
+                reading,
+                plot: Plot {
+                    title: "Tasks without a place".to_owned(),
+                    x: "tasks, mean of all seeds".to_owned(),
+                    y: String::new(),
+                    shape: Shape::Groups(Groups {
+                        kinds: vec!["failed".to_owned()],
+                        rows,
+                        decimals: 0,
+                    }),
+                },
+            }],
+            tables: Vec::new(),
+        }
+    }
+
+    fn data(&self) -> Vec<(String, Table)> {
+        let mut runs = Table::new(&[
+            "policy",
+            "seed",
+            "arrivals",
+            "failed",
+            "allocated_gpu_milli",
+            "f_count",
+        ]);
+        let mut loads = Table::new(&[
+            "policy",
+            "seed",
+            "load",
+            "alloc_pct",
+            "frag_pct",
+            "frag_idle_pct",
+        ]);
+        for (seed, run) in self.runs {
+            runs.row([
+                Cell::from(run.policy.to_string()),
+                Cell::from(*seed as usize),
+                Cell::from(run.arrivals),
+                Cell::from(run.failed),
+                Cell::from(run.allocated_gpu_milli),
+                Cell::from(run.f_count),
+            ]);
+            for (load, at) in &run.loads {
+                loads.row([
+                    Cell::from(run.policy.to_string()),
+                    Cell::from(*seed as usize),
+                    Cell::from(*load as usize),
+                    Cell::number(at.alloc_pct, 2),
+                    Cell::number(at.frag_pct, 2),
+                    Cell::number(at.frag_idle_pct, 3),
+                ]);
+            }
+        }
+        vec![("runs".to_owned(), runs), ("loads".to_owned(), loads)]
+    }
+}

@@ -1,0 +1,443 @@
+//! Reports on what-if simulations.
+
+use super::losses::{self, Outcome};
+use super::words::counted;
+use super::{Figure, Part, Report};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use tepui_show::{Cell, Groups, Plot, Row, Shape, Stacks, Table, Tone};
+use tepui_what_if::{Answer, BestCase, Stage, Waiting};
+
+pub use super::states::tables;
+
+/// The most lost racks, hosts and the like that are named one by one.
+const NAMED_MAX: usize = 3;
+
+/// The most losses in a picture. The worst ones are shown.
+const BARS_MAX: usize = 24;
+
+/// The most kinds of waiting tasks for which the reason is given. The kinds with the most tasks are
+/// chosen.
+const KINDS_MAX: usize = 4;
+
+/// The most names of other kinds of waiting tasks.
+const NAMES_MAX: usize = 12;
+
+/// The results of several simulations of one cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Futures<'a> {
+    /// The result of each simulation. There are one or more for each loss, with different seeds.
+    pub answers: &'a [Answer],
+    /// How the losses were chosen; empty if the user named them.
+    pub how: &'a str,
+    /// A name for all possible losses, such as `any one rack`, if all were simulated.
+    pub all: Option<&'a str>,
+    /// How few tasks need to wait, for losses that the cluster does not survive.
+    pub best_cases: &'a [BestCase],
+}
+
+/// The results for one loss, or for a change without a loss, with different seeds.
+#[derive(Clone, Debug)]
+struct Case<'a> {
+    /// The results, the one with the fewest waiting tasks first.
+    answers: Vec<&'a Answer>,
+}
+
+impl<'a> Case<'a> {
+    fn survives(&self) -> bool {
+        self.answers.iter().all(|answer| answer.survives)
+    }
+
+    /// The result that stands for this loss: the median. If the cluster survives the median but not
+    /// every seed, it is the worst one.
+    fn typical(&self) -> &'a Answer {
+        let median = self.answers[(self.answers.len() - 1) / 2];
+        match median.survives {
+            true => self.answers[self.answers.len() - 1],
+            false => median,
+        }
+    }
+
+    /// How many more tasks wait than before: the fewest, the median and the most over all seeds.
+    fn waiting(&self) -> [usize; 3] {
+        let last = self.answers.len() - 1;
+        [0, last / 2, last].map(|place| self.answers[place].more_waiting())
+    }
+
+    /// One sentence on how much the result depends on the seed; `None` if there is only one seed.
+    fn seeds(&self, of: Option<&str>) -> Option<String> {
+        let [least, median, most] = self.waiting();
+        let seeds = self.answers.len();
+        let range = || format!("{least} to {most} more tasks wait; the median is {median}");
+        (seeds > 1).then(|| match (of, least == most) {
+            (None, true) => format!("The result is the same with each of {seeds} seeds."),
+            (None, false) => format!("With {seeds} seeds, {}.", range()),
+            (Some(lost), true) => format!(
+                "After the loss of {lost}, {} with each of {seeds} seeds.",
+                counted(most, "more task waits", "more tasks wait")
+            ),
+            (Some(lost), false) => {
+                format!("After the loss of {lost}, with {seeds} seeds, {}.", range())
+            }
+        })
+    }
+}
+
+impl<'a> Futures<'a> {
+    /// Groups the results by loss, in the order of the first simulation of each loss.
+    fn cases(&self) -> Vec<Case<'a>> {
+        let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut cases: Vec<Case<'a>> = Vec::new();
+        for answer in self.answers {
+            let place = *places.entry(&answer.lost).or_insert(cases.len());
+            match cases.get_mut(place) {
+                Some(case) => case.answers.push(answer),
+                None => cases.push(Case {
+                    answers: vec![answer],
+                }),
+            }
+        }
+        for case in &mut cases {
+            let rank = |one: &&Answer| (!one.survives, one.more_waiting());
+            case.answers.sort_by_key(rank);
+        }
+        cases
+    }
+
+    fn outcome(&self, case: &Case<'a>) -> Outcome<'a> {
+        let [_, median, most] = case.waiting();
+        let mut all = self.best_cases.iter();
+        Outcome {
+            lost: lost(case.answers[0]),
+            survives: case.survives(),
+            waits: (median, most),
+            best: all.find(|best| best.lost == case.answers[0].lost),
+        }
+    }
+
+    /// The worst loss: the one after which the most additional tasks wait. If several are equal,
+    /// the first of them.
+    fn worst_case(&self) -> Option<Case<'a>> {
+        let all = self.cases().into_iter().enumerate();
+        let worst = all.max_by_key(|(place, case)| {
+            let outcome = self.outcome(case);
+            let hit = case.answers[0].hit;
+            let waits = (outcome.fewest(), outcome.waits);
+            (!outcome.survives, waits, hit, Reverse(*place))
+        });
+        worst.map(|(_, case)| case)
+    }
+
+    /// The result that stands for the worst loss.
+    #[must_use]
+    pub fn worst(&self) -> Option<&'a Answer> {
+        self.worst_case().map(|case| case.typical())
+    }
+
+    /// One sentence on whether the cluster survives the losses.
+    #[must_use]
+    pub fn verdict(&self) -> String {
+        let Some(worst) = self.worst() else {
+            return String::new();
+        };
+        let all = self.cases();
+        let outcomes: Vec<Outcome<'_>> = all.iter().map(|case| self.outcome(case)).collect();
+        let survives = outcomes.iter().all(|outcome| outcome.survives);
+        let cases = match self.how.is_empty() {
+            true => "futures",
+            false => "losses",
+        };
+        match (outcomes.as_slice(), self.all) {
+            ([_], _) if survives => format!("The cluster survives {}.", title(worst)),
+            ([one], _) => losses::of_one(one, &title(worst)),
+            (_, Some(lost)) if survives => format!("The cluster survives the loss of {lost}."),
+            (all, None) if survives => format!("The cluster survives all {} {cases}.", all.len()),
+            (all, _) => losses::of_many(all, cases),
+        }
+    }
+
+    /// Sentences about how much the worst case depends on the seed, and how losses were chosen.
+    #[must_use]
+    pub fn summary(&self) -> Vec<String> {
+        let are_many = self.are_many();
+        let seeds = self.worst_case().and_then(|case| {
+            let of = are_many.then(|| lost(case.answers[0]));
+            case.seeds(of.as_deref())
+        });
+        let how = (!self.how.is_empty()).then(|| format!("Lost: {}.", self.how));
+        seeds.into_iter().chain(how).collect()
+    }
+
+    /// A bar for each loss of machines: how many more tasks wait than before it, the largest number
+    /// first. If only one loss was simulated, a curve of how many tasks run and wait at each stage.
+    fn picture(&self) -> Figure {
+        let cases = self.cases();
+        if let [case] = cases.as_slice() {
+            return stages(case.typical());
+        }
+        let mut worst: Vec<&Answer> = cases.iter().map(Case::typical).collect();
+        worst.sort_by_key(|answer| Reverse(answer.more_waiting()));
+        let harmless = worst
+            .iter()
+            .filter(|answer| answer.more_waiting() == 0)
+            .count();
+        let row = |answer: &&Answer| Row {
+            name: lost(answer),
+            values: vec![answer.more_waiting() as f64],
+        };
+        Figure {
+            name: "losses".to_owned(),
+            reading: match harmless {
+                0 => "After every loss more tasks wait.".to_owned(),
+                all if all == worst.len() => "All tasks find a place after each loss.".to_owned(),
+                _ => format!(
+                    "After {harmless} of {} losses no task more waits.",
+                    worst.len()
+                ),
+            },
+            plot: Plot {
+                title: "Tasks that wait in the simulation, by what is lost".to_owned(),
+                x: "more tasks that wait".to_owned(),
+                y: String::new(),
+                shape: Shape::Groups(Groups {
+                    kinds: vec!["more tasks wait".to_owned()],
+                    rows: worst.iter().take(BARS_MAX).map(row).collect(),
+                    decimals: 0,
+                }),
+            },
+        }
+    }
+
+    /// Whether there are several losses.
+    #[must_use]
+    pub fn are_many(&self) -> bool {
+        self.cases().len() > 1
+    }
+
+    /// A table with a row for each loss, the worst first, up to `most` rows.
+    #[must_use]
+    pub fn table(&self, most: usize) -> Table {
+        let mut table = Table::new(&[
+            "lost",
+            "machines left",
+            "without a place",
+            "tasks that wait",
+            "at least",
+            "at most",
+            "seeds",
+            "survives",
+        ]);
+        let mut rows = self.cases();
+        rows.sort_by_key(|case| {
+            let outcome = self.outcome(case);
+            (outcome.survives, Reverse((outcome.fewest(), outcome.waits)))
+        });
+        for case in rows.into_iter().take(most) {
+            let typical = case.typical();
+            let [least, _, most] = case.waiting();
+            let held = case.answers.iter().filter(|one| one.survives).count();
+            table.row([
+                Cell::from(lost(typical)),
+                Cell::from(typical.after().machines),
+                self.outcome(&case).without_a_place(),
+                Cell::from(typical.more_waiting()),
+                Cell::from(least),
+                Cell::from(most),
+                Cell::from(case.answers.len()),
+                Cell::from(match held {
+                    0 => "no".to_owned(),
+                    held if held == case.answers.len() => "yes".to_owned(),
+                    held => format!("with {held} seeds"),
+                }),
+            ]);
+        }
+        table
+    }
+
+    fn data(&self) -> Vec<(String, Table)> {
+        let mut data = vec![("what_if".to_owned(), self.simulations())];
+        if self.best_cases.iter().any(|best| !best.places.is_empty()) {
+            data.push(("places".to_owned(), losses::places(self.best_cases)));
+        }
+        data
+    }
+
+    /// A table for programs, with the result of each simulation.
+    fn simulations(&self) -> Table {
+        let headers = [
+            "lost",
+            "seed",
+            "machines left",
+            "more tasks wait",
+            "survives",
+        ];
+        let mut table = Table::new(&headers);
+        for answer in self.answers {
+            table.row([
+                Cell::from(answer.lost.clone()),
+                Cell::from(answer.seed.to_string()),
+                Cell::from(answer.after().machines),
+                Cell::from(answer.more_waiting()),
+                Cell::from(if answer.survives { "yes" } else { "no" }),
+            ]);
+        }
+        table
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let mut parts = Vec::new();
+        if let Some(worst) = self.worst() {
+            parts.push(Part {
+                heading: match self.are_many() {
+                    _ if worst.survives => format!("What is left after {}", title(worst)),
+                    false => format!("What becomes of it after {}", title(worst)),
+                    true => format!("The worst: {}", title(worst)),
+                },
+                text: sentences(worst),
+                tables: tables(worst),
+                figures: vec![self.picture()],
+            });
+        }
+        if self.are_many() {
+            parts.push(Part {
+                heading: "Every loss".to_owned(),
+                tables: vec![self.table(usize::MAX)],
+                ..Part::default()
+            });
+        }
+        Report {
+            title: "What if".to_owned(),
+            summary: self.summary(),
+            parts,
+            data: self.data(),
+            ..Report::default()
+        }
+    }
+}
+
+/// A short name for what is simulated: the change, or the loss of certain machines.
+fn title(answer: &Answer) -> String {
+    match answer.lost.as_str() {
+        "" => "the change".to_owned(),
+        _ => format!("the loss of {}", lost(answer)),
+    }
+}
+
+/// Names for a sentence. If there are many, only the first ones are listed.
+fn some_of(names: &[&str]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {}", counted(more, "other kind", "other kinds")),
+    }
+}
+
+/// The names of what was lost; only the first ones if there are many.
+fn lost(answer: &Answer) -> String {
+    let all: Vec<&str> = answer.lost.split(", ").collect();
+    match all.len() {
+        0..=NAMED_MAX => answer.lost.clone(),
+        many => format!(
+            "{} and {} more",
+            all[..NAMED_MAX].join(", "),
+            many - NAMED_MAX
+        ),
+    }
+}
+
+/// A picture of how many tasks run and wait after each step.
+fn stages(answer: &Answer) -> Figure {
+    let row = |stage: &Stage| Row {
+        name: stage.after.to_owned(),
+        values: vec![stage.state.runs as f64, stage.state.waits as f64],
+    };
+    Figure {
+        name: "stages".to_owned(),
+        reading: match answer.more_waiting() {
+            0 => "Every task that ran before runs afterwards.".to_owned(),
+            more => format!(
+                "{} than before.",
+                counted(more, "more task waits", "more tasks wait")
+            ),
+        },
+        plot: Plot {
+            title: "Tasks that run and that wait".to_owned(),
+            x: "tasks".to_owned(),
+            y: String::new(),
+            shape: Shape::Stacks(Stacks {
+                kinds: ["run", "wait"].map(str::to_owned).to_vec(),
+                rows: answer.stages.iter().map(row).collect(),
+                decimals: 0,
+                shares: false,
+                tones: vec![Tone::Neutral, Tone::Bad],
+            }),
+        },
+    }
+}
+
+/// The tasks that wait after the changes, but did not wait before.
+fn newly_waiting(answer: &Answer) -> Vec<Waiting> {
+    let before = |one: &Waiting| {
+        let mut all = answer.best().waiting.iter();
+        let same = |was: &&Waiting| {
+            (&was.role, &was.application, &was.shape) == (&one.role, &one.application, &one.shape)
+        };
+        all.find(same).map_or(0, |was| was.tasks)
+    };
+    let after = answer.after().waiting.iter();
+    let new = after.map(|one| Waiting {
+        tasks: one.tasks.saturating_sub(before(one)),
+        ..one.clone()
+    });
+    let mut new: Vec<Waiting> = new.filter(|one| one.tasks > 0).collect();
+    new.sort_by_key(|one| Reverse(one.tasks));
+    new
+}
+
+/// Sentences that explain a result: what happened to the tasks on lost machines, why more tasks
+/// wait than before, which requests the master rejected, and notes.
+#[must_use]
+pub fn sentences(answer: &Answer) -> Vec<String> {
+    let kinds = newly_waiting(answer);
+    let first = kinds.iter().take(KINDS_MAX);
+    let waiting = first.map(|one| format!("{}.", one.words()));
+    let rest = kinds.iter().skip(KINDS_MAX);
+    let mut names: Vec<&str> = rest.clone().map(Waiting::name).collect();
+    names.dedup();
+    let more: usize = rest.map(|one| one.tasks).sum();
+    let more = (more > 0).then(|| {
+        let more = counted(more, "more task waits", "more tasks wait");
+        format!("{more}, of {}.", some_of(&names))
+    });
+    let all = answer.hit + answer.ended;
+    let hit = (all > 0).then(|| {
+        let tasks = counted(all, "task", "tasks");
+        let (ended, found) = match answer.ended {
+            0 => (String::new(), "all of them find another place"),
+            1 => (
+                ", 1 of them a per-host daemon that ends with it".to_owned(),
+                "all others find another place",
+            ),
+            ended => (
+                format!(", {ended} of them per-host daemons that end with it"),
+                "all others find another place",
+            ),
+        };
+        let rest = match answer.more_waiting() {
+            0 if answer.hit == 0 => "nothing needs another place".to_owned(),
+            0 => found.to_owned(),
+            more => format!(
+                "afterwards {}",
+                counted(more, "more task waits", "more tasks wait")
+            ),
+        };
+        format!("{tasks} ran on {}{ended}: {rest}.", lost(answer))
+    });
+    let refused = answer.refused.iter();
+    let refused = refused.map(|what| format!("The master refuses {what}."));
+    let notes = answer.notes.iter().map(|note| format!("Note: {note}."));
+    let lines = hit.into_iter().chain(waiting).chain(more);
+    lines.chain(refused).chain(notes).collect()
+}

@@ -1,0 +1,345 @@
+//! Reads the types of machines that can be bought, and how a workload grows.
+
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+use tepui_core::placement::{Capacity, GPUS_MAX, Models};
+use tepui_plan::PlanError;
+use tepui_plan::cluster::ModelNames;
+use tepui_plan::grow::{MachineType, Moment};
+use tepui_plan::input::files::read_types as read_list;
+use tepui_plan::input::size::{is_doubtful, parse_mib};
+use tepui_plan::input::texts;
+
+/// The largest amount of a resource that a type can have.
+const AMOUNT_MAX: f64 = texts::AMOUNT_MAX as f64;
+
+/// The highest price of one machine.
+const PRICE_MAX: f64 = 1e9;
+
+/// The most types, and the most GPU models.
+const TYPES_MAX: usize = 64;
+
+/// The largest factor by which a workload can grow.
+const FACTOR_MAX: f64 = 1000.0;
+
+/// A file of types.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TypesFile {
+    types: Vec<TypeEntry>,
+}
+
+/// One type in the file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TypeEntry {
+    name: String,
+    #[serde(default)]
+    cpus: f64,
+    #[serde(default)]
+    mem: Mib,
+    #[serde(default)]
+    disk: Mib,
+    #[serde(default)]
+    ports: f64,
+    #[serde(default)]
+    gpus: f64,
+    #[serde(default)]
+    model: Option<String>,
+    price: f64,
+    #[serde(default)]
+    max: Option<usize>,
+    #[serde(default)]
+    attributes: BTreeMap<String, String>,
+}
+
+/// Memory or disk: a number of MiB, or a text such as `192GB`.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Mib {
+    Plain(f64),
+    Text(String),
+}
+
+impl Default for Mib {
+    fn default() -> Mib {
+        Mib::Plain(0.0)
+    }
+}
+
+impl Mib {
+    fn amount(&self) -> Result<f64, String> {
+        match self {
+            Mib::Plain(amount) => Ok(*amount),
+            Mib::Text(text) => {
+                parse_mib(text).ok_or_else(|| format!("'{text}' is no amount: write 192GB"))
+            }
+        }
+    }
+}
+
+/// Reads types of machines from a YAML file with a list `types`, or, if the name of the file ends
+/// in `.csv`, from a list with columns like those of `--nodes`. New GPU models are added to
+/// `models`.
+///
+/// # Errors
+/// If the file is invalid. The error names the line or the type.
+pub fn read_types(path: &Path, models: &mut Vec<String>) -> Result<Vec<MachineType>, PlanError> {
+    let is_csv = path.extension().is_some_and(|extension| extension == "csv");
+    let types = match is_csv {
+        true => listed(path, models)?,
+        false => written(path, models)?,
+    };
+    if types.is_empty() || types.len() > TYPES_MAX {
+        let problem = format!("there must be 1 to {TYPES_MAX} types, not {}", types.len());
+        return Err(wrong(path, &problem));
+    }
+    Ok(types)
+}
+
+fn listed(path: &Path, models: &mut Vec<String>) -> Result<Vec<MachineType>, PlanError> {
+    let mut names = ModelNames(std::mem::take(models));
+    let types = read_list(path, &mut names);
+    *models = names.0;
+    let types = types?.into_iter().map(|(machine, most)| MachineType {
+        name: machine.name,
+        capacity: machine.capacity,
+        attributes: machine.attributes,
+        price_milli: machine.price_milli.unwrap_or(0),
+        most,
+    });
+    Ok(types.collect())
+}
+
+fn written(path: &Path, models: &mut Vec<String>) -> Result<Vec<MachineType>, PlanError> {
+    let text = fs::read_to_string(path).map_err(|source| match source.kind() {
+        ErrorKind::NotFound => PlanError::Mismatch(format!(
+            "{}: there is no such file. List in it what can be bought:\n\n  types:\n  \
+             - {{name: small, cpus: 16, mem: 64GB, price: 800}}\n  \
+             - {{name: large, cpus: 64, mem: 512GB, price: 4000}}",
+            path.display()
+        )),
+        _ => PlanError::file(path, source),
+    })?;
+    let file = serde_saphyr::from_str::<TypesFile>(&text);
+    let entries = file.map_err(|error| wrong(path, &error.to_string()))?.types;
+    let mut names = BTreeSet::new();
+    let mut types = Vec::new();
+    for entry in entries {
+        let problem = |text: &str| wrong(path, &format!("type '{}': {text}", entry.name));
+        if entry.name.is_empty() || !names.insert(entry.name.clone()) {
+            return Err(problem("each type needs a name of its own"));
+        }
+        types.push(entry.machine_type(models).map_err(|text| problem(&text))?);
+    }
+    Ok(types)
+}
+
+fn wrong(path: &Path, problem: &str) -> PlanError {
+    PlanError::Mismatch(format!("{}: {problem}", path.display()))
+}
+
+fn csv_rows<T: for<'a> Deserialize<'a>>(path: &Path, text: &str) -> Result<Vec<T>, PlanError> {
+    let mut reader = csv::ReaderBuilder::new();
+    let mut reader = reader.trim(csv::Trim::All).from_reader(text.as_bytes());
+    let rows = reader
+        .deserialize::<T>()
+        .collect::<Result<Vec<T>, csv::Error>>();
+    rows.map_err(|error| match error.position() {
+        Some(position) => PlanError::Line {
+            path: path.display().to_string(),
+            line: position.line() as usize,
+            problem: error.to_string(),
+        },
+        None => wrong(path, &error.to_string()),
+    })
+}
+
+impl TypeEntry {
+    fn machine_type(&self, models: &mut Vec<String>) -> Result<MachineType, String> {
+        let amount = |name: &str, value: f64, milli: f64, most: f64| {
+            let scaled = value * milli;
+            if !(0.0..=most).contains(&value) || (scaled - scaled.round()).abs() > 1e-6 {
+                let whole = if milli > 1.0 {
+                    "a number with at most 3 decimals"
+                } else {
+                    "a whole number"
+                };
+                return Err(format!(
+                    "{name} is {value}: it must be {whole} from 0 to {most}"
+                ));
+            }
+            Ok(scaled.round() as i64)
+        };
+        let gpus = amount("gpus", self.gpus, 1.0, GPUS_MAX as f64)? as usize;
+        let model = match self.model.as_deref() {
+            None | Some("") => Models::default(),
+            Some(name) => model(name, models)?,
+        };
+        let cpu_milli = amount("cpus", self.cpus, 1000.0, AMOUNT_MAX / 1000.0)?;
+        let memory_mib = amount("mem", self.mem.amount()?, 1.0, AMOUNT_MAX)?;
+        if is_doubtful(cpu_milli, memory_mib) && matches!(self.mem, Mib::Plain(_)) {
+            return Err(format!(
+                "mem is only {memory_mib} MiB: write {memory_mib}GB if that is meant"
+            ));
+        }
+        Ok(MachineType {
+            name: self.name.clone(),
+            capacity: Capacity {
+                cpu_milli,
+                memory_mib,
+                disk_mib: amount("disk", self.disk.amount()?, 1.0, AMOUNT_MAX)?,
+                ports: amount("ports", self.ports, 1.0, 65_536.0)?,
+                gpus,
+                model,
+            },
+            attributes: self.attributes.clone(),
+            price_milli: amount("price", self.price, 1000.0, PRICE_MAX)?,
+            most: self.max,
+        })
+    }
+}
+
+fn model(name: &str, models: &mut Vec<String>) -> Result<Models, String> {
+    let place = models.iter().position(|model| model == name);
+    let place = place.unwrap_or(models.len());
+    if place >= TYPES_MAX {
+        return Err(format!(
+            "'{name}' is one GPU model too many, of {TYPES_MAX}"
+        ));
+    }
+    if place == models.len() {
+        models.push(name.to_owned());
+    }
+    Ok(Models(1 << place))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MomentRow {
+    when: String,
+    factor: f64,
+}
+
+/// Parses how a workload grows: a list such as `0%,20%,100%`, or the name of a CSV file with the
+/// columns `when` and `factor`.
+///
+/// # Errors
+/// If a value or the file is invalid.
+pub fn read_growth(text: &str) -> Result<Vec<Moment>, PlanError> {
+    let bad = |problem: String| PlanError::Mismatch(format!("--growth: {problem}"));
+    let rows: Vec<(String, f64)> = if text.contains('%') {
+        let one = |part: &str| {
+            let part = part.trim();
+            let percent = part
+                .strip_suffix('%')
+                .and_then(|number| number.parse::<f64>().ok());
+            let percent = percent.ok_or_else(|| {
+                bad(format!(
+                    "'{part}' is no percentage: write 0%,20%,100%, or name a file"
+                ))
+            });
+            percent.map(|percent| (part.to_owned(), 1.0 + percent / 100.0))
+        };
+        text.split(',').map(one).collect::<Result<_, PlanError>>()?
+    } else {
+        if text.parse::<f64>().is_ok() {
+            return Err(bad(format!("write {text}%, or name a file")));
+        }
+        let path = Path::new(text);
+        let content = fs::read_to_string(path).map_err(|source| PlanError::File {
+            path: text.to_owned(),
+            source,
+        })?;
+        let rows = csv_rows::<MomentRow>(path, &content)?;
+        rows.into_iter().map(|row| (row.when, row.factor)).collect()
+    };
+    if rows.is_empty() {
+        return Err(bad("there is no moment in it".to_owned()));
+    }
+    let moment = |(when, factor): (String, f64)| {
+        if !(0.0..=FACTOR_MAX).contains(&factor) {
+            return Err(bad(format!(
+                "{when}: {factor} times is not from 0 to {FACTOR_MAX}"
+            )));
+        }
+        Ok(Moment {
+            when,
+            factor_milli: (factor * 1000.0).round() as i64,
+        })
+    };
+    rows.into_iter().map(moment).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn types(name: &str, text: &str) -> Result<Vec<MachineType>, String> {
+        let folder = std::env::temp_dir().join(format!("tepui-types-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let path = folder.join(name);
+        fs::write(&path, text).unwrap();
+        let mut models = vec!["T4".to_owned()];
+        let read = read_types(&path, &mut models).map_err(|error| error.to_string());
+        fs::remove_file(&path).unwrap();
+        read
+    }
+
+    #[test]
+    fn both_forms_say_the_same() {
+        let yaml = "types:\n- {name: a, cpus: 1.5, mem: 2048, price: 0.25}\n\
+                    - {name: b, cpus: 8, gpus: 2, model: T4, price: 3, max: 4}\n";
+        let csv = "name,cpus,mem,gpus,model,price,max\na,1.5,2048,0,,0.25,\nb,8,0,2,T4,3,4\n";
+        let read = types("good.yaml", yaml).unwrap();
+        assert_eq!(types("good.csv", csv).unwrap(), read);
+        assert_eq!(
+            (read[0].capacity.cpu_milli, read[0].price_milli),
+            (1500, 250)
+        );
+        let other = "Model;CPU Cores;Memory (GB);GPUs;gpu_model;Price;Max\n\
+                     a;1,5;2;0;;0,25;\nb;8;0;2;T4;3;4\n";
+        let with_units = yaml.replace("mem: 2048", "mem: 2GB");
+        assert_eq!(types("units.yaml", &with_units).unwrap(), read);
+        assert_eq!(types("other.csv", other).unwrap(), read);
+        assert_eq!((read[1].most, read[1].capacity.model), (Some(4), Models(1)));
+    }
+
+    #[test]
+    fn what_is_wrong_is_said() {
+        for (text, wanted) in [
+            ("types: []", "1 to 64 types"),
+            (
+                "types:\n- {name: a, cpus: 32, mem: 192, price: 1}",
+                "write 192GB",
+            ),
+            ("types:\n- {name: a, price: 1, cpu: 2}", "cpu"),
+            ("types:\n- {name: a, price: -1}", "type 'a': price"),
+            ("types:\n- {name: a, price: 1, gpus: 17}", "type 'a': gpus"),
+            (
+                "types:\n- {name: a, price: 1}\n- {name: a, price: 1}",
+                "a name of its own",
+            ),
+        ] {
+            let error = types("bad.yaml", text).unwrap_err();
+            assert!(error.contains(wanted), "{error}");
+        }
+        let error = types("bad.csv", "name,cpus,mem,price\na,1,2048,x\n").unwrap_err();
+        assert!(error.contains("line 2"), "{error}");
+    }
+
+    #[test]
+    fn growth_is_read() {
+        let factors = |text: &str| {
+            let moments = read_growth(text).map_err(|error| error.to_string())?;
+            Ok::<Vec<i64>, String>(moments.iter().map(|moment| moment.factor_milli).collect())
+        };
+        assert_eq!(factors("0%, 20%,-50%").unwrap(), [1000, 1200, 500]);
+        for bad in ["20%,x", "-200%", "no such file"] {
+            assert!(factors(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Runs commands of the planner, and returns the text of their pages.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+use std::process::ExitCode;
+use tepui_plan_cli::cli;
+
+/// Runs a command on these files. Returns its exit status, and the page with its report, or an
+/// empty text if there is none. Pictures are removed from the page, and so are the headers that
+/// cells repeat for narrow screens.
+pub fn ask(name: &str, files: &[(&str, &str)], command: &str) -> (u8, String) {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pages-{name}"));
+    let _ = fs::remove_dir_all(&folder);
+    fs::create_dir_all(&folder).unwrap();
+    for (file, text) in files {
+        fs::write(folder.join(file), text).unwrap();
+    }
+    let page = folder.join("page.html");
+    let is_file = |word: &str| files.iter().any(|(file, _)| *file == word);
+    let words = command.split(' ').map(|word| match is_file(word) {
+        true => folder.join(word).into(),
+        false => OsString::from(word),
+    });
+    let typed = words.chain([OsString::from("--html"), page.clone().into()]);
+    let done = cli::run(typed, &|_, _| Err("no master is asked".to_owned()));
+    let is_status = |code: &u8| format!("{:?}", ExitCode::from(*code)) == format!("{done:?}");
+    let status = (0..=2).find(is_status).expect("there are three");
+    let page = fs::read_to_string(page).unwrap_or_default();
+    let page = without(&page, "<svg", "</svg>");
+    (status, without(&page, " data-header=\"", "\""))
+}
+
+/// Removes all parts of a text that begin with `begin` and end with `end`.
+fn without(text: &str, begin: &str, end: &str) -> String {
+    let mut parts = text.split(begin);
+    let first = parts.next().unwrap_or_default();
+    let rest = parts.map(|part| part.split_once(end).map_or("", |(_, rest)| rest));
+    [first].into_iter().chain(rest).collect()
+}

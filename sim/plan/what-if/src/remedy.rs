@@ -1,0 +1,248 @@
+//! Finds machines to add so that the tasks which wait after a change can run.
+//!
+//! The added machines are copies of existing ones, because constraints and GPU models may require
+//! that. If a constraint or a loss depends on an attribute, such as the rack, the copies get a new
+//! value of it, if that is possible. Then they are not lost together with the others, and
+//! `GROUP_BY` may need one more value.
+
+use super::change::{Addition, Changes};
+use super::plan::{Plan, Unit};
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::placement::{Capacity, Policy};
+use tepui_plan::PlanError;
+use tepui_plan::cluster::{Demand, Machine, Running, Snapshot, Task, is_host, same_name};
+use tepui_plan::fit::Occupied;
+use tepui_plan::grow::{Arrange, Headroom, LeftOut, MachineType, Moment, Question, best};
+
+/// The most kinds of machines to copy. The most frequent kinds are chosen.
+const KINDS_MAX: usize = 8;
+
+/// The most combinations of attribute values to try for each kind of machine.
+const VALUES_MAX: usize = 12;
+
+/// Stands for a value of an attribute that no machine has yet.
+const NEW: &str = "new";
+
+/// Machines to add, and the tasks that still wait after that.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Remedy {
+    /// The machines.
+    pub add: Vec<Addition>,
+    /// Tasks that wait, whatever machines are added.
+    pub left_out: Vec<LeftOut>,
+}
+
+/// Finds machines to add so that all tasks run after these changes, as far as possible. The tasks
+/// are placed by a policy, not by the simulated cluster, which may need a few machines more.
+///
+/// # Errors
+/// If the cluster is too large to simulate, or a change names something that does not exist.
+pub fn remedy(
+    now: (&Snapshot, &[Task]),
+    changes: &Changes,
+    policy: Policy,
+    seed: u64,
+) -> Result<Remedy, PlanError> {
+    let plan = Plan::new(now, changes, policy)?;
+    let lost = changes.lost(&plan.machines)?;
+    let (after, waiting) = after(&plan, changes, &lost);
+    let types = helpful(
+        &after,
+        &waiting,
+        candidates(&plan, changes, &after, &waiting),
+    );
+    let question = Question {
+        snapshot: &after,
+        pending: &waiting,
+        types: &types,
+        headroom: &Headroom::default(),
+        policy,
+        seed,
+        measure: &plan.measure,
+    };
+    let moment = Moment {
+        when: "now".to_owned(),
+        factor_milli: 1000,
+    };
+    let found = best(&question, &[policy], &Arrange::ALL, &[moment]);
+    let found = found
+        .map_err(|why| PlanError::Mismatch(why.to_string()))?
+        .plan;
+    let bought = found.points.iter().flat_map(|point| &point.mix);
+    let bought = types.iter().zip(bought).filter(|(_, count)| **count > 0);
+    let mut add: Vec<Addition> = bought.map(|(kind, count)| addition(kind, *count)).collect();
+    if add.is_empty() && found.left_out.is_empty() {
+        // There is room for the tasks, but the master keeps it for guarantees, or offers it in
+        // another order. One more machine probably helps.
+        add.extend(types.first().map(|kind| addition(kind, 1)));
+    }
+    Ok(Remedy {
+        add,
+        left_out: found.left_out,
+    })
+}
+
+fn addition(kind: &MachineType, count: usize) -> Addition {
+    Addition {
+        what: kind.name.clone(),
+        count,
+    }
+}
+
+/// The cluster after the changes, with the tasks that still run, and the tasks that wait.
+pub(super) fn after(plan: &Plan, changes: &Changes, lost: &[usize]) -> (Snapshot, Vec<Task>) {
+    let mut place_of = vec![None; plan.machines.len()];
+    let mut snapshot = Snapshot {
+        models: plan.models.clone(),
+        roles: plan.roles.clone(),
+        constraints: plan.constraints.clone(),
+        ..Snapshot::default()
+    };
+    for (number, machine) in plan.machines.iter().enumerate() {
+        if lost.binary_search(&number).is_err() {
+            place_of[number] = Some(snapshot.machines.len());
+            snapshot.machines.push(machine.clone());
+        }
+    }
+    for quota in &changes.quotas {
+        let role = snapshot.roles.0.entry(quota.role.as_str().into());
+        role.or_default().limits.clone_from(&quota.limits);
+    }
+    let mut waiting = Vec::new();
+    for unit in &plan.units {
+        let home = unit
+            .home
+            .and_then(|(home, devices)| Some((place_of[home]?, devices)));
+        match home {
+            Some((machine, devices)) => snapshot.running.push(Running {
+                task: task(unit),
+                machine,
+                devices,
+                pinned: false,
+            }),
+            None if unit.home.is_some() && unit.ends => {}
+            None => waiting.push(task(unit)),
+        }
+    }
+    (snapshot, waiting)
+}
+
+fn task(unit: &Unit) -> Task {
+    Task {
+        name: unit.name.clone(),
+        application: unit.application.clone(),
+        role: unit.role.clone(),
+        shape: unit.shape,
+        cost: 0,
+    }
+}
+
+/// The names of the attributes that these fields mean, spelt as on the machines.
+fn attributes<'a>(plan: &Plan, fields: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+    let fields: Vec<&str> = fields.filter(|field| !is_host(field)).collect();
+    let names = plan.machines.iter().flat_map(|one| one.attributes.keys());
+    let names = names.filter(|name| fields.iter().any(|field| same_name(name, field)));
+    names.cloned().collect()
+}
+
+/// The machines that can be added, those of the most frequent kind first. Of each kind, there are
+/// first copies with new values of all attributes on which a constraint or a loss depends, then
+/// copies with new values only of the attributes that decide what is lost, and then copies without
+/// changes.
+fn candidates(
+    plan: &Plan,
+    changes: &Changes,
+    after: &Snapshot,
+    waiting: &[Task],
+) -> Vec<MachineType> {
+    let applications: BTreeSet<&str> = waiting.iter().map(|task| &*task.application).collect();
+    let constraints = applications.into_iter();
+    let constraints = constraints.filter_map(|one| plan.constraints.get(one));
+    let constrained = constraints.flatten().map(|constraint| &*constraint.field);
+    let lost = attributes(plan, changes.lose.iter().map(|loss| loss.field.as_str()));
+    let mut all_that_matter = attributes(plan, constrained);
+    all_that_matter.extend(lost.iter().cloned());
+    let priced = plan.machines[..plan.present].iter();
+    let priced = priced
+        .map(|one| one.price_milli)
+        .all(|price| price.is_some());
+    let mut all = Vec::new();
+    for like in usual_kinds(&plan.machines[..plan.present]) {
+        all.push(offer(like, &all_that_matter, priced));
+        let mut seen: BTreeMap<Vec<Option<&str>>, &Machine> = BTreeMap::new();
+        let left = after.machines.iter();
+        for machine in left.filter(|one| one.capacity == like.capacity) {
+            let values = all_that_matter.iter().map(|name| machine.value(name));
+            seen.entry(values.collect()).or_insert(machine);
+        }
+        let left: Vec<&Machine> = seen.into_values().take(VALUES_MAX).collect();
+        all.extend(left.iter().map(|machine| offer(machine, &lost, priced)));
+        all.extend(
+            left.iter()
+                .map(|machine| offer(machine, &BTreeSet::new(), priced)),
+        );
+    }
+    all
+}
+
+/// One machine of each size, that of the most frequent size first.
+fn usual_kinds(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
+    let mut kinds: Vec<(&Machine, usize)> = Vec::new();
+    for machine in machines {
+        let mut known = kinds.iter_mut();
+        match known.find(|(like, _)| like.capacity == machine.capacity) {
+            Some((_, count)) => *count += 1,
+            None => kinds.push((machine, 1)),
+        }
+    }
+    kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    kinds.into_iter().take(KINDS_MAX).map(|(like, _)| like)
+}
+
+/// Replaces the price of a machine if there are no prices: larger machines cost more. A cpu counts
+/// as much as 4 GiB, and a GPU as much as 16 cpus, as in the policy `BestFit`.
+fn size(machine: &Machine) -> i64 {
+    let Capacity {
+        cpu_milli,
+        memory_mib,
+        ..
+    } = machine.capacity;
+    (cpu_milli + 1000 * memory_mib / 4096 + 16 * machine.capacity.gpu_milli()).max(1)
+}
+
+/// A type that can be bought: a copy of `machine` with new values for the attributes `new`. Its
+/// name can be used as the value of `--add`. If `priced`, it costs what the machine costs.
+fn offer(machine: &Machine, new: &BTreeSet<String>, priced: bool) -> MachineType {
+    let price = machine.price_milli.filter(|_| priced);
+    let mut offer = MachineType {
+        name: machine.name.clone(),
+        capacity: machine.capacity,
+        attributes: machine.attributes.clone(),
+        price_milli: price.unwrap_or_else(|| size(machine)),
+        most: None,
+    };
+    for attribute in new {
+        offer.name += &format!(",{attribute}={NEW}");
+        offer.attributes.insert(attribute.clone(), NEW.to_owned());
+    }
+    offer
+}
+
+/// For each kind of waiting task, finds the first candidate on which one of these tasks may run.
+fn helpful(after: &Snapshot, waiting: &[Task], candidates: Vec<MachineType>) -> Vec<MachineType> {
+    let mut with_all = after.clone();
+    let machines = candidates.iter().map(MachineType::machine);
+    with_all.machines.extend(machines);
+    let occupied = Occupied::of(&with_all);
+    let first = after.machines.len();
+    let kinds: BTreeSet<Demand> = waiting.iter().map(Demand::of).collect();
+    let chosen = kinds.iter().filter_map(|demand| {
+        let tenant = occupied.tenant(demand);
+        let mut all = 0..candidates.len();
+        all.find(|number| occupied.allows(first + number, &tenant))
+    });
+    let chosen: BTreeSet<usize> = chosen.collect();
+    let all = candidates.into_iter().enumerate();
+    let chosen = all.filter(|(number, _)| chosen.contains(number));
+    chosen.map(|(_, kind)| kind).collect()
+}

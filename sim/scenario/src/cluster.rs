@@ -1,0 +1,213 @@
+//! The cluster in a scenario: masters, agents, the network, disks and clocks.
+
+use super::Settings;
+use crate::Latency;
+use crate::units::{Chance, Span};
+use serde::de::{self, Visitor};
+use serde::{Deserialize, Deserializer};
+use std::fmt;
+use tepui_core::allocator::AgentOrder;
+
+/// Which kinds of nodes a cluster has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// Masters, agents and frameworks.
+    #[default]
+    Whole,
+    /// Only replicas of the log, without masters around them.
+    Log,
+}
+
+/// The release that a node runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Release {
+    /// The present release.
+    #[default]
+    Present,
+    /// The previous release. A node of this release is built from the same code, but sends and
+    /// stores only what that release had.
+    Former,
+    /// The oldest release whose wire format this build can write. Unlike the former release, it
+    /// always lacks fields of the present one.
+    Oldest,
+}
+
+/// The cluster.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Cluster {
+    /// Which kinds of nodes the cluster has.
+    pub kind: Kind,
+    /// The release that all nodes run at the beginning.
+    pub release: Release,
+    /// How many masters the cluster has at the beginning.
+    pub masters: u32,
+    /// How many more masters can be added while the cluster runs. They are started when they are
+    /// added.
+    pub spare_masters: u32,
+    /// How many agents the cluster has, or groups of agents.
+    pub agents: Agents,
+    /// The resources of each agent, unless its group sets others.
+    pub resources: String,
+    /// The attributes of each agent, unless its group sets others; `{n}` stands for the agent's
+    /// number.
+    pub attributes: String,
+    /// The order in which masters offer agents: `random`, or a placement policy such as `bestfit`.
+    pub agent_order: Option<AgentOrder>,
+    /// Changes to the masters' configuration.
+    pub master: Settings,
+    /// Changes to the agents' configuration.
+    pub agent: Settings,
+    /// Changes to the executors' configuration.
+    pub executor: Settings,
+    /// Changes to the schedulers' configuration.
+    pub scheduler: Settings,
+    /// The normal behaviour of the network, without faults.
+    pub network: Net,
+    /// The normal behaviour of disks, without faults.
+    pub disk: Disks,
+    /// The normal behaviour of the agents' hosts, without faults.
+    pub host: Hosts,
+    /// The normal behaviour of clocks, without faults.
+    pub clock: Clocks,
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        Cluster {
+            kind: Kind::Whole,
+            release: Release::Present,
+            masters: 3,
+            spare_masters: 0,
+            agents: Agents::Count(0),
+            resources: String::from("cpus:16;mem:65536;disk:102400;ports:[31000-32000]"),
+            attributes: String::new(),
+            agent_order: None,
+            master: Settings::default(),
+            agent: Settings::default(),
+            executor: Settings::default(),
+            scheduler: Settings::default(),
+            network: Net::default(),
+            disk: Disks::default(),
+            host: Hosts::default(),
+            clock: Clocks::default(),
+        }
+    }
+}
+
+/// The agents of a cluster.
+#[derive(Clone, Debug)]
+pub enum Agents {
+    /// This many agents, all alike.
+    Count(u32),
+    /// Groups of agents that are alike. The numbers of the agents continue from one group to the
+    /// next.
+    Groups(Vec<AgentGroup>),
+}
+
+impl Agents {
+    /// The total number of agents.
+    #[must_use]
+    pub fn count(&self) -> u32 {
+        match self {
+            Agents::Count(count) => *count,
+            Agents::Groups(groups) => groups.iter().map(|group| group.count).sum(),
+        }
+    }
+}
+
+/// A group of agents that are alike.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentGroup {
+    /// The number of agents.
+    pub count: u32,
+    /// The resources of each agent.
+    pub resources: Option<String>,
+    /// The attributes of each agent; `{n}` stands for the agent's number.
+    pub attributes: Option<String>,
+}
+
+struct AgentsVisitor;
+
+impl<'de> Visitor<'de> for AgentsVisitor {
+    type Value = Agents;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a number of agents, or a list of groups with a count each")
+    }
+    fn visit_u64<E: de::Error>(self, value: u64) -> Result<Agents, E> {
+        let count = u32::try_from(value).map_err(|_| E::custom("too many agents"))?;
+        Ok(Agents::Count(count))
+    }
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<Agents, E> {
+        let count = u32::try_from(value).map_err(|_| E::custom("not a number of agents"))?;
+        Ok(Agents::Count(count))
+    }
+    fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<Agents, A::Error> {
+        let mut groups = Vec::new();
+        while let Some(group) = seq.next_element()? {
+            groups.push(group);
+        }
+        Ok(Agents::Groups(groups))
+    }
+}
+
+impl<'de> Deserialize<'de> for Agents {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Agents, D::Error> {
+        deserializer.deserialize_any(AgentsVisitor)
+    }
+}
+
+/// The network's settings. Absent ones have their defaults.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Net {
+    /// The one-way latency between hosts.
+    pub latency: Option<Latency>,
+    /// The probability that a datagram between masters is lost.
+    pub loss: Chance,
+    /// The probability that a datagram between masters arrives twice.
+    pub duplication: Chance,
+    /// The longest delay between a datagram and its duplicate.
+    pub duplication_delay: Option<Span>,
+    /// How long data waits for its acknowledgement during a partition before the connection breaks.
+    pub stall_timeout: Option<Span>,
+    /// How long it takes until an attempt to connect fails, if there is no answer at all.
+    pub connect_timeout: Option<Span>,
+}
+
+/// The disks' settings. Absent ones have their defaults.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Disks {
+    /// How long it takes to write and sync data.
+    pub latency: Option<Latency>,
+    /// The probability that a sync takes much longer than usual.
+    pub stall: Chance,
+    /// The longest additional time of such a sync.
+    pub stall_for: Option<Span>,
+}
+
+/// The hosts' settings. Absent ones have their defaults.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Hosts {
+    /// The probability that a container or a process starts late, as when its files must be fetched
+    /// first.
+    pub late: Chance,
+    /// The longest delay of a container or process that starts late.
+    pub late_by: Option<Span>,
+}
+
+/// The settings of clocks. The error of each clock is drawn within these bounds.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Clocks {
+    /// The largest error of wall clocks, in either direction.
+    pub skew: Option<Span>,
+    /// The largest drift of monotonic clocks, in millionths, in either direction.
+    pub drift_ppm: u32,
+}

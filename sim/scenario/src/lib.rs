@@ -1,0 +1,124 @@
+//! Scenarios: YAML files with a cluster, its workload, the faults to inject, and what must be true
+//! for a run to pass.
+//!
+//! An unknown key is an error that names the line. Otherwise a misspelt fault would never happen,
+//! and nobody would notice.
+//!
+//! This package is apart from the simulator so that the parser is optimised for size, not speed.
+
+mod cluster;
+mod entry;
+mod expect;
+pub mod invariants;
+mod latency;
+mod load;
+mod masters;
+mod operator;
+mod partition;
+mod random;
+mod settings;
+mod step;
+mod suggest;
+mod target;
+pub mod units;
+mod variant;
+mod workload;
+
+pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release};
+pub use entry::OCCURRENCES;
+pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
+pub use latency::Latency;
+pub use load::{Bad, explain, load, parse};
+pub use masters::MastersStep;
+pub use operator::{OperatorStep, QuotaStep};
+pub use partition::{Direction, Partition, Shape};
+pub use random::{LIVES, REQUESTS, Random, Rate};
+pub use settings::{BadSetting, Setting, Settings, apply};
+pub use step::{
+    Action, AppendStep, ClockDrift, ClockJump, Clog, Condition, Disk, Repeat, RollingRestart,
+    Scale, Script, Step, Trigger,
+};
+pub use suggest::nearest;
+pub use target::{Role, Target};
+pub use variant::{VARIANTS_MAX, Variant};
+pub use workload::{
+    Append, Batch, Execute, FrameworkSettings, OwnScheduler, ReplicatedScheduler, Reserver,
+    Service, Workload, numbered,
+};
+
+use crate::units::Span;
+use serde::Deserialize;
+
+/// A whole scenario.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scenario {
+    /// The seed, if the command line does not set one.
+    #[serde(default)]
+    pub seed: Option<u64>,
+    /// The nodes, the network, the disks and the clocks.
+    #[serde(default)]
+    pub cluster: Cluster,
+    /// What the clients and frameworks of the cluster do.
+    #[serde(default)]
+    pub workload: Vec<Workload>,
+    /// Faults that happen at a certain time or on a condition.
+    #[serde(default)]
+    pub faults: Vec<Step>,
+    /// What operators and clients do at a certain time or on a condition.
+    #[serde(default)]
+    pub operations: Vec<Step>,
+    /// Faults that happen at random.
+    #[serde(default)]
+    pub random: Option<Random>,
+    /// Settings that are used only with a part of the seeds.
+    #[serde(default)]
+    pub variants: Vec<Variant>,
+    /// When everything is healed, and how long the cluster may then take to reach its goals.
+    #[serde(default)]
+    pub liveness: Liveness,
+    /// What must be true for a run to pass.
+    #[serde(default)]
+    pub expect: Expect,
+}
+
+impl Scenario {
+    /// Every target in the steps and random faults.
+    #[must_use]
+    pub fn targets(&self) -> Vec<&Target> {
+        let steps = self.faults.iter().chain(&self.operations);
+        let mut all: Vec<&Target> = steps.flat_map(Step::targets).collect();
+        let rates = self.random.iter().flat_map(Random::rates);
+        all.extend(rates.filter_map(|(_, rate)| rate.of.as_ref()));
+        all
+    }
+
+    /// Whether operators make random requests.
+    #[must_use]
+    pub fn has_random_requests(&self) -> bool {
+        let random = self.random.iter().flat_map(Random::rates);
+        random.into_iter().any(|(kind, _)| REQUESTS.contains(&kind))
+    }
+
+    /// Whether operators make any requests.
+    #[must_use]
+    pub fn has_requests(&self) -> bool {
+        let mut steps = self.faults.iter().chain(&self.operations);
+        self.has_random_requests() || steps.any(|step| matches!(step.action, Action::Operator(_)))
+    }
+
+    /// The time at which everything is healed: `liveness.after`, or by default 20 seconds after the
+    /// last step with a fixed time. If random faults end later than this step, it is 20 seconds
+    /// after their end.
+    #[must_use]
+    pub fn heals_at(&self) -> std::time::Duration {
+        if let Some(Span(after)) = self.liveness.after {
+            return after;
+        }
+        let steps = self.faults.iter().chain(&self.operations);
+        let last = steps.map(|step| step.ends(&self.cluster)).max();
+        let last = last.unwrap_or_default();
+        let random = self.random.as_ref().and_then(|random| random.until);
+        last.max(random.unwrap_or_default().0) + std::time::Duration::from_secs(20)
+    }
+}

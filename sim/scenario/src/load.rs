@@ -1,0 +1,264 @@
+//! Reads and checks scenarios. An error has the cause and, if known, the line.
+
+use super::suggest::nearest;
+use super::{Always, COUNTS, GOALS, Kind, Scenario, Target, VARIANTS_MAX, Workload};
+use crate::invariants::known_invariants;
+use std::fmt;
+use std::fs;
+use std::path::Path;
+
+/// An error in a scenario, found before anything ran.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bad {
+    /// The file.
+    pub file: String,
+    /// The line, if known.
+    pub line: Option<u64>,
+    /// What is wrong, and what to write instead.
+    pub message: String,
+}
+
+impl fmt::Display for Bad {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            Some(line) => write!(f, "{}:{line}: {}", self.file, self.message),
+            None => write!(f, "{}: {}", self.file, self.message),
+        }
+    }
+}
+
+impl std::error::Error for Bad {}
+
+/// Reads a file.
+///
+/// # Errors
+/// When the file cannot be read or is not a valid scenario.
+pub fn load(path: &Path) -> Result<Scenario, Bad> {
+    let file = path.display().to_string();
+    let text = fs::read_to_string(path).map_err(|error| Bad {
+        file: file.clone(),
+        line: None,
+        message: format!("cannot be read: {error}"),
+    })?;
+    parse(&file, &text)
+}
+
+/// Parses the text of a scenario. `file` is the name of the file for error messages.
+///
+/// # Errors
+/// If the text is not a valid scenario.
+pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
+    let bad = |line, message| Bad {
+        file: file.to_owned(),
+        line,
+        message,
+    };
+    let scenario: Scenario = serde_saphyr::from_str(text).map_err(|error| {
+        let line = error.location().map(|at| at.line());
+        bad(line, explain(&error.without_snippet().to_string()))
+    })?;
+    check(&scenario).map_err(|message| bad(None, message))?;
+    Ok(scenario)
+}
+
+/// Adds a suggestion to the parser's error message, if a key is misspelt or was removed.
+pub fn explain(message: &str) -> String {
+    // The line number is already in front of the message.
+    let message = match message.rfind(" at line ") {
+        Some(at) => &message[..at],
+        None => message,
+    };
+    let unknown = message.split('`').nth(1);
+    // The release 1cf39c78 had this key.
+    if unknown == Some("same_framework_as") {
+        return "`same_framework_as` was removed: delete it. For several schedulers with one \
+                framework id, use the workload `replicated: { logic: NAME, instances: 2 }`"
+            .to_owned();
+    }
+    let known = message.split_once("expected one of ").map(|(_, list)| list);
+    let (Some(unknown), Some(known)) = (unknown, known) else {
+        return message.to_owned();
+    };
+    let known = known.split(',').map(|word| word.trim_matches([' ', '`']));
+    match nearest(unknown, known) {
+        Some(near) => format!("{message}; did you mean '{near}'?"),
+        None => message.to_owned(),
+    }
+}
+
+fn check(scenario: &Scenario) -> Result<(), String> {
+    if scenario.cluster.masters == 0 {
+        return Err("cluster: a cluster needs at least one master".into());
+    }
+    check_names(scenario)?;
+    let (variants, most) = (scenario.variants.len(), VARIANTS_MAX);
+    if variants > most {
+        return Err(format!(
+            "variants: there are {variants}, at most {most} may be"
+        ));
+    }
+    let log = scenario.cluster.kind == Kind::Log;
+    for entry in &scenario.workload {
+        if log != matches!(entry, Workload::Append(_)) {
+            return Err(if log {
+                "workload: a cluster of kind log has no frameworks, only `append`".into()
+            } else {
+                "workload: `append` is for clusters of kind log".into()
+            });
+        }
+    }
+    if log && scenario.cluster.agents.count() > 0 {
+        return Err("cluster: a cluster of kind log has no agents".into());
+    }
+    check_counts(scenario)
+}
+
+/// Checks that there is a node for each name in a target.
+fn check_names(scenario: &Scenario) -> Result<(), String> {
+    let mut known: Vec<String> = (1..=scenario.cluster.masters)
+        .map(|n| format!("master-{n}"))
+        .collect();
+    known.extend((1..=scenario.cluster.agents.count()).map(|n| format!("agent-{n}")));
+    for entry in &scenario.workload {
+        known.extend(entry.framework_names());
+    }
+    for name in scenario.targets().into_iter().flat_map(Target::names) {
+        if known.iter().any(|known| known == name) {
+            continue;
+        }
+        let near = nearest(name, known.iter().map(String::as_str));
+        let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+        return Err(format!("no node is called '{name}'{hint}"));
+    }
+    for name in scenario.targets().into_iter().flat_map(Target::schedulers) {
+        let has = |entry: &Workload| matches!(entry, Workload::Replicated(r) if r.name() == name);
+        if !scenario.workload.iter().any(has) {
+            return Err(format!("no replicated scheduler is called '{name}'"));
+        }
+    }
+    Ok(())
+}
+
+fn check_counts(scenario: &Scenario) -> Result<(), String> {
+    let expect = &scenario.expect;
+    let named = match &expect.always {
+        None => Vec::new(),
+        Some(Always::Word(word)) if word == "all" => Vec::new(),
+        Some(Always::Word(word)) => vec![word],
+        Some(Always::List(list)) => list.iter().collect(),
+    };
+    let invariants = known_invariants();
+    for name in named {
+        if !invariants.contains(&name.as_str()) {
+            let near = nearest(name, invariants.iter().copied());
+            let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+            return Err(format!("expect: there is no invariant '{name}'{hint}"));
+        }
+    }
+    for name in expect.at_most.keys().chain(expect.at_least.keys()) {
+        if !COUNTS.contains(&name.as_str()) {
+            let near = nearest(name, COUNTS.iter().copied());
+            return Err(near.map_or_else(
+                || format!("expect: there is no count '{name}': {}", COUNTS.join(", ")),
+                |near| format!("expect: there is no count '{name}': did you mean '{near}'?"),
+            ));
+        }
+    }
+    for goal in expect.eventually.iter().flatten() {
+        if !GOALS.contains(&goal.goal.as_str()) {
+            return Err(format!(
+                "expect: there is no goal '{}': {}",
+                goal.goal,
+                GOALS.join(", ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fails(text: &str) -> Bad {
+        parse("x.yaml", text).expect_err(text)
+    }
+
+    #[test]
+    fn an_unknown_key_names_its_line_and_what_was_meant() {
+        let bad = fails("cluster:\n  masters: 3\n  agnets: 4\n");
+        assert_eq!(bad.line, Some(3));
+        assert!(bad.message.contains("did you mean 'agents'?"), "{bad}");
+        let bad = fails("faults:\n  - { at: 5s, crsh: leader }\n");
+        assert_eq!(bad.line, Some(2));
+        assert!(bad.message.contains("did you mean 'crash'?"), "{bad}");
+    }
+
+    #[test]
+    fn a_removed_key_names_its_successor() {
+        let bad = fails(
+            "workload:\n- service: { name: a, instances: 2 }\n\
+             - service: { name: b, instances: 2, framework: { same_framework_as: a } }",
+        );
+        assert_eq!(bad.line, Some(3));
+        assert!(bad.message.contains("was removed"), "{bad}");
+        let successor = bad.message.split('`').nth(3).unwrap();
+        let scenario = parse("x.yaml", &format!("workload:\n- {successor}")).unwrap();
+        assert!(matches!(scenario.workload[..], [Workload::Replicated(_)]));
+    }
+
+    #[test]
+    fn a_step_that_makes_no_sense_is_refused() {
+        for (text, says) in [
+            ("faults: [ { at: 5s } ]", "without an action"),
+            ("faults: [ { crash: leader } ]", "needs `at"),
+            (
+                "faults: [ { at: 5s, crash: leader, pause: leader } ]",
+                "crash and pause",
+            ),
+            (
+                "faults: [ { at: 5s, crash: master-9 } ]",
+                "did you mean 'master-",
+            ),
+            (
+                "random: { crash: { per_minute: 1, of: [nosuchnode] } }",
+                "no node is called 'nosuchnode'",
+            ),
+            (
+                "faults: [ { at: 5s, crash: leader, times: 3 } ]",
+                "needs `every",
+            ),
+            ("faults: [ { at: soon, crash: leader } ]", "not a duration"),
+            (
+                "faults: [ { when: leader-elekted, crash: leader } ]",
+                "leader-elected",
+            ),
+            (
+                "faults: [ { at: 5s, crash: leader, nth: 2 } ]",
+                "an occurrence of `when`",
+            ),
+            ("faults: [ { at: 5s, delay: { to: leader } } ]", "`by: 2s`"),
+            (
+                "faults: [ { at: 5s, partition: { isolate: leader, halves: masters } } ]",
+                "one shape: isolate",
+            ),
+            (
+                "operations: [ { at: 5s, operator: { drain: agents, mark_gone: agents } } ]",
+                "asks for one thing: quota",
+            ),
+            (
+                "operations: [ { at: 5s, masters: { add: 1, remove: leader } } ]",
+                "add: 2, remove: leader",
+            ),
+            ("expect: { at_most: { electoins: 1 } }", "elections"),
+            (
+                "faults: [ { at: 5s, crash: leader of jobs } ]",
+                "no replicated scheduler is called 'jobs'",
+            ),
+            ("workload: [ { append: {} } ]", "kind log"),
+        ] {
+            let bad = fails(text);
+            assert!(bad.to_string().contains(says), "{text}: {bad}");
+        }
+    }
+}
