@@ -9,6 +9,9 @@ use tepui_mesos::json;
 
 pub use tepui_http::server::Parameters;
 
+/// Both sides are sent to the client. An error ends a handler early.
+pub type Answered = Result<Response, Response>;
+
 /// An answer with a line of text.
 pub fn text(status: StatusCode, message: impl Into<String>) -> Response {
     (status, message.into()).into_response()

@@ -7,19 +7,25 @@ use axum::response::Response;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use tepui_base::http::file_query::{self, Portion};
 use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, json, text};
+use tepui_base::http::reply::{Answered, Parameters, json, text};
 use tepui_base::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the log.
 pub const LOG: &str = "/master/log";
 
-/// The log file, if that is what `path` names.
-fn resolve(master: &MasterHttp, path: &str) -> Option<PathBuf> {
+/// Reads the log file on a separate thread, if that is what `path` names.
+async fn with_log<T: Send + 'static>(
+    master: &MasterHttp,
+    path: &str,
+    read: impl FnOnce(File) -> io::Result<T> + Send + 'static,
+) -> Result<T, Response> {
     let log = master.about.log_file.clone();
-    log.filter(|_| path.trim_end_matches('/') == LOG)
+    let log = log.filter(|_| path.trim_end_matches('/') == LOG);
+    let log = log.ok_or_else(|| text(StatusCode::NOT_FOUND, ""))?;
+    let read = tokio::task::spawn_blocking(move || read(File::open(log)?)).await;
+    read.map_err(|_| ending())?.map_err(|error| failed(&error))
 }
 
 /// A portion of the log file, and its size.
@@ -31,15 +37,7 @@ pub async fn portion(
     path: &str,
     portion: Portion,
 ) -> Result<(Vec<u8>, u64), Response> {
-    let Some(file) = resolve(master, path) else {
-        return Err(text(StatusCode::NOT_FOUND, ""));
-    };
-    let reading = tokio::task::spawn_blocking(move || portion.read(File::open(file)?));
-    match reading.await {
-        Err(_) => Err(ending()),
-        Ok(Ok(read)) => Ok(read),
-        Ok(Err(error)) => Err(failed(&error)),
-    }
+    with_log(master, path, move |file| portion.read(file)).await
 }
 
 /// `/files/browse`: answers 404 for every path, because a master has no folders to list.
@@ -51,34 +49,17 @@ pub async fn browse(asked: Parameters) -> Response {
 }
 
 /// `/files/read`: a portion of the log as text, or only its size if the query has no `offset`.
-pub async fn read(State(master): State<MasterHttp>, asked: Parameters) -> Response {
-    let asked_for = file_query::path(&asked).and_then(|path| Ok((path, Portion::asked(&asked)?)));
-    let (path, wanted) = match asked_for {
-        Ok(asked_for) => asked_for,
-        Err(refused) => return refused.into_answer(),
-    };
-    match portion(&master, path, wanted).await {
-        Err(refused) => refused,
-        Ok((bytes, size)) => json(&wanted.shown(&bytes, size), asked.jsonp()),
-    }
+pub async fn read(State(master): State<MasterHttp>, asked: Parameters) -> Answered {
+    let path = file_query::path(&asked).map_err(IntoAnswer::into_answer)?;
+    let wanted = Portion::asked(&asked).map_err(IntoAnswer::into_answer)?;
+    let (bytes, size) = portion(&master, path, wanted).await?;
+    Ok(json(&wanted.shown(&bytes, size), asked.jsonp()))
 }
 
 /// `/files/download`: the whole log.
-pub async fn download(State(master): State<MasterHttp>, asked: Parameters) -> Response {
-    let path = match file_query::path(&asked) {
-        Ok(path) => path,
-        Err(refused) => return refused.into_answer(),
-    };
-    let Some(file) = resolve(&master, path) else {
-        return text(StatusCode::NOT_FOUND, "");
-    };
-    let opening =
-        tokio::task::spawn_blocking(move || download::answer(File::open(file)?, 0, "log"));
-    match opening.await {
-        Err(_) => ending(),
-        Ok(Ok(answer)) => answer,
-        Ok(Err(error)) => failed(&error),
-    }
+pub async fn download(State(master): State<MasterHttp>, asked: Parameters) -> Answered {
+    let path = file_query::path(&asked).map_err(IntoAnswer::into_answer)?;
+    with_log(&master, path, |file| download::answer(file, 0, "log")).await
 }
 
 fn failed(error: &io::Error) -> Response {

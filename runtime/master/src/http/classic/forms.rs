@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use std::time::Duration;
 use tepui_base::http::refusal::IntoAnswer;
-use tepui_base::http::reply::{Parameters, json, method_not_allowed};
+use tepui_base::http::reply::{Answered, Parameters, json, method_not_allowed};
 use tepui_core::master::MasterNode;
 use tepui_core::message::operator::Request;
 use tepui_core::model::ResourceOperation;
@@ -22,9 +22,6 @@ use tepui_mesos::v1::quota::QuotaRequest;
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Both sides are sent to the client. An error ends a handler early.
-type Answered = Result<Response, Response>;
 
 /// A request to an endpoint that only the leader serves.
 struct Form {
