@@ -52,11 +52,7 @@ impl Changes {
                 None => format!("{API}events"),
             };
             let timeout = self.left(session)?;
-            let request = Request {
-                path: &path,
-                body: None,
-                timeout,
-            };
+            let request = Request::new(&path, None, timeout);
             match session.open(&request) {
                 Ok(body) => self.lines = Some(BufReader::new(body)),
                 Err(failure) => return self.excuse(session, failure),

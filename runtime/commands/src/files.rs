@@ -174,11 +174,7 @@ fn download(
     }
     let place = Place::find(session, place, framework)?;
     let path = format!("{API}{}", place.address("download"));
-    let body = session.open(&Request {
-        path: &path,
-        body: None,
-        timeout: None,
-    });
+    let body = session.open(&Request::new(&path, None, None));
     body.map_err(|failure| explained(&failure, &place.task, place.file))
 }
 

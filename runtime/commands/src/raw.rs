@@ -40,11 +40,7 @@ pub struct Api {
 }
 
 pub fn metrics(session: &mut Session<'_, '_>, flags: &Metrics) -> Result<(), Failure> {
-    let request = Request {
-        path: METRICS,
-        body: None,
-        timeout: Some(Duration::from_secs(30)),
-    };
+    let request = Request::new(METRICS, None, Some(Duration::from_secs(30)));
     // Only the leader counts agents and tasks. The others have metrics of their own.
     let asked = session.target.masters.clone();
     match session.view::<Masters>("masters") {
@@ -112,11 +108,7 @@ pub fn api(session: &mut Session<'_, '_>, flags: &Api) -> Result<(), Failure> {
         ("/api/v1", Some(&*call))
     };
     // Some calls, such as SUBSCRIBE, are answered without end.
-    let Reply { status, body } = session.send(&Request {
-        path,
-        body,
-        timeout: None,
-    })?;
+    let Reply { status, body } = session.send(&Request::new(path, body, None))?;
     copy(session, body, false)?;
     if (200..300).contains(&status) {
         return Ok(());

@@ -82,11 +82,7 @@ impl Session<'_, '_> {
 
     fn read(&mut self, path: &str, body: Option<&str>) -> Result<Vec<u8>, Failure> {
         let timeout = Some(self.timeout);
-        let mut body = self.open(&Request {
-            path,
-            body,
-            timeout,
-        })?;
+        let mut body = self.open(&Request::new(path, body, timeout))?;
         let mut bytes = Vec::new();
         match body.read_to_end(&mut bytes) {
             Ok(_) => Ok(bytes),

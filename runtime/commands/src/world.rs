@@ -18,6 +18,16 @@ pub struct Request<'a> {
     pub timeout: Option<Duration>,
 }
 
+impl<'a> Request<'a> {
+    pub(crate) fn new(path: &'a str, body: Option<&'a str>, timeout: Option<Duration>) -> Self {
+        Request {
+            path,
+            body,
+            timeout,
+        }
+    }
+}
+
 /// The beginning of a master's answer.
 pub struct Reply {
     pub status: u16,

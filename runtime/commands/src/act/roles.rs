@@ -2,7 +2,7 @@
 
 use super::{Consent, change};
 use crate::contexts::To;
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 use crate::list::{Asked, Kind, Terms, first, list, number, text};
 use crate::session::Session;
 use crate::short::Short;
@@ -134,7 +134,7 @@ fn limit(mut now: Limit, text: Option<&str>) -> Result<Limit, Failure> {
 }
 
 pub fn quota(session: &mut Session<'_, '_>, flags: &Quota) -> Result<(), Failure> {
-    let (act, consent) = match &flags.verb {
+    let (role, (guarantee, limit), consent) = match &flags.verb {
         None => return list(session, QUOTAS, &flags.short.listing(), &Terms::default()),
         Some(QuotaVerb::Set {
             guarantee: None,
@@ -158,26 +158,14 @@ pub fn quota(session: &mut Session<'_, '_>, flags: &Quota) -> Result<(), Failure
             };
             let guarantee = guarantee(sure_now, sure.as_deref())?;
             let limit = limit(most_now, most.as_deref())?;
-            (
-                Act::Quota {
-                    role: name.clone(),
-                    guarantee,
-                    limit,
-                },
-                consent,
-            )
+            (name, (guarantee, limit), consent)
         }
-        Some(QuotaVerb::Remove { role, consent, .. }) => {
-            let (guarantee, limit) = Default::default();
-            (
-                Act::Quota {
-                    role: role.clone(),
-                    guarantee,
-                    limit,
-                },
-                consent,
-            )
-        }
+        Some(QuotaVerb::Remove { role, consent, .. }) => (role, Default::default(), consent),
+    };
+    let act = Act::Quota {
+        role: role.clone(),
+        guarantee,
+        limit,
     };
     change(session, &act, *consent).map(drop)
 }
@@ -232,10 +220,8 @@ pub fn weights(session: &mut Session<'_, '_>, flags: &Weights) -> Result<(), Fai
         Some(WeightVerb::Remove { role, consent, .. }) => (role, 1.0, consent),
     };
     if !weight.is_finite() || weight <= 0.0 {
-        return Err(Failure::new(
-            code::USAGE,
-            format!("a weight is more than 0, not {weight}"),
-        ));
+        let text = format!("a weight is more than 0, not {weight}");
+        return Err(Failure::usage(text));
     }
     change(
         session,

@@ -158,11 +158,8 @@ fn follow(
 
 fn output(session: &mut Session<'_, '_>, task: &str) -> Result<(), Failure> {
     let open = |session: &mut Session<'_, '_>, file: &str| {
-        session.open(&Request {
-            path: &format!("{API}{task}/download?path={file}"),
-            body: None,
-            timeout: None,
-        })
+        let path = format!("{API}{task}/download?path={file}");
+        session.open(&Request::new(&path, None, None))
     };
     let out = open(session, "stdout")?;
     files::copy(session, out, false)?;
