@@ -27,8 +27,6 @@ pub struct About {
     pub elected_at: Moment,
     /// How many masters must answer before a change is durable.
     pub quorum: u32,
-    /// Whether the masters append to a replicated log. Otherwise the leader alone keeps the state.
-    pub is_replicated: bool,
 }
 
 /// Sums over all agents.

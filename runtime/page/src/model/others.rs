@@ -112,6 +112,23 @@ pub struct Event {
     pub by: Option<Arc<str>>,
 }
 
+impl Event {
+    /// An event that has no id yet, and names nothing and nobody.
+    #[must_use]
+    pub fn new(at: Moment, kind: EventKind, text: impl Into<Arc<str>>) -> Event {
+        Event {
+            id: Arc::default(),
+            at,
+            kind,
+            text: text.into(),
+            agent_id: None,
+            framework_id: None,
+            task_id: None,
+            by: None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {

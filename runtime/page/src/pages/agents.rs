@@ -66,14 +66,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         return Err(Refusal::NotFound(format!("There is no agent {id}."), next));
     };
     let object = Object::Agent(id.to_string());
-    let button = |label, verb, act| {
-        Button::new(
-            context,
-            label,
-            (verb, &object),
-            &[("do", act), ("agent", id)],
-        )
-    };
+    let button =
+        |label, verb, act| context.button(label, (verb, &object), &[("do", act), ("agent", id)]);
     let mut buttons = match view.row.state {
         AgentState::InUse | AgentState::DiskFull => vec![
             button("Drain…", Verb::DrainAgents, "drain"),

@@ -97,10 +97,10 @@ pub struct Button {
     pub missing: Option<&'static str>,
 }
 
-impl Button {
+impl Context<'_> {
     /// A button for a change of one object: the form's parameters name it.
-    pub fn new(
-        context: &Context<'_>,
+    pub(super) fn button(
+        &self,
         label: &'static str,
         (verb, object): (Verb, &Object),
         parameters: &[(&str, &str)],
@@ -110,7 +110,7 @@ impl Button {
             address.push_str(if index == 0 { "?" } else { "&amp;" });
             address.push_str(&format!("{key}={}", link::encoded(value)));
         }
-        let missing = (!context.may(verb, object)).then_some(verb.name());
+        let missing = (!self.may(verb, object)).then_some(verb.name());
         Button {
             label,
             address: Safe(address),

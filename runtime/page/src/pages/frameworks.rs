@@ -67,15 +67,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         ));
     };
     let object = Object::Framework(id.to_string());
-    let button = |label, act| {
-        let parameters = [("do", act), ("framework", id)];
-        Button::new(
-            context,
-            label,
-            (Verb::TeardownFrameworks, &object),
-            &parameters,
-        )
-    };
+    let right = (Verb::TeardownFrameworks, &object);
+    let button = |label, act| context.button(label, right, &[("do", act), ("framework", id)]);
     let buttons = if view.row.state == FrameworkState::Ended {
         Vec::new()
     } else {

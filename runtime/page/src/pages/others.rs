@@ -47,12 +47,7 @@ struct Maintenance<'a> {
 pub fn maintenance(context: &Context<'_>) -> Result<Answer, Refusal> {
     let view = view::maintenance(context.cluster);
     let right = (Verb::UpdateMaintenanceSchedules, &Object::All);
-    let buttons = vec![Button::new(
-        context,
-        "Plan a window…",
-        right,
-        &[("do", "schedule")],
-    )];
+    let buttons = vec![context.button("Plan a window…", right, &[("do", "schedule")])];
     let frame = context.frame("more", "Maintenance");
     context.show(&view, || Maintenance {
         frame,

@@ -61,14 +61,8 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         return Err(Refusal::NotFound(format!("There is no role {name}."), next));
     };
     let object = Object::Role(name.to_string());
-    let button = |label, verb, act| {
-        Button::new(
-            context,
-            label,
-            (verb, &object),
-            &[("do", act), ("role", name)],
-        )
-    };
+    let button =
+        |label, verb, act| context.button(label, (verb, &object), &[("do", act), ("role", name)]);
     let buttons = vec![
         button("Quota…", Verb::UpdateQuotas, "quota"),
         button("Weight…", Verb::UpdateWeights, "weight"),

@@ -85,12 +85,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let mut buttons = Vec::new();
     if view.row.state.is_live() {
         let parameters = [("do", "kill"), ("task", &*name)];
-        buttons.push(Button::new(
-            context,
-            "Kill…",
-            (Verb::KillTasks, &object),
-            &parameters,
-        ));
+        buttons.push(context.button("Kill…", (Verb::KillTasks, &object), &parameters));
     }
     let info = view
         .info

@@ -78,13 +78,9 @@ pub fn add(cluster: &mut Cluster) {
     for (index, text) in names.iter().enumerate() {
         cluster.happened(Event {
             id: format!("2:{index}").into(),
-            at: ago(index as u64 * MINUTE),
-            kind: EventKind::Task,
-            text: text.clone(),
             agent_id: Some(text.clone()),
-            framework_id: None,
-            task_id: None,
             by: Some(text.clone()),
+            ..Event::new(ago(index as u64 * MINUTE), EventKind::Task, text.clone())
         });
     }
     cluster.about.name = name(0);

@@ -64,7 +64,6 @@ pub fn cluster(size: Size) -> Cluster {
         leader: Some(Arc::from("2")),
         elected_at: ago(6 * MINUTE),
         quorum: 2,
-        is_replicated: true,
     };
     cluster.at = Arc::from("2:48211");
     cluster.as_of = NOW;

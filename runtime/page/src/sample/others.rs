@@ -183,13 +183,7 @@ fn add_events(cluster: &mut Cluster, has_trouble: bool) {
         number += 1;
         Event {
             id: format!("2:{number}").into(),
-            at: ago(age),
-            kind,
-            text: text.into(),
-            agent_id: None,
-            framework_id: None,
-            task_id: None,
-            by: None,
+            ..Event::new(ago(age), kind, text)
         }
     };
     let elected = "master 2 leads: 1 lost its quorum";

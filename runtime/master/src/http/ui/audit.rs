@@ -41,14 +41,8 @@ pub fn record(mirror: &Mirror, caller: &Caller, done: &str) {
         None => caller.address.clone(),
     };
     mirror.timeline().add(Event {
-        id: Arc::from(""),
-        at: super::now(),
-        kind: EventKind::Operator,
-        text: Arc::from(done),
-        agent_id: None,
-        framework_id: None,
-        task_id: None,
         by: (!by.is_empty()).then(|| Arc::from(by)),
+        ..Event::new(super::now(), EventKind::Operator, done)
     });
 }
 

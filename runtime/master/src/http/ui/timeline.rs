@@ -213,16 +213,7 @@ impl Appended {
 
 /// An event without its time and its id. If it is about a thing, the text is what follows its name.
 fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
-    let event = |kind: EventKind, text: String| Event {
-        id: Arc::from(""),
-        at: Moment(0),
-        kind,
-        text: Arc::from(text),
-        agent_id: None,
-        framework_id: None,
-        task_id: None,
-        by: None,
-    };
+    let event = |kind: EventKind, text: String| Event::new(Moment(0), kind, text);
     let master = |text: String| Some(event(EventKind::Master, text));
     match notice {
         Notice::Leading { .. } => master(format!("Master {} leads.", me())),

@@ -163,7 +163,6 @@ impl Keeper {
             leader: Some(id),
             elected_at: moment(everything.snapshot.elected_at),
             quorum: u32::try_from(everything.settings.masters.quorum).unwrap_or(u32::MAX),
-            is_replicated: true,
         }
     }
 

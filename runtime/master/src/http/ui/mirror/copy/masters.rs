@@ -90,7 +90,6 @@ pub fn without_leader(node: &MasterNode) -> Cluster {
         here: Arc::from(me.as_str()),
         address: Arc::from(own.map_or("", |own| own.address.as_str())),
         quorum: u32::try_from(known.quorum).unwrap_or(u32::MAX),
-        is_replicated: true,
         ..model::About::default()
     };
     cluster.releases = [(cluster.about.address.clone(), releases::own())].into();
