@@ -72,14 +72,7 @@ fn subscribe(
         .ok_or_else(|| missing("subscribe"))?;
     let info = subscribe.framework_info.as_ref();
     let info = info.ok_or_else(|| missing("framework_info"))?;
-    let value = |id: &Option<v1::FrameworkId>| {
-        let value = id.as_ref().and_then(|id| id.value.clone());
-        value.unwrap_or_default()
-    };
-    if value(&call.framework_id) != value(&info.id) {
-        let text = "'framework_id' differs from 'subscribe.framework_info.id'";
-        return Err(invalid(&ConvertError::new(text)));
-    }
+    check_same_id(call, info, "subscribe")?;
     let refused = |error: ConvertError| Reject::Refused(error.to_string());
     let mut framework = framework::to_core(info).map_err(refused)?;
     let constraints = subscribe.offer_constraints.clone().unwrap_or_default();
@@ -94,27 +87,29 @@ fn subscribe(
     })
 }
 
+/// Checks that a call and the description in its `part` name the same framework, or none.
+fn check_same_id(call: &V1Call, info: &v1::FrameworkInfo, part: &str) -> Result<(), Reject> {
+    let value = |id: &Option<v1::FrameworkId>| id.clone().and_then(|id| id.value);
+    if value(&call.framework_id).unwrap_or_default() == value(&info.id).unwrap_or_default() {
+        return Ok(());
+    }
+    let text = format!("'framework_id' differs from '{part}.framework_info.id'");
+    Err(invalid(&ConvertError(text)))
+}
+
 fn update_framework(call: &V1Call) -> Result<Call, Reject> {
     let update = call.update_framework.as_ref();
     let update = update.ok_or_else(|| missing("update_framework"))?;
     let info = update.framework_info.as_ref();
     let info = info.ok_or_else(|| missing("framework_info"))?;
-    let value =
-        |id: Option<&v1::FrameworkId>| id.and_then(|id| id.value.clone()).unwrap_or_default();
-    if value(call.framework_id.as_ref()) != value(info.id.as_ref()) {
-        let text = "'framework_id' differs from 'update_framework.framework_info.id'";
-        return Err(invalid(&ConvertError::new(text)));
-    }
+    check_same_id(call, info, "update_framework")?;
     let mut framework = framework::to_core(info).map_err(|error| {
         Reject::Invalid(format!("Supplied FrameworkInfo is not valid: {error}"))
     })?;
     let constraints = update.offer_constraints.clone().unwrap_or_default();
-    wants::add(&mut framework, &constraints).map_err(|error| {
-        Reject::Invalid(format!("'UpdateFramework' call is not valid: {error}"))
-    })?;
-    let suppressed = suppressed(&update.suppressed_roles, &framework).map_err(|error| {
-        Reject::Invalid(format!("'UpdateFramework' call is not valid: {error}"))
-    })?;
+    let wrong = |error| Reject::Invalid(format!("'UpdateFramework' call is not valid: {error}"));
+    wants::add(&mut framework, &constraints).map_err(wrong)?;
+    let suppressed = suppressed(&update.suppressed_roles, &framework).map_err(wrong)?;
     Ok(Call::UpdateFramework {
         framework: Arc::new(framework),
         suppressed_roles: suppressed,
