@@ -113,7 +113,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// An event that has no id yet, and names nothing and nobody.
+    /// An event that has no id yet, and names no agent, framework, task or operator.
     #[must_use]
     pub fn new(at: Moment, kind: EventKind, text: impl Into<Arc<str>>) -> Event {
         Event {
