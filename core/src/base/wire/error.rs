@@ -14,8 +14,8 @@ pub enum DecodeError {
     /// Written by a build that is too old for this one.
     #[error(
         "version {found} of the wire format is too old for messages (this build reads {OLDEST} and \
-         later): stop all nodes of the release 1cf39c78, and start this build on their work \
-         directories"
+         later): to upgrade, stop all nodes of the release 1cf39c78, and start this build on their \
+         work directories"
     )]
     Version {
         /// The version in the envelope.
