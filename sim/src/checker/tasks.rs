@@ -275,7 +275,10 @@ impl TaskChecker {
         Broken::unless(
             is_ending || !told.is_some_and(is_final),
             "tasks.terminal-is-final",
-            || format!("{framework}/{id} starts after its scheduler was told {told:?}"),
+            || {
+                let told = told.map_or("nothing", TaskState::name);
+                format!("{framework}/{id} starts after its scheduler was told {told}")
+            },
         )
     }
 
@@ -317,6 +320,8 @@ impl TaskChecker {
             state,
             TaskState::Unknown | TaskState::Unreachable | TaskState::GoneByOperator
         );
+        // An agent has no record of a task that never started there, so a later master answers GONE.
+        let lacks_record = lacks_record || (state == TaskState::Gone && task.host.is_none());
         if lacks_record && task.may_ask_again && task.told.is_some_and(is_final) {
             return Ok(());
         }
@@ -412,6 +417,24 @@ mod tests {
         assert!(follows_gone(true, TaskState::Unknown));
         assert!(!follows_gone(true, TaskState::Running));
         assert!(!follows_gone(false, TaskState::Unknown));
+    }
+
+    #[test]
+    fn only_a_task_that_never_started_may_be_gone_after_another_end() {
+        let (framework, id) = (FrameworkId::new("etl").unwrap(), TaskId::new("1").unwrap());
+        let is_gone_allowed = |restarts, host| {
+            let mut tasks = TaskChecker::default();
+            tasks.on_told(&framework, &id, TaskState::Dropped).unwrap();
+            tasks.on_update(&framework, &id, false);
+            tasks.tasks.values_mut().for_each(|task| task.host = host);
+            if restarts {
+                tasks.on_restarted(&framework);
+            }
+            tasks.on_told(&framework, &id, TaskState::Gone).is_ok()
+        };
+        assert!(is_gone_allowed(true, None));
+        assert!(!is_gone_allowed(false, None));
+        assert!(!is_gone_allowed(true, Some(NodeIndex(0))));
     }
 
     #[test]

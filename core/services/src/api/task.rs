@@ -74,6 +74,21 @@ pub enum KillCause {
     LaunchTimeout,
 }
 
+impl KillCause {
+    /// The reason as a sentence for users.
+    #[must_use]
+    pub fn explanation(self) -> &'static str {
+        match self {
+            KillCause::Requested => "A user has requested the kill.",
+            KillCause::Scaled => "The app has more tasks than it needs.",
+            KillCause::Removed => "The app was removed.",
+            KillCause::Replaced => "The task is replaced by a new one.",
+            KillCause::Unhealthy => "The task's health check has failed too often.",
+            KillCause::LaunchTimeout => "The task did not start in time.",
+        }
+    }
+}
+
 /// The results of one health check of one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {

@@ -124,20 +124,35 @@ impl Services {
     /// Steers the touched apps. The loop terminates, because an app is only touched again when a
     /// deployment enters its next step.
     fn steer(&mut self, turn: &mut Turn<'_>) {
+        // The step of a waiting app may begin when the others are steered. If it came first, it
+        // would kill tasks as surplus that this step needs.
+        let mut waiting = BTreeSet::new();
         while self.budget > 0 {
-            let Some(id) = self.touched.pop_first() else {
-                return;
+            let id = match self.touched.pop_first() {
+                Some(id) if self.is_waiting(&id) => {
+                    waiting.insert(id);
+                    continue;
+                }
+                next => next.or_else(|| waiting.pop_first()),
             };
+            let Some(id) = id else { break };
             let is_finished = self.with(&id, turn, Service::steer) == Some(true);
             if self.budget == 0 {
                 self.touched.insert(id);
-                return;
+                break;
             }
             if is_finished {
                 self.finish_action(&id, turn);
             }
             self.remove_if_terminated(&id, turn);
         }
+        self.touched.extend(waiting);
+    }
+
+    /// Whether a deployment locks the app, but has no action for it at the moment.
+    fn is_waiting(&self, id: &PathId) -> bool {
+        let has_action = self.services.get(id).and_then(Service::action).is_some();
+        !has_action && self.deployments.locking(id).is_some()
     }
 
     fn remove_if_terminated(&mut self, id: &PathId, turn: &mut Turn<'_>) {

@@ -210,7 +210,7 @@ impl Service {
         self.set_deadline(&task, cx.now, cx.shared);
         cx.shared.schedule_kill(&task, cx.now);
         if task.state() != before.state() {
-            let (task, message) = (Arc::clone(&task), String::from(explanation(cause)));
+            let (task, message) = (Arc::clone(&task), String::from(cause.explanation()));
             cx.emit(Event::Status { task, message });
         }
         Some(task)
@@ -302,15 +302,4 @@ fn is_final(cause: KillCause) -> bool {
         cause,
         KillCause::Requested | KillCause::Scaled | KillCause::Removed
     )
-}
-
-fn explanation(cause: KillCause) -> &'static str {
-    match cause {
-        KillCause::Requested => "A user has requested the kill.",
-        KillCause::Scaled => "The app has more tasks than it needs.",
-        KillCause::Removed => "The app was removed.",
-        KillCause::Replaced => "The task is replaced by a new one.",
-        KillCause::Unhealthy => "The task's health check has failed too often.",
-        KillCause::LaunchTimeout => "The task did not start in time.",
-    }
 }

@@ -186,7 +186,8 @@ impl Service {
         let Some(app) = self.active.as_ref().map(|active| &active.app) else {
             return;
         };
-        let is_counted = |task: &&Arc<Task>| !task.is_outdated && Class::of(task).is_instance();
+        // Tasks that are being killed still count at placements, so they are marked too.
+        let is_counted = |task: &&Arc<Task>| !task.is_outdated && !task.is_inactive;
         let mut tasks: Vec<_> = self.tasks.all().values().filter(is_counted).collect();
         if tasks.is_empty() || app.is_resident() {
             return;
@@ -215,9 +216,9 @@ impl Service {
         let Some(census) = self.census().filter(|_| is_counted) else {
             return false;
         };
-        census.remove(&task.agent);
+        census.remove_as(&task.agent, task.is_misplaced);
         let is_admitted = census.admits(&task.agent);
-        census.add(&task.agent);
+        census.add_as(&task.agent, task.is_misplaced);
         !is_admitted
     }
 

@@ -147,7 +147,7 @@ impl TaskSet {
         if let Some((census, counted)) = self.census.as_deref_mut()
             && counted.includes(task)
         {
-            census.add(&task.agent);
+            census.add_as(&task.agent, task.is_misplaced);
         }
     }
 
@@ -163,7 +163,7 @@ impl TaskSet {
         if let Some((census, counted)) = self.census.as_deref_mut()
             && counted.includes(task)
         {
-            census.remove(&task.agent);
+            census.remove_as(&task.agent, task.is_misplaced);
         }
     }
 
@@ -223,7 +223,7 @@ impl TaskSet {
     pub fn build_census(&mut self, app: &App) -> &mut Census {
         let (mut census, counted) = (empty_census(app), Counted::of(app));
         for task in self.all.values().filter(|task| counted.includes(task)) {
-            census.add(&task.agent);
+            census.add_as(&task.agent, task.is_misplaced);
         }
         &mut self.census.insert(Box::new((census, counted))).0
     }

@@ -19,6 +19,8 @@ pub struct Bench {
     pub entries: Entries,
     pub now: Now,
     pub agents: usize,
+    /// The agents before this one send no offers.
+    pub first_agent: usize,
     /// Added to the next offer of each agent.
     pub reserved: BTreeMap<AgentId, Resources>,
     pub launched: Vec<Arc<TaskInfo>>,
@@ -60,6 +62,7 @@ impl Bench {
             entries: Entries::new(),
             now,
             agents: 3,
+            first_agent: 0,
             reserved: BTreeMap::new(),
             launched: Vec::new(),
             operations: Vec::new(),
@@ -205,7 +208,7 @@ impl Bench {
                 unavailability: None,
             })
         };
-        let offers = (0..self.agents).map(offer).collect();
+        let offers = (self.first_agent..self.agents).map(offer).collect();
         let before = self.launched.len();
         self.event(&MasterEvent::Offers(offers));
         self.launched[before..].to_vec()

@@ -177,3 +177,54 @@ fn an_app_on_every_agent_follows_the_cluster_and_is_upgraded_in_place() {
     assert_eq!(bench.count("/logs", |task| !task.is_outdated), 4);
     assert_eq!(bench.services.deployments(), []);
 }
+
+#[test]
+fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
+    let mut bench = Bench::new();
+    let together = App {
+        constraints: constraint(&["rack", "CLUSTER"]),
+        ..app("/web", 4)
+    };
+    bench.agents = 1;
+    bench.deploy(&together);
+    let old = bench.task_ids("/web");
+    // The tasks of the restart choose another rack, and the rollback makes all tasks current.
+    let restart = bench.change(Change::Restart(path("/web")));
+    (bench.first_agent, bench.agents) = (1, 2);
+    assert_eq!(bench.start().len(), 4);
+    bench.change(Change::Rollback(restart.id.clone()));
+    assert_eq!(bench.count("/web", |task| task.is_misplaced), 4);
+    bench.report(&old[0], TaskState::Failed);
+    for _ in 0..10 {
+        assert_eq!(bench.offer(), []);
+        bench.reap();
+    }
+    bench.first_agent = 0;
+    bench.settle();
+    assert_eq!(bench.view("/web").tasks.len(), 4);
+    assert_eq!(bench.count("/web", |t| t.agent.hostname == "agent-0"), 4);
+}
+
+#[test]
+fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
+    let mut bench = Bench::new();
+    let (api, db) = (app("/shop/api", 2), app("/shop/db", 0));
+    bench.deploy(&api);
+    bench.deploy(&db);
+    let two = with_cmd(&api, "two");
+    bench.change(put(&two));
+    assert_eq!(bench.offer().len(), 2);
+    // The first step removes `db`, and ends at once.
+    let group = GroupUpdate {
+        id: path("/shop"),
+        apps: Some(vec![App {
+            instances: 3,
+            ..two
+        }]),
+        groups: None,
+        dependencies: None,
+    };
+    let mode = Mode::Put;
+    (bench.try_change(Change::Group { group, mode }, true)).expect("forced");
+    assert_eq!(bench.count("/shop/api", |task| task.kill.is_some()), 0);
+}

@@ -36,14 +36,30 @@ impl Census {
 
     /// Counts an instance on this agent.
     pub fn add(&mut self, agent: &Agent) {
+        self.add_as(agent, false);
+    }
+
+    /// Counts an instance that may be misplaced. A misplaced one uses its place until it has ended,
+    /// but `CLUSTER` ignores it: its successor would otherwise be allowed beside it.
+    pub fn add_as(&mut self, agent: &Agent, is_misplaced: bool) {
         *self.by_agent.entry(agent.id.clone()).or_default() += 1;
         self.total += 1;
-        self.rules.iter_mut().for_each(|rule| rule.add(agent));
+        self.counting(is_misplaced).for_each(|rule| rule.add(agent));
+    }
+
+    fn counting(&mut self, is_misplaced: bool) -> impl Iterator<Item = &mut Rule> {
+        let rules = self.rules.iter_mut();
+        rules.filter(move |rule| !(is_misplaced && matches!(rule.condition, Condition::Together)))
     }
 
     /// The reverse of [`Self::add`], with the same description. Does nothing if the agent has no
     /// instance.
     pub fn remove(&mut self, agent: &Agent) {
+        self.remove_as(agent, false);
+    }
+
+    /// The reverse of [`Self::add_as`], with the same arguments.
+    pub fn remove_as(&mut self, agent: &Agent, is_misplaced: bool) {
         let Some(count) = self.by_agent.get_mut(&agent.id) else {
             return;
         };
@@ -52,7 +68,7 @@ impl Census {
             self.by_agent.remove(&agent.id);
         }
         self.total -= 1;
-        self.rules.iter_mut().for_each(|rule| rule.remove(agent));
+        (self.counting(is_misplaced)).for_each(|rule| rule.remove(agent));
     }
 
     /// The number of instances.

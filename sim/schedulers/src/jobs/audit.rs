@@ -1,6 +1,7 @@
 //! Compares what is stored about a job with what was acknowledged and with what really ran.
 
 use super::model::{Model, is_manual};
+use super::words::{self, list, time};
 use super::{Broken, require};
 use std::mem::discriminant;
 use tepui_jobs::{
@@ -37,7 +38,10 @@ impl Model {
         require(
             self.pending.is_some() || *stored == self.job,
             "jobs.no-job-is-lost",
-            || format!("{:?} was acknowledged, but {stored:?} is stored", self.job),
+            || {
+                let (sent, stored) = (words::job(&self.job), words::job(stored));
+                format!("{sent} was acknowledged, but {stored} is stored")
+            },
         )?;
         self.audit_due_times(status, at)?;
         for record in status.history() {
@@ -66,18 +70,27 @@ impl Model {
             let last = covered.last().map(|(due, _)| *due);
             let is_right = last == Some(record.last_due.0) && covered.len() as u64 == end;
             require(is_right, RESULTS, || {
-                format!("{name} has {record:?}, which is no part of {series:?}")
+                format!(
+                    "{name} has a result outside its schedule: {}",
+                    words::record(record)
+                )
             })?;
         }
         covered.sort_by_key(|(due, _)| *due);
         for (index, (due, outcome)) in (0..).zip(&covered) {
             require(series.nth(index) == Some(*due), RESULTS, || {
-                format!("due time {index} of {name} is missing or doubled: {covered:?}")
+                let covered = list(covered.iter().map(|(due, _)| time(*due)));
+                format!("due time {index} of {name} is missing or doubled among {covered}")
             })?;
             let announced = self.announced.get(&index);
             let is_same = announced.is_none_or(|one| outcome.is_some_and(|it| is_alike(one, it)));
             require(is_same, RESULTS, || {
-                format!("{name} at {due} was {announced:?}, and is {outcome:?}")
+                let [before, now] =
+                    [announced, *outcome].map(|one| list(one.map(Outcome::to_string)));
+                format!(
+                    "the result of {name} at {} was '{before}', and is '{now}'",
+                    time(*due)
+                )
             })?;
         }
         let spent = covered.len() as u64;
@@ -87,7 +100,13 @@ impl Model {
         require(
             is_kept && shown == (series.nth(spent), left),
             "jobs.no-job-is-lost",
-            || format!("{name} shows {shown:?} after {spent} due times of {series:?}"),
+            || {
+                let [shown, right] = [shown, (series.nth(spent), left)].map(|(next, left)| {
+                    let left = left.map_or("unlimited".into(), |count| count.to_string());
+                    format!("next run: {}, runs left: {left}", list(next.map(time)))
+                });
+                format!("after {spent} due times, {name} shows ({shown}) in place of ({right})")
+            },
         )?;
         // A job that catches up may be behind while it is busy.
         let is_busy = !status.runs().is_empty() || self.is_in_doubt;
@@ -95,13 +114,20 @@ impl Model {
         let is_overdue = shown.0.is_some_and(|due| self.window_end(due) < at.now);
         let must_be_current = at.is_quiet && !may_wait;
         require(!(is_overdue && must_be_current), RESULTS, || {
-            format!("due time {spent} of {name} has no result at {}", at.now)
+            format!(
+                "due time {spent} of {name} has no result at {}",
+                time(at.now)
+            )
         })
     }
 
     fn audit_record(&self, record: &Record) -> Result<(), Broken> {
         let job = &self.job;
-        let found = || format!("{record:?}, but {:?} ran", self.starts_of(record.due.0));
+        let found = || {
+            let (name, result, count) = (&job.name, words::record(record), record.attempts.len());
+            let ran = words::starts(self.starts_of(record.due.0));
+            format!("{name}, {result} after {count} attempts; its processes were: {ran}")
+        };
         let endings = record
             .attempts
             .iter()
@@ -165,7 +191,7 @@ impl Model {
         let mut starts = self.starts.values().flatten();
         let unlisted = starts.find(|start| !listed.contains(&start.task_id));
         require(unlisted.is_none(), TRUE, || {
-            format!("no run lists {unlisted:?}")
+            format!("no run lists {}", words::starts(unlisted))
         })
     }
 
@@ -180,7 +206,9 @@ impl Model {
         let counted = (counters.success_count, counters.error_count);
         let recorded = (count(Outcome::Succeeded), count(Outcome::Failed));
         require(counted == recorded, TRUE, || {
-            format!("{} counts {counted:?}, and has {recorded:?}", self.job.name)
+            let [counted, recorded] =
+                [counted, recorded].map(|(good, bad)| format!("{good} successes and {bad} errors"));
+            format!("{} counts {counted}, but has {recorded}", self.job.name)
         })?;
         let causes = status.runs().iter().map(|run| run.cause);
         let causes = causes.chain(status.history().map(|record| record.cause));

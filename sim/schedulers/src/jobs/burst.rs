@@ -102,15 +102,14 @@ impl Users for Burst {
         }
         let late = cx.now().checked_sub(self.settings.at);
         if late.is_none_or(|late| late > self.settings.within) {
-            cx.violate(
-                "jobs.burst-starts-in-time",
-                format!("{id} is {late:?} late"),
-            );
+            let how = late.map_or("early".into(), |late| format!("{late:?} late"));
+            cx.violate("jobs.burst-starts-in-time", format!("{id} starts {how}"));
         }
         if self.started.len() == self.settings.due {
+            let late = late.unwrap_or_default();
             cx.note(|| format!("the last job of the burst starts {late:?} late"));
             // Probes are the only figures of users that reach the JSON, and they count by one.
-            for _ in 0..late.unwrap_or_default().as_millis() {
+            for _ in 0..late.as_millis() {
                 cx.probe("jobs.burst-late-ms");
             }
         }
@@ -120,6 +119,7 @@ impl Users for Burst {
         let (metrics, started) = (cx.leader()?.metrics(), self.started.len());
         let is_done =
             (metrics.jobs, started, metrics.running) == (self.settings.jobs, self.settings.due, 0);
-        (!is_done).then(|| format!("{started} jobs have started: {metrics:?}"))
+        let (jobs, running) = (metrics.jobs, metrics.running);
+        (!is_done).then(|| format!("{started} of {jobs} jobs have started, and {running} run"))
     }
 }

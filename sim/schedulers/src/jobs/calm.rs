@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::model::{Change, Model};
+use super::words::{self, time};
 use super::{Broken, Context, require};
 use tepui_core::time::Wall;
 use tepui_jobs::{Attempt, Cause, JobStatus};
@@ -46,7 +47,8 @@ impl Model {
         let is_calm = has_agent && !self.is_in_doubt && !self.is_held_up(cx);
         self.calm.sample(cluster.now, is_calm);
         while let Some(due) = series.nth(self.judged) {
-            if self.window_end(due) >= cluster.now {
+            // Only a leader shows whether an attempt has failed before its process started.
+            if self.window_end(due) >= cluster.now || cx.leader().is_none() {
                 break;
             }
             self.judged += 1;
@@ -93,11 +95,15 @@ impl Model {
             Some(_) if self.was_blind => "jobs.not-started-after-blind-launch",
             Some(_) => "jobs.not-started-while-held-up",
         });
-        let calm = self.calm.calm_in(due, end).filter(|_| !has_failed);
-        require(calm.is_none(), MISSED, || {
-            let name = &self.job.name;
-            format!("{name} did not start from {due} to {end}, although {calm:?} was calm")
-        })
+        let Some((from, to)) = self.calm.calm_in(due, end).filter(|_| !has_failed) else {
+            return Ok(());
+        };
+        let (name, [due, end, from, to]) = (&self.job.name, [due, end, from, to].map(time));
+        let calm = format!("although the cluster was calm from {from} to {to}");
+        Err((
+            MISSED,
+            format!("{name} did not start from {due} to {end}, {calm}"),
+        ))
     }
 
     /// Jepsen's own demand: a due time has one start, within its window, and its process is not
@@ -109,7 +115,8 @@ impl Model {
             let is_once = matches!(starts, [only] if only.at <= self.window_end(due)
                 && only.end.is_none_or(|(_, status)| status == Some(0)));
             require(is_once || starts.is_empty() && !must_start, MISSED, || {
-                format!("{} at {due} has the starts {starts:?}", self.job.name)
+                let (due, starts) = (time(due), words::starts(starts));
+                format!("{} at {due} has these starts: {starts}", self.job.name)
             })?;
         }
         Ok(())
@@ -119,13 +126,16 @@ impl Model {
     /// this only when the cluster has been free of faults for a while.
     pub(super) fn check_progress(&self, cx: &Context<'_>) -> Result<(), Broken> {
         let oldest = self.status(cx).and_then(|status| status.runs().first());
-        let since = oldest.map(|run| run.due.0.max(self.last_activity));
+        let Some(due) = oldest.map(|run| run.due.0) else {
+            return Ok(());
+        };
+        let since = due.max(self.last_activity);
         let is_idle = self.running == 0 && self.former_processes(cx).next().is_none();
         let is_free = is_idle && !self.fits_nowhere && !self.is_in_doubt;
-        let is_stuck = is_free && since.is_some_and(|at| cx.wall().0 - at > PROGRESS_WITHIN);
+        let is_stuck = is_free && cx.wall().0 - since > PROGRESS_WITHIN;
         require(!is_stuck, "jobs.no-run-is-stuck", || {
-            let name = &self.job.name;
-            format!("{name} has done nothing since {since:?} for {oldest:?}")
+            let (name, since, due) = (&self.job.name, time(since), time(due));
+            format!("{name} has done nothing since {since} for the run due at {due}")
         })
     }
 }

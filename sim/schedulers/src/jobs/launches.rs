@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::model::Model;
+use super::words::{list, time};
 use super::{Broken, Context, require};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_jobs::OnLost;
@@ -77,7 +78,8 @@ impl Model {
             "jobs.no-runs-overlap",
             || {
                 let name = &self.job.name;
-                format!("{name} starts beside the task of a deleted job of its name: {beside:?}")
+                let beside = list(beside.map(|(task_id, _)| task_id.to_string()));
+                format!("{name} starts beside the task of a deleted job of its name: {beside}")
             },
         )
     }
@@ -97,6 +99,7 @@ pub(super) fn check_blind<'a>(
     });
     let is_careless = launch.is_blind && has_choice && warning.is_some();
     require(!is_careless, "jobs.silent-agent-is-avoided", || {
-        format!("{launch:?} follows the unanswered {warning:?}")
+        let (agent, first) = (&launch.agent_id, list(warning.map(|one| time(one.at))));
+        format!("a launch goes to {agent}, which has not answered the launch at {first}")
     })
 }

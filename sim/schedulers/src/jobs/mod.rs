@@ -30,6 +30,7 @@ mod owners;
 mod processes;
 mod rounds;
 mod series;
+mod words;
 
 pub(crate) use burst::Burst;
 pub(crate) use owners::Owners;

@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 use super::launches::{Launch, check_blind};
 use super::model::{Change, Model, generation_of, generation_of_job, read_id, time_limit_of};
 use super::processes::{self, CLOCK_ERROR};
-use super::{Context, millis, report, rounds};
+use super::{Context, millis, report, rounds, words};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -256,12 +256,7 @@ impl Users for Owners {
         let Output::Ended { job, record } = output else {
             return;
         };
-        cx.note(|| {
-            format!(
-                "{} x{} at {}: {}",
-                job.name, record.count, record.due.0, record.outcome
-            )
-        });
+        cx.note(|| format!("{}, {}", job.name, words::record(&record)));
         cx.probe(match (&record.outcome, record.cause.is_scheduled()) {
             (Outcome::Missed(_), _) => "jobs.missed",
             (Outcome::Skipped(_), _) => "jobs.skipped",
@@ -281,7 +276,8 @@ impl Users for Owners {
             .flat_map(|first| first..first + record.count)
         {
             if let Some(earlier) = model.announced.insert(index, record.outcome.clone()) {
-                let found = format!("{} had {earlier:?} before {record:?}", job.name);
+                let record = words::record(&record);
+                let found = format!("{}, {record}; an earlier result was: {earlier}", job.name);
                 cx.violate("jobs.one-result-each", found);
             }
         }

@@ -1,6 +1,7 @@
 //! Checks each launch, and each start of a process.
 
 use super::model::{Model, Start, is_manual};
+use super::words::{self, list, time};
 use super::{Broken, Context, millis, require};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
@@ -21,7 +22,8 @@ pub(super) fn check_ended(cx: &Context<'_>, output: &Output) -> Result<(), Broke
     let is_running = attempt.is_some_and(|one| cx.processes().contains_key(&one.task_id));
     let is_true = !is_running || job.on_lost == OnLost::Retry;
     require(is_true, "jobs.results-are-true", || {
-        format!("the process of {attempt:?} still runs")
+        let task = list(attempt.map(|one| one.task_id.to_string()));
+        format!("{task} is reported as ended, but its process runs")
     })
 }
 
@@ -44,7 +46,7 @@ impl Model {
         require(
             is_due || !self.is_scheduled(id),
             "jobs.starts-when-due",
-            || format!("{id} is launched at {latest_clock}, of {:?}", self.series),
+            || format!("{id} is launched at {}, but is not due", time(latest_clock)),
         )?;
         let is_off = self.pending.is_none() && (self.job.disabled || self.is_deleted);
         require(!is_off, "jobs.definition-is-obeyed", || {
@@ -73,14 +75,16 @@ impl Model {
         let is_repeated = earlier.iter().any(|start| start.task_id == *id);
         let is_extra = earlier.len() > job.retries as usize;
         require(!is_repeated && !is_extra, "jobs.no-run-is-doubled", || {
-            format!("{id} starts with {} retries after {earlier:?}", job.retries)
+            let earlier = words::starts(earlier);
+            format!("{id} starts with {} retries after {earlier}", job.retries)
         })?;
         let is_on_host = self
             .host
             .as_ref()
             .is_none_or(|one| *one == process.hostname);
         require(is_on_host, "jobs.definition-is-obeyed", || {
-            format!("{id} starts on {}, not {:?}", process.hostname, self.host)
+            let host = self.host.as_deref().unwrap_or_default();
+            format!("{id} starts on {}, not on {host}", process.hostname)
         })?;
         // Such a job accepts doubles and overlaps in exchange for not waiting.
         if job.on_lost == OnLost::Retry {
@@ -88,21 +92,21 @@ impl Model {
         }
         let is_going = earlier.iter().any(|start| start.end.is_none());
         require(!is_going, "jobs.no-run-is-doubled", || {
-            format!("{id} starts beside {earlier:?}")
+            format!("{id} starts beside {}", words::starts(earlier))
         })?;
         let mut later = self.starts.range(due + 1..).flat_map(|(_, starts)| starts);
         let later = later.find(|start| self.is_scheduled(&start.task_id));
         let is_in_order = job.concurrent || !self.is_scheduled(id) || later.is_none();
         require(is_in_order, "jobs.starts-when-due", || {
-            format!("{id} starts after {later:?}")
+            format!("{id} starts after {}", words::starts(later))
         })?;
         require(
             job.concurrent || self.running == 0,
             "jobs.no-runs-overlap",
             || {
                 let all = self.starts.values().flatten();
-                let running: Vec<_> = all.filter(|start| start.end.is_none()).collect();
-                format!("{id} starts at {now} beside {running:?}")
+                let running = words::starts(all.filter(|start| start.end.is_none()));
+                format!("{id} starts at {} beside {running}", time(now))
             },
         )
     }
@@ -132,17 +136,21 @@ impl Model {
             CatchUp::One => next().map(|next| self.window_end(next)),
             CatchUp::All => None,
         };
-        let is_late = (first.zip(limit)).is_some_and(|(first, limit)| first.launched.0 > limit);
-        require(!is_late, "jobs.launches-in-window", || {
-            format!("{first:?} is after {limit:?}, with {:?}", job.catch_up)
-        })?;
+        if let Some((first, limit)) = first.zip(limit) {
+            require(first.launched.0 <= limit, "jobs.launches-in-window", || {
+                let (id, at, limit) = (&first.task_id, time(first.launched.0), time(limit));
+                format!("{id} is launched at {at}, but its window ended at {limit}")
+            })?;
+        }
         let delay = job.retry_delay.filter(|_| job.on_lost == OnLost::Wait);
         let is_hasty = |pair: &&[tepui_jobs::Attempt]| {
             pair[1].launched.0 - pair[0].launched.0 < delay.map_or(0, millis) - CLOCK_ERROR
         };
         let hasty = attempts.windows(2).find(is_hasty);
         require(hasty.is_none(), "jobs.definition-is-obeyed", || {
-            format!("the retry delay is {delay:?}: {hasty:?}")
+            let at = list(hasty.into_iter().flatten().map(|one| time(one.launched.0)));
+            let (name, delay) = (&job.name, delay.unwrap_or_default());
+            format!("{name} has a retry delay of {delay:?}, but launches at {at}")
         })
     }
 }

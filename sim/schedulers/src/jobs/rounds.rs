@@ -1,7 +1,7 @@
 //! Never forgotten: compares the runs of a child with the results of its parents.
 
 use super::model::Model;
-use super::{Broken, require};
+use super::{Broken, require, words};
 use tepui_jobs::{After, Cause, JobStatus, Jobs, Outcome};
 
 const ROUNDS: &str = "jobs.no-round-is-lost";
@@ -45,7 +45,8 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         for round in &rounds {
             let used = unused.find(|at| **at >= before - SHIFT_MAX);
             require(used.is_some_and(|at| at <= round), ROUNDS, || {
-                format!("{name} ran at {rounds:?}, but a parent ended at {times:?}")
+                let (rounds, times) = (words::times(&rounds), words::times(times));
+                format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
             before = *round;
         }
@@ -67,6 +68,13 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         tasks.iter().any(|(id, _)| id.as_str().contains(&suffix))
     };
     require(!is_forgotten || is_held_up(), ROUNDS, || {
-        format!("{name} ran at {rounds:?}, but its parents ended at {ends:?}")
+        let ends = words::list(
+            ends.iter()
+                .map(|times| format!("[{}]", words::times(times))),
+        );
+        format!(
+            "{name} ran at {}, but its parents ended at {ends}",
+            words::times(&rounds)
+        )
     })
 }

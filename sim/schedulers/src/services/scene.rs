@@ -162,7 +162,8 @@ impl Scene<'_> {
         let was_needed = self.is_current(task) && !self.may_move(task);
         let is_surplus = task.kill == Some(KillCause::Scaled) && self.count(is_alive) >= instances;
         if was_needed && !is_surplus {
-            let found = format!("{} is killed as {:?}", task.id, task.kill);
+            let why = task.kill.map_or("", KillCause::explanation);
+            let found = format!("{} is still needed, but is killed. {why}", task.id);
             return Err(("services.no-needless-restart", found));
         }
         let mut least = self.min_healthy(instances);

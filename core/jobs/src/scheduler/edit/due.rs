@@ -109,7 +109,7 @@ impl Edit<'_> {
         self.give_up_late_times();
         while let Some(due) = self.status.next_run().filter(|next| *next <= now) {
             let is_late = due < self.late_before();
-            if !self.has_room(is_late) {
+            if !self.has_room_for_due_time(is_late) {
                 break;
             }
             let status = &mut *self.status;

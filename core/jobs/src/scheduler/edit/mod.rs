@@ -179,10 +179,17 @@ impl Edit<'_> {
         times.find(|due| !is_taken(*due)).unwrap_or(now)
     }
 
-    /// Whether another run may be opened. `alone` demands that no other one is open.
-    fn has_room(&self, alone: bool) -> bool {
+    /// Whether a due time may open a run. Late runs go one at a time, also for a concurrent job.
+    /// They wait for no other run of such a job, because the due times behind them would wait too.
+    fn has_room_for_due_time(&self, is_late: bool) -> bool {
+        let mut runs = self.status.runs().iter();
+        self.has_room() && !(is_late && runs.any(|run| run.cause == Cause::CatchUp))
+    }
+
+    /// Whether another run may be opened.
+    fn has_room(&self) -> bool {
         let open = self.status.state.runs.len();
-        match self.status.job.concurrent && !alone {
+        match self.status.job.concurrent {
             true => open < self.around.config.open_runs_max,
             false => open == 0 && !self.around.is_blocked,
         }

@@ -53,7 +53,7 @@ impl Edit<'_> {
             return;
         }
         // The marks stay while an earlier run is open.
-        if !self.has_room(false) {
+        if !self.has_room() {
             return;
         }
         let mut round = Round::new();

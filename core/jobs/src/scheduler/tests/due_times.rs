@@ -199,3 +199,21 @@ fn a_next_run_beyond_the_calendar_is_not_shown_as_a_time() {
     bench.complete(Finished);
     assert_eq!(bench.status("a").schedule_text().unwrap(), "R//P9999Y");
 }
+
+#[test]
+fn a_concurrent_job_catches_up_beside_its_other_runs() {
+    let mut bench = Bench::new();
+    let mut job = scheduled("a", "R/2026-01-01T00:05:00Z/PT5M");
+    (job.catch_up, job.concurrent) = (CatchUp::All, true);
+    bench.post(job);
+    bench.run_now("a");
+    bench.start();
+    bench.fail_over(900);
+    for due in [300, 600] {
+        let late = bench.offer();
+        assert_eq!(late[0], id(due, 0, "a"));
+        // The due time that is not late follows the last late one at once.
+        assert_eq!(late[1..], [id(900, 0, "a")][..usize::from(due == 600)]);
+        bench.update(&late[0], Finished);
+    }
+}

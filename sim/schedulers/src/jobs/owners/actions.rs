@@ -2,7 +2,7 @@
 
 use super::{Asked, Owners};
 use crate::jobs::model::{BY_HAND, Change, Model};
-use crate::jobs::{Context, draw};
+use crate::jobs::{Context, draw, words};
 use tepui_jobs::{Job, JobName, Orphans, Request, Schedule, Trigger};
 
 impl Owners {
@@ -49,7 +49,7 @@ impl Owners {
             model.launches = former.launches;
         }
         model.label();
-        cx.note(|| format!("create {:?}", model.job));
+        cx.note(|| format!("create {}", words::job(&model.job)));
         self.models.insert(name, model);
     }
 
@@ -90,7 +90,7 @@ impl Owners {
                 if choice > 8 {
                     draw::revise(&mut self.rng, &mut model.job);
                     model.label();
-                    cx.note(|| format!("change {name} to {:?}", model.job));
+                    cx.note(|| format!("change {}", words::job(&model.job)));
                 }
                 let status = cx.leader().filter(|_| cx.is_stored());
                 let status = status.and_then(|jobs| jobs.job(name.as_str()));
