@@ -100,6 +100,7 @@ impl Leading {
             self.lose_task(task, loss, out);
         }
         self.agents.forget(id);
+        self.end_doubts(id, out);
         self.retire_reregister_timer();
     }
 

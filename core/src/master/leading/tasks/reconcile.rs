@@ -119,12 +119,18 @@ impl Leading {
             self.answer(framework, task, out);
         }
         let agent_id = self.agents[agent].id.clone();
-        for (framework, task) in self.tasks.take_in_doubt(&agent_id) {
+        self.end_doubts(&agent_id, out);
+    }
+
+    /// Answers again for the tasks without a record that were reported as unreachable because this
+    /// agent was. Call this when it is back, or lost for good.
+    pub(in super::super) fn end_doubts(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
+        for (framework, task) in self.tasks.take_in_doubt(agent_id) {
             let framework = self.frameworks.find(&framework);
             let unknown = framework.filter(|at| self.tasks.find(*at, &task).is_none());
             if let Some(framework) = unknown {
                 let ends = Ends::of(&self.tasks, framework, |id| *id == task);
-                self.reconcile_one(framework, &task, Some(&agent_id), &ends, out);
+                self.reconcile_one(framework, &task, Some(agent_id), &ends, out);
             }
         }
     }

@@ -128,6 +128,19 @@ fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_returns_without_the
     assert_eq!(told_states(&harness.take()), [], "once is enough");
 }
 
+/// The master has no record of the task, as after a failover.
+#[test]
+fn a_scheduler_that_heard_unreachable_is_told_when_the_agent_is_lost_for_good() {
+    let mut harness = Harness::new(&Config::default());
+    let agent = harness.register(1);
+    harness.subscribe(4, framework_info(None));
+    harness.wait(Duration::from_secs(75));
+    harness.call(4, ask("t", Some(&agent)));
+    assert_eq!(told_states(&harness.take()), [TaskState::Unreachable]);
+    assert!(harness.mark_gone(&agent).is_ok());
+    assert_eq!(told_states(&harness.take()), [TaskState::GoneByOperator]);
+}
+
 #[test]
 fn a_task_that_its_returned_agent_does_not_report_is_not_called_unreachable() {
     let (mut harness, agent, _) = Harness::with_running_task(&Config::default());
