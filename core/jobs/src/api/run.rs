@@ -220,7 +220,7 @@ pub enum Skipped {
     Unreachable,
     /// The job was disabled.
     Disabled,
-    /// The window had ended before the schedule was posted.
+    /// The window had ended when the job was created, or had begun when its schedule was changed.
     Past,
     /// A user killed the run, or replaced the schedule, before the run started.
     Cancelled,

@@ -100,7 +100,7 @@ pub(super) const INVARIANTS: &[Invariant<Jobs>] = &[
 
 fn each_job(jobs: &Jobs, what: &str, holds: impl Fn(&JobStatus) -> bool) -> Result<(), String> {
     match jobs.table.values().find(|status| !holds(status)) {
-        Some(status) => Err(format!("{} {what}: {:?}", status.job.name, status.state)),
+        Some(status) => Err(format!("{} {what}", status.job.name)),
         None => Ok(()),
     }
 }

@@ -231,7 +231,7 @@ impl Edit<'_> {
         }
     }
 
-    fn skip_before(&mut self, until: Wall, why: Skipped) {
+    pub(super) fn skip_before(&mut self, until: Wall, why: Skipped) {
         if let Some(spent) = self.spend_before(until) {
             self.record_unstarted(spent, Outcome::Skipped(why));
         }

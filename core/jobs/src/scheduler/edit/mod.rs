@@ -12,7 +12,7 @@ pub(super) use rounds::ParentResult;
 use super::{Metrics, Step};
 use crate::api::run::Round;
 use crate::schedule::{Calendar, Zones};
-use crate::{After, Cause, Config, Job, JobStatus, Output, Phase, Run, Trigger};
+use crate::{After, Cause, Config, Job, JobStatus, Output, Phase, Run, Skipped, Trigger};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -78,6 +78,8 @@ impl Edit<'_> {
         self.set_job(job);
         if !is_continued {
             self.begin_schedule(zones);
+            // An edit starts nothing: the job may have run for this period at its former time.
+            self.skip_before(self.around.now, Skipped::Past);
         }
     }
 

@@ -40,6 +40,31 @@ fn a_new_schedule_does_not_repeat_a_due_time() {
 }
 
 #[test]
+fn an_edit_starts_nothing() {
+    let moved = "R/2026-01-01T00:00:10Z/PT1H";
+    for first in [scheduled("a", "R/2026-01-01T00:00:00Z/PT1H"), manual("a")] {
+        for catch_up in [CatchUp::Never, CatchUp::One, CatchUp::All] {
+            let mut bench = Bench::new();
+            bench.post(first.clone());
+            for task_id in bench.offer() {
+                bench.update(&task_id, Finished);
+            }
+            bench.wait(20);
+            bench.post(Job {
+                catch_up,
+                ..scheduled("a", moved)
+            });
+            assert_eq!(bench.offer(), []);
+            // A new job still runs within its window.
+            bench.post(scheduled("b", moved));
+            assert_eq!(bench.complete(Finished), id(10, 0, "b"));
+            bench.wait(3590);
+            assert!(bench.offer().contains(&id(3610, 0, "a")));
+        }
+    }
+}
+
+#[test]
 fn a_batch_with_one_bad_job_changes_nothing() {
     let mut bench = Bench::with(Config {
         jobs_max: 5,
