@@ -20,7 +20,7 @@ mod tell;
 mod watch;
 
 pub use resume::ResumedTask;
-use tell::ended_with;
+use tell::{ended_with, killed_with};
 use watch::Watched;
 
 /// How long an executor runs.
@@ -270,7 +270,7 @@ impl CommandExecutor {
                 let reason = Some(Reason::MaxCompletionTimeReached);
                 (TaskState::Failed, reason, ended_with(status))
             }
-            Some(status) if killed => (TaskState::Killed, None, ended_with(status)),
+            Some(status) if killed => (TaskState::Killed, None, killed_with(task, status)),
             Some(0) => (TaskState::Finished, None, ended_with(0)),
             Some(status) => (TaskState::Failed, None, ended_with(status)),
             None if killed => (TaskState::Killed, None, String::from(message)),
@@ -471,7 +471,8 @@ impl Machine for CommandExecutor {
                 kind,
                 passed,
                 seen,
-            } => self.on_checked((task_id, *kind), (*passed, seen), cx),
+                cause,
+            } => self.on_checked((task_id, *kind), (*passed, seen, cause), cx),
             Input::Tick => self.on_tick(cx),
             Input::Connected { .. } | Input::Disconnected { .. } | Input::FromAgent { .. } => {}
         }

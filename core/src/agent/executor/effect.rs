@@ -72,6 +72,9 @@ pub enum Input {
         /// The result for the task's status updates, in Mesos' v1 protobuf encoding.
         #[serde(with = "crate::wire::bytes")]
         seen: Arc<[u8]>,
+        /// Why the check failed, if it did.
+        #[serde(default)]
+        cause: String,
     },
 }
 

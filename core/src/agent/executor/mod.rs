@@ -20,4 +20,4 @@ pub use config::Config;
 pub use driver::{ExecutorDriver, Identity, UNACKNOWLEDGED_MAX};
 use effect::Context;
 pub use effect::{Effect, Input};
-pub use watch::{CheckKind, CheckPolicy, HealthPolicy, Watch};
+pub use watch::{CheckKind, CheckPolicy, HEALTH_CHECK_FAILED, HealthPolicy, Watch};

@@ -4,6 +4,9 @@ use alloc::sync::Arc;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
+/// The start of the message in the update for a failed health check. The cause follows.
+pub const HEALTH_CHECK_FAILED: &str = "Health check failed: ";
+
 /// The kind of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CheckKind {

@@ -1,6 +1,6 @@
 //! The status updates that an executor sends.
 
-use super::CommandExecutor;
+use super::{CommandExecutor, Task, Watched};
 use crate::executor::Context;
 use crate::ids::{TaskId, UpdateId};
 use crate::model::{Reason, Source, TaskState, TaskStatus};
@@ -37,6 +37,16 @@ impl CommandExecutor {
             verbatim,
         };
         self.driver.update(cx.now, Arc::new(status), cx.fx);
+    }
+}
+
+/// The message for a task that was killed. It begins as in Mesos, because clients read the exit
+/// status there.
+pub(super) fn killed_with(task: &Task, status: i32) -> String {
+    let (ended, watched) = (ended_with(status), task.watched.as_deref());
+    match watched.is_some_and(Watched::has_failed_checks) {
+        true => format!("{ended}: its health check failed"),
+        false => ended,
     }
 }
 

@@ -5,11 +5,12 @@
 //! whenever it changes.
 
 use super::{CommandExecutor, Phase, Timer};
-use crate::executor::{CheckKind, Context, Effect, Watch};
+use crate::executor::{CheckKind, Context, Effect, HEALTH_CHECK_FAILED, Watch};
 use crate::ids::TaskId;
 use crate::model::{Reason, TaskState};
 use crate::time::{Now, Time};
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -94,11 +95,11 @@ impl CommandExecutor {
         }
     }
 
-    /// Handles a check's result: whether it passed, and what it returned.
+    /// Handles a check's result: whether it passed, what it returned, and why it failed.
     pub(super) fn on_checked(
         &mut self,
         (task_id, kind): (&TaskId, CheckKind),
-        (passed, seen): (bool, &Arc<[u8]>),
+        (passed, seen, cause): (bool, &Arc<[u8]>, &str),
         cx: &mut Context<'_>,
     ) {
         if !self.is_watched(task_id) {
@@ -129,8 +130,11 @@ impl CommandExecutor {
         let timer = Timer::Check(task_id.clone(), kind);
         self.timers.set(timer, cx.now.mono + interval);
         if reason.is_some() {
-            let told = (TaskState::Running, reason, String::new());
-            self.tell(task_id, told, cx);
+            let message = match kind {
+                CheckKind::Health if !passed => format!("{HEALTH_CHECK_FAILED}{cause}"),
+                _ => String::new(),
+            };
+            self.tell(task_id, (TaskState::Running, reason, message), cx);
         }
         if kills {
             self.unhealthy = true;
@@ -171,6 +175,12 @@ impl CommandExecutor {
 }
 
 impl Watched {
+    /// Whether the task was killed because of its own health check.
+    pub(super) fn has_failed_checks(&self) -> bool {
+        let policy = self.watch.health.as_ref();
+        self.failures > 0 && policy.is_some_and(|policy| self.failures >= policy.failures_max)
+    }
+
     /// Handles the result of one health check. Returns `None` if no status update is due, otherwise
     /// whether the task must be killed.
     fn judge(&mut self, now: Now, passed: bool) -> Option<bool> {

@@ -55,6 +55,7 @@ fn looked(bench: &mut Bench, kind: CheckKind, passed: bool, seen: &[u8]) -> Vec<
         task_id: TaskId::new("t").unwrap(),
         kind,
         passed,
+        cause: "too slow".into(),
         seen: Arc::from(seen),
     })
 }
@@ -84,8 +85,13 @@ fn a_task_that_is_not_well_for_too_long_is_killed() {
     let killing = (TaskState::Killing, None, None);
     assert_eq!(told(&said), [unwell, killing]);
     assert_eq!(said.last(), Some(&signal(false)));
-    let ended = told(&bench.exited("t", Some(143)));
-    assert_eq!(ended, [(TaskState::Killed, Some(false), None)]);
+    assert_eq!(updates(&said)[0].message, "Health check failed: too slow");
+    let ended = bench.exited("t", Some(143));
+    assert_eq!(told(&ended), [(TaskState::Killed, Some(false), None)]);
+    assert_eq!(
+        updates(&ended)[0].message,
+        "Command terminated with signal Terminated: its health check failed"
+    );
 }
 
 #[test]
@@ -153,6 +159,7 @@ fn a_task_that_ends_is_not_looked_at() {
         task_id: TaskId::new("t").unwrap(),
         kind: CheckKind::Health,
         passed: false,
+        cause: "too slow".into(),
         seen: Arc::from([]),
     };
     assert_eq!(bench.input(late), []);

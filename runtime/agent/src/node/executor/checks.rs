@@ -153,6 +153,7 @@ impl Checks {
                 kind,
                 passed,
                 seen: status_bytes(&watched.task_id, method.kind(), seen),
+                cause: cause.chars().take(CAUSE_CHARS_MAX).collect(),
             };
             checks.node.input(checked).await;
         });
