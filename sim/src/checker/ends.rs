@@ -2,6 +2,7 @@
 //! ended for good.
 
 use super::Broken;
+use super::words::{or_none, word_for};
 use crate::node::NodeIndex;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::{AgentId, FrameworkId};
@@ -51,7 +52,8 @@ impl EndsChecker {
         }
         Broken::unless(is_stored, NAME, || {
             let (task, state) = (&status.task_id, status.state);
-            format!("{task} is called {state} since {agent_id} left, which is {standing:?}")
+            let standing = word_for(standing);
+            format!("{task} is called {state} since {agent_id} left, which is {standing}")
         })
     }
 
@@ -114,12 +116,12 @@ impl EndsChecker {
             !matches!(standing, AgentStanding::Gone(_) | AgentStanding::Removed)
         });
         Broken::unless(returned.is_none(), NAME, || {
-            format!("agent {returned:?} had left for good, and is back")
+            format!("agent {} had left for good, and is back", or_none(returned))
         })?;
         let mut frameworks = self.frameworks.iter();
         let returned = frameworks.find(|id| !registry.frameworks().removed().contains(*id));
         Broken::unless(returned.is_none(), NAME, || {
-            format!("framework {returned:?} had ended, and may return")
+            format!("framework {} had ended, and may return", or_none(returned))
         })
     }
 }

@@ -3,6 +3,7 @@
 
 use super::Broken;
 use super::positions::Positions;
+use super::words::or_none;
 use std::collections::BTreeMap;
 use tepui_core::log::message::Promise;
 use tepui_core::log::{Action, Ballot, Incarnation, Message, Node, Position, Write};
@@ -401,8 +402,8 @@ impl Durable {
             let forgotten = entry.position > promise.learned_through
                 && kept.is_some_and(|kept| entry.ballot < kept && kept < promise.ballot);
             Broken::unless(!forgotten, "log.accepted-never-goes-back", || {
-                let (position, said) = (entry.position, entry.ballot);
-                format!("says it accepted {position} at {said}, its disk says {kept:?}")
+                let (position, said, kept) = (entry.position, entry.ballot, or_none(kept));
+                format!("says it accepted {position} at {said}, its disk says {kept}")
             })?;
         }
         Ok(())
@@ -460,7 +461,8 @@ impl Durable {
             || position < self.begin
             || known.is_some_and(|known| known >= ballot);
         Broken::unless(kept, "log.vouched-is-durable", || {
-            format!("says it accepted position {position} at {ballot}, its disk says {known:?}")
+            let known = or_none(known);
+            format!("says it accepted position {position} at {ballot}, its disk says {known}")
         })
     }
 }

@@ -2,6 +2,7 @@
 //! against earlier reports.
 
 use super::Broken;
+use super::words::word_for;
 use std::collections::BTreeSet;
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::{TaskState, TaskStatus};
@@ -30,8 +31,8 @@ impl MembershipChecker {
             _ => true,
         };
         Broken::unless(is_registered, "tasks.told-is-registered", || {
-            let (task, state) = (&status.task_id, status.state);
-            format!("{task} is called {state}, but {agent} is {standing:?} in the registry")
+            let (task, state, standing) = (&status.task_id, status.state, word_for(standing));
+            format!("{task} is called {state}, but {agent} is {standing} in the registry")
         })
     }
 

@@ -14,6 +14,7 @@ mod registry;
 mod tasks;
 mod terms;
 mod volumes;
+mod words;
 
 pub use ends::EndsChecker;
 pub use exits::ExitChecker;

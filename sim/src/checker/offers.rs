@@ -2,6 +2,7 @@
 //! schedulers. The allocator's own state is not used.
 
 use super::Broken;
+use super::words::word_for;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::ids::{AgentId, FrameworkId, OfferId};
@@ -100,7 +101,8 @@ impl OfferChecker {
         let standing = registry.standing(agent);
         let is_member = standing == AgentStanding::Admitted;
         Broken::unless(is_member, "offers.are-of-members", || {
-            format!("{agent} is offered, which is {standing:?} in the registry")
+            let standing = word_for(standing);
+            format!("{agent} is offered, which is {standing} in the registry")
         })?;
         let has_quotas = !registry.operator().quotas.is_empty();
         let books = self.0.entry(master).or_default();

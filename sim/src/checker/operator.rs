@@ -2,6 +2,7 @@
 //! the leader.
 
 use super::Broken;
+use super::words::or_none;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::ids::AgentId;
 use tepui_core::message::operator::{Amount, Answer, QuotaConfig, Request, RequestId};
@@ -200,6 +201,7 @@ impl OperatorChecker {
     pub fn on_launch(&self, agent_id: &AgentId) -> Result<(), Broken> {
         let aside = self.aside.get(agent_id);
         Broken::unless(aside.is_none(), "operators.set-aside-is-not-used", || {
+            let aside = aside.expect("it is not none");
             format!("something is launched on {agent_id}, which is {aside:?}")
         })
     }
@@ -231,14 +233,15 @@ impl OperatorChecker {
                 Aside::Deactivated => mark.is_some(),
             };
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("{id} was said to be {aside:?}, its mark is {mark:?}")
+                format!("{id} was said to be {aside:?}, but the registry does not have that")
             })?;
         }
         for machine in &self.down {
             let mode = registry.operator().machines.get(machine).map(|m| m.mode);
             let kept = mode == Some(MachineMode::Down);
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("{machine} was said to be down, it is {mode:?}")
+                let mode = or_none(mode.map(|mode| format!("{mode:?}")));
+                format!("{machine} was said to be down, but its mode is {mode}")
             })?;
         }
         self.check_roles(registry)
@@ -260,14 +263,15 @@ impl OperatorChecker {
             let kept =
                 config.guarantees.iter().all(guaranteed) && config.limits.iter().all(limited);
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("{config:?} was said to be in force, it is {quota:?}")
+                format!("the quota of {name} was said to be in force, but is not stored")
             })?;
         }
         for (name, weight) in &self.weights {
             let stored = state.weights.get(&role(name)).map(|weight| weight.milli());
             let kept = stored == Some((weight * 1000.0).round() as i64);
             Broken::unless(kept, "operators.done-is-kept", || {
-                format!("{name} was said to weigh {weight}, it weighs {stored:?} thousandths")
+                let stored = or_none(stored.map(|milli| milli as f64 / 1000.0));
+                format!("{name} was said to weigh {weight}, but its stored weight is {stored}")
             })?;
         }
         Ok(())

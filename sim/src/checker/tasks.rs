@@ -320,7 +320,7 @@ impl TaskChecker {
             state,
             TaskState::Unknown | TaskState::Unreachable | TaskState::GoneByOperator
         );
-        // An agent has no record of a task that never started there, so a later master answers GONE.
+        // No agent has a record of a task that never started, so a later master answers GONE.
         let lacks_record = lacks_record || (state == TaskState::Gone && task.host.is_none());
         if lacks_record && task.may_ask_again && task.told.is_some_and(is_final) {
             return Ok(());

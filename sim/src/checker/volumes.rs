@@ -2,6 +2,7 @@
 //! to destroy them.
 
 use super::Broken;
+use super::words::or_none;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::model::ResourceOperation;
@@ -54,7 +55,8 @@ impl VolumeChecker {
             .find(|key| kept.is_some_and(|kept| kept.contains(key)) && !self.doomed.contains(key));
         self.forget(agent, volumes);
         Broken::unless(lost.is_none(), KEPT, || {
-            format!("{lost:?} is emptied, and nobody has asked for that")
+            let lost = or_none(lost.map(|(_, id)| id));
+            format!("volume {lost} is emptied, and nobody has asked for that")
         })
     }
 
@@ -70,7 +72,8 @@ impl VolumeChecker {
         let mut missing = kept.difference(&there);
         let lost = missing.find(|key| !self.doomed.contains(key));
         Broken::unless(lost.is_none(), KEPT, || {
-            format!("{lost:?} is not there any more, it has {total}")
+            let lost = or_none(lost.map(|(_, id)| id));
+            format!("volume {lost} is not there any more, it has {total}")
         })
     }
 

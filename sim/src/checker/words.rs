@@ -1,0 +1,18 @@
+//! Describes values in the messages of the checks.
+
+use std::fmt::Display;
+use tepui_core::registry::AgentStanding;
+
+pub(super) fn or_none(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "none".into(), |value| value.to_string())
+}
+
+pub(super) const fn word_for(standing: AgentStanding) -> &'static str {
+    match standing {
+        AgentStanding::Admitted => "admitted",
+        AgentStanding::Unreachable(_) => "unreachable",
+        AgentStanding::Gone(_) => "gone",
+        AgentStanding::Removed => "removed",
+        AgentStanding::Unknown => "unknown",
+    }
+}
