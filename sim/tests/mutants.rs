@@ -91,7 +91,7 @@ fn every_planted_bug_fits_the_tree() {
         count += 1;
     }
     assert!(unfit.is_empty(), "make these patches anew: {unfit:#?}");
-    assert!(count >= 121, "only {count} patches were found");
+    assert!(count >= 122, "only {count} patches were found");
 }
 
 #[test]

@@ -23,6 +23,9 @@ pub struct Config {
     /// signal, so that load balancers stop sending requests to it. With registered load balancers,
     /// the time begins when they have confirmed that.
     pub drain: Duration,
+    /// A task without health checks that replaces another one serves only after it has run for this
+    /// long. Zero disables the wait.
+    pub min_uptime: Duration,
     /// A task that is not running after this time is replaced (`task_launch_timeout`).
     pub launch_timeout: Duration,
     /// A reservation that was never seen is given up after this time (`task_reservation_timeout`).
@@ -42,6 +45,7 @@ impl Default for Config {
             service_ports: 10_000..=20_000,
             env_prefix: String::new(),
             drain: Duration::from_secs(1),
+            min_uptime: Duration::from_secs(5),
             launch_timeout: Duration::from_secs(300),
             reservation_timeout: Duration::from_secs(20),
             versions_max: 50,

@@ -87,6 +87,12 @@ fn services_keep_their_promises_while_users_change_them() {
 }
 
 #[test]
+fn versions_that_die_at_once_replace_nothing() {
+    let probes = ["services.trial-failed", "services.task-replaced"];
+    reach("services/unchecked", 8, &probes);
+}
+
+#[test]
 fn unreachable_tasks_are_replaced_in_time() {
     let probes = [
         "services.task-returned",

@@ -18,4 +18,4 @@ pub use request::{
     Answer, AppChange, Change, Changed, GroupUpdate, Mode, Patch, Reply, Request, Selection,
 };
 pub use task::{Health, KillCause, Task, Tasks};
-pub use views::{AppView, Counts, Failure, QueueEntry, Statistics};
+pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};

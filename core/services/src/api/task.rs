@@ -40,6 +40,9 @@ pub struct Task {
     pub is_ready: bool,
     /// The last result of the readiness check. It is not stored.
     pub readiness: Option<ReadinessResult>,
+    /// True while a task that replaces another one, and has no health checks, has not run for
+    /// [`crate::Config::min_uptime`].
+    pub is_on_trial: bool,
     /// Set if the task is being killed.
     pub kill: Option<KillCause>,
     /// Set while its agent is unreachable.
@@ -134,11 +137,12 @@ impl Task {
         results().min().flatten()
     }
 
-    /// Whether the task counts for the upgrade strategy: it runs, is healthy and is ready.
+    /// Whether the task counts for the upgrade strategy: it runs, is healthy, is ready and is not
+    /// on trial.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         let is_healthy = self.health.iter().all(|health| health.alive == Some(true));
-        self.state() == TaskState::Running && is_healthy && self.is_ready
+        self.state() == TaskState::Running && is_healthy && self.is_ready && !self.is_on_trial
     }
 
     /// The host and the port at which the app's port with this index is reached from outside.

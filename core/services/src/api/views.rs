@@ -5,6 +5,7 @@ use super::{DeploymentId, Tasks};
 use crate::definition::{Definition, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
@@ -25,6 +26,15 @@ pub struct AppView {
     pub deployment: Option<DeploymentId>,
     /// The last task that failed.
     pub last_failure: Option<Arc<Failure>>,
+}
+
+/// What became of the newest versions of an app.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AppHistory {
+    /// The versions with instances of which no task has ever served, newest first.
+    pub never_served: Vec<Version>,
+    /// The newest of the other versions that differs from the current one.
+    pub rollback_to: Option<Version>,
 }
 
 /// Numbers of tasks, by [`super::Task::state`].

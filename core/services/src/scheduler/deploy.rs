@@ -22,10 +22,13 @@ impl Services {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));
             return;
         }
-        for app in plan.apps.iter().filter(|app| app.before.is_none()) {
-            let entry = self.services.entry(app.id.clone());
-            entry.or_insert_with(|| Service::new(app.id.clone()));
-            self.with(&app.id, turn, |service, cx| service.store(cx));
+        // This includes every new app.
+        let afters = plan.apps.iter().filter_map(|app| app.after.as_ref());
+        for after in afters.filter(|after| after.last_config_change_at == after.version) {
+            let id = &after.app.id;
+            let entry = self.services.entry(id.clone());
+            entry.or_insert_with(|| Service::new(id.clone()));
+            self.with(id, turn, |one, cx| one.add_config(after.version, cx));
         }
         let (archive, groups) = (&mut self.catalog.archive, proposal.groups_before);
         (self.deployments).start(Arc::clone(plan), groups, archive, turn.step);

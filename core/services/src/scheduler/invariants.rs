@@ -92,7 +92,8 @@ fn wanted_is_deployed(state: &Services) -> Result<(), String> {
         }
         let is_stop = service.action() == Some(ActionKind::Stop);
         if service.action().is_some() && is_stop != service.active().is_none() {
-            return Err(format!("{id} has the action {:?}", service.action()));
+            let action = service.action().map_or("", ActionKind::name);
+            return Err(format!("{id} has the action {action}"));
         }
     }
     Ok(())
@@ -118,10 +119,10 @@ fn kills_are_sent(state: &Services) -> Result<(), String> {
     for task in services.flat_map(|service| service.tasks().all().values()) {
         let is_listed = state.shared.kills.contains(&task.id);
         if task.unreachable_since.is_none() && task.kill.is_some() != is_listed {
-            return Err(format!(
-                "{}: cause {:?}, listed {is_listed}",
-                task.id, task.kill
-            ));
+            return Err(match is_listed {
+                true => format!("{} is sent kills without a cause", task.id),
+                false => format!("{} is to be killed, but is sent no kill", task.id),
+            });
         }
     }
     Ok(())

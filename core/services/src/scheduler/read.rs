@@ -1,7 +1,7 @@
 //! What can be read without a step.
 
 use super::Services;
-use crate::api::{AppView, DeploymentView, Error, QueueEntry, Statistics, Task};
+use crate::api::{AppHistory, AppView, DeploymentView, Error, QueueEntry, Statistics, Task};
 use crate::definition::{Definition, Group, PathId, Version};
 use crate::service::Service;
 use alloc::collections::BTreeMap;
@@ -15,6 +15,8 @@ use tepui_workload::Explanation;
 
 /// How many agents' offers one read examines, over all apps.
 const EXAMINED_MAX: usize = 200_000;
+/// How many versions of an app one read decodes.
+const HISTORY_MAX: usize = 100;
 
 impl Services {
     /// The app with this id.
@@ -48,6 +50,23 @@ impl Services {
     pub fn app_versions(&self, id: &PathId) -> Option<Vec<Version>> {
         let versions = self.catalog.app_versions(id)?;
         Some(versions.iter().rev().copied().collect())
+    }
+
+    /// Which of the app's newest 100 versions have never served, and which one a rollback deploys.
+    #[must_use]
+    pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
+        let (current, versions) = (self.catalog.app(id)?, self.catalog.app_versions(id)?);
+        let unserved = self.services.get(id)?.unserved(now, &self.shared.config);
+        let newest = versions.iter().rev().take(HISTORY_MAX);
+        let mut history = AppHistory::default();
+        for one in newest.filter_map(|version| self.catalog.archive.get(id, *version)) {
+            if one.app.instances > 0 && unserved.contains(&one.last_config_change_at) {
+                history.never_served.push(one.version);
+            } else if one.app != current.app {
+                history.rollback_to.get_or_insert(one.version);
+            }
+        }
+        Some(history)
     }
 
     /// One version of an app.

@@ -12,6 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::time::Duration;
+use tepui_core::executor::HEALTH_CHECK_FAILED;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::{Now, Time};
@@ -217,7 +218,10 @@ impl Service {
         };
         let is_repeated = passed || status.reason == Some(Reason::Reconciliation);
         if !(is_repeated && task.health[index].alive == Some(passed)) {
-            self.record_health(&task, index, (!passed).then_some(&status.message), cx);
+            // Reconciliations, older agents and other executors do not name the cause.
+            let cause = status.message.strip_prefix(HEALTH_CHECK_FAILED);
+            let cause = cause.unwrap_or("the agent has reported a failure");
+            self.record_health(&task, index, (!passed).then_some(cause), cx);
         }
     }
 
@@ -289,6 +293,16 @@ impl Service {
             record::store_task(&task, cx.step);
         }
         (!ready).then_some(interval)
+    }
+}
+
+/// The message for a task that was killed because of a health check.
+pub(super) fn why_killed(task: &Task) -> String {
+    let mut failing = task.health.iter().filter(|one| one.alive == Some(false));
+    let start = "The task was killed: its health check failed";
+    match failing.find_map(|health| health.last_failure_cause.as_deref()) {
+        Some(cause) => format!("{start} ({}).", cause.trim_end_matches('.')),
+        None => format!("{start}."),
     }
 }
 

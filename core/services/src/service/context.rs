@@ -20,7 +20,8 @@ const SWEEP: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The launch timeout of a task, or the next stage of its unreachable strategy.
+    /// The launch timeout of a task, the end of its trial, or the next stage of its unreachable
+    /// strategy.
     Task(TaskId),
     /// The next probe.
     Check(TaskId, CheckId),

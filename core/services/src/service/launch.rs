@@ -1,8 +1,10 @@
 //! Places the missing tasks of an app on offers.
 
+use super::tasks::Class;
 use super::{Context, Service, Shared, record, spec};
-use crate::api::{Event, Health, Task};
-use crate::definition::Definition;
+use crate::Config;
+use crate::api::{ActionKind, Event, Health, Task};
+use crate::definition::{App, Definition};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -134,6 +136,15 @@ impl Service {
         TaskId::new(&text).expect("an app's id is short, and has only letters that ids may have")
     }
 
+    /// Every process runs for a moment, so without health checks only its uptime shows that a task
+    /// works. Tasks that replace none do not wait, because no kill depends on them.
+    fn needs_trial(&self, app: &App, config: &Config) -> bool {
+        let is_replaceable = |c: Class| c.is_instance() && (c.is_outdated || c.must_move);
+        app.health_checks.is_empty()
+            && !config.min_uptime.is_zero()
+            && (self.action() == Some(ActionKind::Restart) || self.tasks.count(is_replaceable) > 0)
+    }
+
     /// The task is stored in the same step, so it is never launched without an owner.
     fn launch(
         &mut self,
@@ -156,6 +167,7 @@ impl Service {
             health: vec![Health::default(); app.health_checks.len()],
             is_ready: self.action.is_none() || app.readiness_checks.is_empty(),
             readiness: None,
+            is_on_trial: self.needs_trial(app, &cx.shared.config),
             kill: None,
             unreachable_since: None,
             is_inactive: false,

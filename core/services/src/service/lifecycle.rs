@@ -1,6 +1,7 @@
 //! The life of a task: its statuses, its timeouts, its kill and its end.
 
 use super::backoff::elapsed;
+use super::checks::why_killed;
 use super::{Context, Service, Shared, Timer, record};
 use crate::api::{Event, KillCause, Task};
 use crate::definition::UnreachableStrategy;
@@ -121,8 +122,10 @@ impl Service {
         }
         let was_killed = status.state == S::Killed;
         let by_agent_check = was_killed && task.kill.is_none() && status.healthy == Some(false);
-        if by_agent_check {
-            let (task, reason) = (Arc::clone(&task), status.message.clone());
+        let is_unhealthy = by_agent_check || task.kill == Some(KillCause::Unhealthy);
+        let unhealthy = is_unhealthy.then(|| why_killed(&task));
+        if let Some(reason) = unhealthy.clone().filter(|_| by_agent_check) {
+            let task = Arc::clone(&task);
             cx.emit(Event::UnhealthyKill { task, reason });
         }
         // A race with a rescinded offer or a lost connection is no fault of the app.
@@ -133,11 +136,11 @@ impl Service {
         let is_unexpected = task.kill.is_none() && !is_blameless;
         let has_failed = is_unexpected && !was_killed && status.state != S::Finished;
         let message = match task.kill {
-            Some(KillCause::Unhealthy) => Some("The task was killed: its health check failed."),
+            _ if is_unhealthy => unhealthy.as_deref(),
             Some(KillCause::LaunchTimeout) => {
                 Some("The task was killed: it did not start in time.")
             }
-            _ => (has_failed || by_agent_check).then_some(&*status.message),
+            _ => has_failed.then_some(&*status.message),
         };
         if let Some(message) = message {
             self.note_failure(&task, message, cx.now);
@@ -183,6 +186,7 @@ impl Service {
                 cx.shared.by_agent.remove(&task.agent.id);
             }
         }
+        self.note_service(&task, cx);
         self.vacate_reservation(&task, cx);
         self.note_vacancy(&task, cx);
         // The constraints may allow an agent now that they have ruled out before.
@@ -220,6 +224,8 @@ impl Service {
     pub(super) fn set_deadline(&self, task: &Task, now: Now, shared: &mut Shared) {
         let after = match task.state() {
             TaskState::Staging | TaskState::Starting => Some(shared.config.launch_timeout),
+            // A new leader begins the trial again, because its wall clock may be ahead.
+            TaskState::Running if task.is_on_trial => Some(shared.config.min_uptime),
             _ => self.next_stage(task, now).map(|(_, after)| after),
         };
         let timer = Timer::Task(task.id.clone());
@@ -257,6 +263,10 @@ impl Service {
         };
         if matches!(task.state(), TaskState::Staging | TaskState::Starting) {
             self.kill(task_id, KillCause::LaunchTimeout, cx);
+            return;
+        }
+        if task.state() == TaskState::Running {
+            self.update(task_id, cx, |task| task.is_on_trial = false);
             return;
         }
         match self.next_stage(task, cx.now) {

@@ -10,6 +10,7 @@ mod every_agent;
 mod launch;
 mod lifecycle;
 mod record;
+mod served;
 mod spec;
 mod steer;
 mod tasks;
@@ -51,6 +52,8 @@ pub struct Service {
     queued: Option<Box<Queued>>,
     /// Whether offers that were declined before may fit now.
     is_woken: bool,
+    /// The configurations that have not served, by their first versions, oldest first.
+    unserved: Vec<Version>,
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
     reservations: Reservations,
@@ -69,6 +72,7 @@ impl Service {
             missing: 0,
             queued: None,
             is_woken: false,
+            unserved: Vec::new(),
             delay: None,
             last_failure: None,
             reservations: Reservations::default(),
@@ -127,6 +131,7 @@ impl Service {
         cx: &mut Context<'_>,
     ) {
         self.action = action.map(|kind| (kind, cx.now.mono));
+        self.review_service(cx.now, &cx.shared.config);
         if let Some(after) = &definition {
             cx.archive.retain(&self.id, after.version);
         }

@@ -11,6 +11,7 @@ use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
@@ -24,6 +25,8 @@ struct ServiceRecord {
     active: Option<Version>,
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
+    #[serde(default)]
+    unserved: Vec<Version>,
 }
 
 /// See [`Task`].
@@ -44,6 +47,8 @@ struct TaskRecord<'a> {
     is_inactive: bool,
     is_misplaced: bool,
     reservation: Option<Arc<str>>,
+    #[serde(default)]
+    is_on_trial: bool,
 }
 
 #[cfg(test)]
@@ -71,6 +76,7 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
         is_inactive: task.is_inactive,
         is_misplaced: task.is_misplaced,
         reservation: task.reservation.clone(),
+        is_on_trial: task.is_on_trial,
     };
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
@@ -97,6 +103,7 @@ impl TaskRecord<'_> {
             health: self.health.into_owned(),
             is_ready: self.is_ready,
             readiness: None,
+            is_on_trial: self.is_on_trial,
             kill: self.kill,
             unreachable_since: self.unreachable_since,
             is_inactive: self.is_inactive,
@@ -114,6 +121,7 @@ impl Service {
             active: self.active.as_ref().map(|active| active.version),
             delay: self.delay,
             last_failure: self.last_failure.clone(),
+            unserved: self.unserved.clone(),
         };
         cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -136,6 +144,7 @@ pub fn restore(
             archive.retain(&id, version);
         }
         service.last_failure = record.last_failure;
+        service.unserved = record.unserved;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }

@@ -3,6 +3,7 @@
 //! Tasks are *old* if they are to be replaced, and *kept* otherwise. With `n` instances:
 //!
 //! - An old task that serves is killed only while more than `min_healthy(n)` tasks serve.
+//!   A new task without health checks serves only after its trial.
 //! - A task is launched only while fewer than `capacity(n)` tasks exist. A task exists until it has
 //!   ended, not until its kill is sent.
 //! - If both limits are equal, nothing could move. Then one more task may exist. An app with

@@ -21,7 +21,7 @@ pub enum Condition {
     Unreachable,
     Staging,
     Starting,
-    /// It runs, but is not healthy or not ready.
+    /// It runs, but is not healthy, not ready or on trial.
     Running,
     Serving,
 }

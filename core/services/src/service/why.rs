@@ -142,7 +142,10 @@ fn why_not_serving(task: &Task) -> String {
     }
     let mut checks = task.definition.app.health_checks.iter().zip(&task.health);
     let Some((check, health)) = checks.find(|(_, health)| health.alive.is_none()) else {
-        return "running, but the readiness check has not passed yet".into();
+        return match task.is_ready {
+            true => "running, but not for long enough to replace old tasks".into(),
+            false => "running, but the readiness check has not passed yet".into(),
+        };
     };
     match health.last_failure_cause.as_deref() {
         Some(cause) => format!(

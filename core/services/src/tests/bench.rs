@@ -26,6 +26,8 @@ pub struct Bench {
     pub launched: Vec<Arc<TaskInfo>>,
     pub operations: Vec<ResourceOperation>,
     pub signalled: BTreeSet<TaskId>,
+    /// The message of the next statuses.
+    pub message: &'static str,
     pub probes: Vec<Probe>,
     pub events: Vec<Event>,
     config: Config,
@@ -41,8 +43,10 @@ fn framework_id() -> FrameworkId {
 }
 
 impl Bench {
+    /// Tasks have no trial, so that a replacement serves as soon as it runs.
     pub fn new() -> Bench {
         Bench::with(Config {
+            min_uptime: Duration::ZERO,
             service_ports: 10_000..=10_009,
             ..Config::default()
         })
@@ -67,6 +71,7 @@ impl Bench {
             launched: Vec::new(),
             operations: Vec::new(),
             signalled: BTreeSet::new(),
+            message: "the message",
             probes: Vec::new(),
             events: Vec::new(),
             config,
@@ -242,7 +247,7 @@ impl Bench {
             state,
             source: Source::Executor,
             reason,
-            message: "the message".into(),
+            message: self.message.into(),
             agent_id,
             executor_id: None,
             timestamp: self.now.wall,

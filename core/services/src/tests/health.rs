@@ -136,3 +136,26 @@ fn a_task_that_stays_after_a_cancelled_upgrade_still_becomes_ready() {
     bench.answer_probes(200);
     assert_eq!(bench.count("/web", Task::is_serving), 1);
 }
+
+#[test]
+fn a_kill_by_the_agents_check_names_the_check_and_its_cause() {
+    for (message, cause) in [
+        ("Health check failed: it timed out", "it timed out"),
+        ("", "the agent has reported a failure"),
+    ] {
+        let mut bench = Bench::new();
+        bench.change(put(&checked(HealthProtocol::Command)));
+        let task = bench.start().remove(0);
+        bench.message = message;
+        bench.report_health(&task, TaskState::Running, Some(false));
+        let health = bench.view("/web").tasks[&task].health[0].clone();
+        assert_eq!(health.last_failure_cause.as_deref(), Some(cause));
+        bench.message = "Command terminated with signal Terminated";
+        bench.report(&task, TaskState::Killing);
+        bench.report_health(&task, TaskState::Killed, Some(false));
+        assert_eq!(
+            bench.view("/web").last_failure.expect("noted").message,
+            format!("The task was killed: its health check failed ({cause}).")
+        );
+    }
+}

@@ -191,7 +191,7 @@ fn a_task_that_breaks_cluster_is_replaced_in_the_rack_of_the_others() {
     // The tasks of the restart choose another rack, and the rollback makes all tasks current.
     let restart = bench.change(Change::Restart(path("/web")));
     (bench.first_agent, bench.agents) = (1, 2);
-    assert_eq!(bench.start().len(), 4);
+    assert_eq!(bench.offer().len(), 4);
     bench.change(Change::Rollback(restart.id.clone()));
     assert_eq!(bench.count("/web", |task| task.is_misplaced), 4);
     bench.report(&old[0], TaskState::Failed);

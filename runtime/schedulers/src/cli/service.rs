@@ -44,6 +44,11 @@ pub struct Flags {
     /// signal, so that load balancers stop sending requests to it.
     #[arg(long, env = "TEPUI_TASK_DRAIN_TIME", default_value_t = millis(Config::default().drain))]
     task_drain_time: u32,
+    /// For how many milliseconds a new task without health checks must run before it replaces an
+    /// old one. 0 does not wait.
+    #[arg(long, env = "TEPUI_TASK_MIN_UPTIME",
+          default_value_t = millis(Config::default().min_uptime))]
+    task_min_uptime: u32,
     /// A task that is not running after this many milliseconds is replaced.
     #[arg(long, env = "TEPUI_TASK_LAUNCH_TIMEOUT",
           default_value_t = millis(Config::default().launch_timeout),
@@ -90,6 +95,7 @@ impl Flags {
             service_ports: self.local_port_min..=self.local_port_max,
             env_prefix: self.env_vars_prefix.clone().unwrap_or_default(),
             drain: Duration::from_millis(self.task_drain_time.into()),
+            min_uptime: Duration::from_millis(self.task_min_uptime.into()),
             launch_timeout: Duration::from_millis(self.task_launch_timeout.into()),
             reservation_timeout: Duration::from_millis(self.task_reservation_timeout.into()),
             versions_max: self.max_versions as usize,

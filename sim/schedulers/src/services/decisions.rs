@@ -1,14 +1,17 @@
 //! Finds each launch and each kill in the step in which the leader decides it, and has it judged.
 
+use super::apps::build_of;
 use super::delays::Streak;
 use super::outages::Outages;
-use super::scene::Scene;
+use super::scene::{Scene, is_alive};
 use super::truth::{Life, Truth};
 use super::{Context, Verdict, enforce};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tepui_services::{AppView, KillCause, PathId, Services, Task, Tasks};
+use tepui_services::{
+    ActionKind, AppView, DeploymentView, KillCause, PathId, Services, Task, Tasks,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
@@ -65,8 +68,12 @@ impl Decisions {
         let is_new = |task: &&Arc<Task>| !truth.lives.contains_key(&task.id);
         let launched: Vec<_> = view.tasks.values().filter(is_new).collect();
         for task in &launched {
-            let is_alone = deployment.is_some_and(|one| one.deployment.apps.len() == 1);
-            (truth.lives).insert(task.id.clone(), life(task, is_alone, cx.now()));
+            let alone = deployment.filter(|one| one.deployment.apps.len() == 1);
+            let mut life = life(task, alone.is_some(), cx.now());
+            if life.app.health_checks.is_empty() && is_replacement(task, view, alone) {
+                life.trial = truth.min_uptime;
+            }
+            truth.lives.insert(task.id.clone(), life);
             truth.volumes.on_placed(task);
         }
         let was_alive = |task: &&Arc<Task>| earlier.get(&task.id).is_some_and(|t| t.kill.is_none());
@@ -101,7 +108,7 @@ impl Decisions {
         let misplaced = view.tasks.values().filter(|task| task.is_misplaced);
         misplaced
             .filter(was_placed)
-            .try_for_each(|task| scene.misplace(task))?;
+            .try_for_each(|task| scene.misplace(task, earlier))?;
         launched.iter().try_for_each(|task| scene.launch(task))?;
         (killed.iter()).try_for_each(|task| scene.kill(task, &earlier[&task.id]))
     }
@@ -132,12 +139,24 @@ impl Decisions {
     }
 }
 
+/// Whether a task is launched beside one of another build, or by the upgrade of its app alone.
+fn is_replacement(task: &Task, view: &AppView, alone: Option<&DeploymentView>) -> bool {
+    let build = build_of(&task.definition.app);
+    let is_other = |other: &Arc<Task>| is_alive(other) && build_of(&other.definition.app) != build;
+    let is_upgrade = |one: &DeploymentView| {
+        let mut actions = one.deployment.steps[one.step].iter();
+        actions.any(|action| action.kind == ActionKind::Restart)
+    };
+    alone.is_some_and(is_upgrade) || view.tasks.values().any(is_other)
+}
+
 fn life(task: &Task, is_deployed: bool, now: Duration) -> Life {
     let app = &task.definition.app;
     Life {
         app: Arc::clone(app),
         version: task.definition.version,
         needs_readiness: is_deployed && !app.readiness_checks.is_empty(),
+        trial: Duration::ZERO,
         launched_at: now,
         started_at: None,
         ended_at: None,

@@ -3,6 +3,7 @@
 //! | promise | checked |
 //! |---|---|
 //! | `never-fewer-than-allowed` | at each kill: enough tasks that really passed checks remain |
+//! | `crashes-replace-nothing` | at each kill and success: unchecked new tasks have lasted |
 //! | `never-more-than-allowed` | at each launch of an upgrade, and at each start of `/solo` |
 //! | `no-needless-restart` | at each launch and kill: a task of the wanted build stays |
 //! | `deployments-are-not-at-war` | no app has two; none is cancelled without force |
@@ -32,6 +33,7 @@ mod scene;
 mod truth;
 mod users;
 mod volumes;
+mod words;
 
 pub(crate) use users::Deployers;
 

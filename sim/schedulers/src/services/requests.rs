@@ -14,6 +14,8 @@ pub(super) struct Requests {
     builds: u64,
     /// The apps that this run uses. With few of them, changes collide more often.
     ids: Vec<&'static str>,
+    /// Whether no app has a health check.
+    is_unchecked: bool,
 }
 
 pub(super) fn forced(change: Change) -> Request {
@@ -40,7 +42,7 @@ fn as_written(stored: &App) -> App {
 }
 
 impl Requests {
-    pub fn new(mut rng: Rng) -> Requests {
+    pub fn new(mut rng: Rng, is_unchecked: bool) -> Requests {
         let mut ids = IDS.to_vec();
         rng.shuffle(&mut ids);
         ids.truncate(1 + rng.below(IDS.len() as u64) as usize);
@@ -48,6 +50,7 @@ impl Requests {
             rng,
             builds: 0,
             ids,
+            is_unchecked,
         }
     }
 
@@ -61,7 +64,10 @@ impl Requests {
     fn changed(&mut self, id: &str, leader: &Services) -> App {
         let behaviour = Behaviour::draw(&mut self.rng);
         let Some(view) = leader.app(&path(id)) else {
-            let app = apps::first(id, &mut self.rng);
+            let mut app = apps::first(id, &mut self.rng);
+            if self.is_unchecked {
+                app.health_checks.clear();
+            }
             return self.rebuilt(app, behaviour);
         };
         let mut app = as_written(&view.definition.app);

@@ -10,7 +10,7 @@ use super::truth::Truth;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::model::TaskState;
-use tepui_services::{ActionKind, App, AppView, DeploymentView, KillCause, Task};
+use tepui_services::{ActionKind, App, AppView, DeploymentView, KillCause, Task, Tasks};
 use tepui_workload::Agent;
 
 /// One app after a step.
@@ -28,7 +28,7 @@ fn percent(ratio: tepui_services::Ratio) -> usize {
     (ratio.to_f64() * 100.0).round() as usize
 }
 
-fn is_alive(task: &Task) -> bool {
+pub(super) fn is_alive(task: &Task) -> bool {
     task.kill.is_none() && task.reported != TaskState::Killing && !task.is_inactive
 }
 
@@ -51,13 +51,16 @@ impl Scene<'_> {
         task.is_misplaced || (task.is_evacuating && !self.truth.is_steady)
     }
 
-    /// The leader has marked the task as one that breaks a constraint.
-    pub fn misplace(&self, task: &Task) -> Verdict {
+    /// The leader has marked the task as one that breaks a constraint. The task that it conflicts
+    /// with may have been given up later in the same step, so the `earlier` ones count too.
+    pub fn misplace(&self, task: &Task, earlier: &Tasks) -> Verdict {
         let app = &task.definition.app;
         let is_equal = |other: &&Arc<Task>| {
             other.id != task.id && build_of(&other.definition.app) == build_of(app)
         };
-        let others = self.view.tasks.values().filter(is_equal);
+        let mut all = (**earlier).clone();
+        all.extend((*self.view.tasks).clone());
+        let others = all.values().filter(is_equal);
         let others: Vec<&Agent> = others.map(|other| &*other.agent).collect();
         let found = || format!("{} must move, but breaks no constraint", task.id);
         let broken = broken_constraint(app, &task.agent, &others).map(drop);
@@ -178,13 +181,19 @@ impl Scene<'_> {
         let is_double = self.wanted.every_agent && task.is_misplaced;
         // The step that kills the task may also have learnt that it does not serve any more.
         let has_served = before.is_serving() && task.reported == TaskState::Running;
-        if has_served && task.is_healthy() != Some(false) && left < least && !is_double {
-            let found = format!(
-                "after the kill of {}, {left} of {least} tasks serve",
-                task.id
-            );
-            return Err(("services.never-fewer-than-allowed", found));
+        if !has_served || task.is_healthy() == Some(false) || is_double {
+            return Ok(());
         }
-        Ok(())
+        let has_lasted =
+            |task: &Task| (self.truth).has_lasted(&self.truth.lives[&task.id], self.now);
+        let lasting = self.count(|task| serves(task) && has_lasted(task));
+        let (promise, count, what) = match () {
+            () if left < least => ("services.never-fewer-than-allowed", left, "serve"),
+            () if lasting < least => ("services.crashes-replace-nothing", lasting, "have lasted"),
+            () => return Ok(()),
+        };
+        let id = &task.id;
+        let found = format!("after the kill of {id}, {count} of {least} tasks {what}");
+        Err((promise, found))
     }
 }

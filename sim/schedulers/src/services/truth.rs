@@ -25,6 +25,8 @@ pub(super) struct Life {
     pub app: Arc<App>,
     pub version: Version,
     pub needs_readiness: bool,
+    /// For how long it must run before it counts, because it replaces a task and has no checks.
+    pub trial: Duration,
     pub launched_at: Duration,
     pub started_at: Option<Duration>,
     pub ended_at: Option<Duration>,
@@ -68,6 +70,7 @@ pub(super) struct Truth {
     pub is_calm: bool,
     /// Whether at most agents fail, and none is due for maintenance.
     pub is_steady: bool,
+    pub min_uptime: Duration,
     pub lives: BTreeMap<TaskId, Life>,
     /// The tasks that users have named in a request to kill.
     pub doomed: BTreeSet<TaskId>,
@@ -104,12 +107,35 @@ impl Truth {
         })
     }
 
+    /// Whether the scheduler may assume that the task has run for its whole trial. With faults, the
+    /// end of a process may be reported at any later time.
+    pub fn has_lasted(&self, life: &Life, now: Duration) -> bool {
+        let reported = life.ended_at.filter(|_| self.is_calm);
+        let until = reported.map_or(now, |at| now.min(at + REPORT_DELAY));
+        // The leader's clock may drift.
+        life.age(until) >= life.trial.mul_f64(0.99)
+    }
+
     /// How many tasks of the app's build have ever been fit to serve.
     pub fn have_served(&self, app: &App) -> usize {
         let lives = self.lives.values().filter(|life| life.has_served());
         lives
             .filter(|life| build_of(&life.app) == build_of(app))
             .count()
+    }
+
+    fn have_lasted(&self, app: &App, now: Duration) -> Verdict {
+        let is_own = |life: &&Life| build_of(&life.app) == build_of(app);
+        let lives = self.lives.values().filter(is_own);
+        let count = lives.filter(|life| self.has_lasted(life, now)).count();
+        if count < app.instances as usize && !app.every_agent {
+            let found = format!(
+                "{} is deployed, but {count} of its tasks have lasted",
+                app.id
+            );
+            return Err(("services.crashes-replace-nothing", found));
+        }
+        Ok(())
     }
 
     /// Checks what a deployment that has succeeded has achieved.
@@ -124,6 +150,9 @@ impl Truth {
                 && self.have_served(after) < after.instances as usize
             {
                 return Err((PROMISE, format!("too few tasks of {} have served", app.id)));
+            }
+            if let Some(after) = app.after.as_ref().filter(|_| before != build) {
+                self.have_lasted(&after.app, cx.now())?;
             }
             let mut actions = deployment
                 .steps

@@ -6,7 +6,7 @@ use super::apps::{path, pick};
 use super::decisions::Decisions;
 use super::requests::{Requests, forced};
 use super::truth::Truth;
-use super::{Context, enforce, goal, placement};
+use super::{Context, enforce, goal, placement, words};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tepui_core::ids::TaskId;
@@ -35,6 +35,10 @@ pub(crate) struct Settings {
     calm: bool,
     /// Only agents fail, and none is due for maintenance.
     steady: bool,
+    /// In how many of 100 runs no app has a health check.
+    unchecked: u64,
+    /// For how long a task without health checks must run before it replaces another one.
+    min_uptime: Duration,
 }
 
 impl Default for Settings {
@@ -44,6 +48,8 @@ impl Default for Settings {
             agents: 4,
             calm: false,
             steady: false,
+            unchecked: 25,
+            min_uptime: Duration::from_secs(2),
         }
     }
 }
@@ -67,7 +73,7 @@ pub(crate) struct Deployers {
 
 impl Deployers {
     fn send(&mut self, cx: &mut Context<'_>, request: Request) {
-        cx.note(|| summary(&request));
+        cx.note(|| words::request(&request));
         self.truth.on_request(&request);
         self.may_cancel = match &request {
             Request::Change { force, change, .. } => {
@@ -172,6 +178,11 @@ impl Deployers {
                 let found = format!("{} is cancelled without force", deployment.id);
                 cx.violate("services.deployments-are-not-at-war", found);
             }
+            Event::Status { task, .. }
+                if task.is_on_trial && task.reported == TaskState::Failed =>
+            {
+                cx.probe("services.trial-failed");
+            }
             // The operator has declared the agent's volumes lost.
             Event::Status { task, .. } if task.reported == TaskState::GoneByOperator => {
                 self.truth.volumes.give_up();
@@ -181,23 +192,20 @@ impl Deployers {
     }
 }
 
-fn summary(request: &Request) -> String {
-    let text = format!("user: {request:?}");
-    text.chars().take(160).collect()
-}
-
 impl Users for Deployers {
     type Logic = Services;
     type Settings = Settings;
 
     fn new(settings: &Settings, rng: Rng) -> Deployers {
+        let is_unchecked = rng.fork("unchecked").below(100) < settings.unchecked;
         Deployers {
             settings: settings.clone(),
-            requests: Requests::new(rng.fork("requests")),
+            requests: Requests::new(rng.fork("requests"), is_unchecked),
             rng,
             truth: Truth {
                 is_calm: settings.calm,
                 is_steady: settings.calm || settings.steady,
+                min_uptime: settings.min_uptime,
                 ..Truth::default()
             },
             acknowledged: Acknowledged::default(),
@@ -216,6 +224,7 @@ impl Users for Deployers {
             service_ports: 10_000..=10_019,
             versions_max: 5,
             launch_timeout: Duration::from_secs(30),
+            min_uptime: self.settings.min_uptime,
             ..Config::default()
         }
     }

@@ -167,11 +167,22 @@ pub async fn restart(call: &Call, id: &str) -> Answer {
 
 pub async fn versions(call: &Call, id: &str) -> Answer {
     let id = existing("App", id)?;
-    let read = call.read(move |services, _| services.app_versions(&id).ok_or(id));
-    let versions = read.await?.map_err(|id| Error::unknown("App", id))?;
+    let with_tepui = Embed::default().with(&call.query).tepui;
+    let read = call.read(move |services, now| {
+        let history = with_tepui.then(|| services.app_history(now, &id)).flatten();
+        (services.app_versions(&id).map(|all| (all, history))).ok_or(id)
+    });
+    let (versions, history) = read.await?.map_err(|id| Error::unknown("App", id))?;
     let versions = versions.into_iter().map(Timestamp::from);
     Ok(json(write::object(|json| {
         json.values("versions", versions);
+        if let Some(history) = history {
+            json.object("tepui", |json| {
+                let never_served = history.never_served.into_iter().map(Timestamp::from);
+                json.values("neverServed", never_served);
+                json.put("rollbackTo", history.rollback_to.map(Timestamp::from));
+            });
+        }
     })))
 }
 

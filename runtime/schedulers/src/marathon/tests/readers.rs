@@ -50,6 +50,7 @@ fn add_task_and_failure(view: &mut AppView) {
         }],
         is_ready: true,
         readiness: None,
+        is_on_trial: false,
         kill: None,
         unreachable_since: None,
         is_inactive: false,

@@ -1,0 +1,61 @@
+//! Describes the users' requests for the timeline.
+
+use super::apps::{Behaviour, build_of};
+use tepui_services::{App, AppChange, Change, PathId, Request, Selection};
+
+pub(super) fn request(request: &Request) -> String {
+    match request {
+        Request::Change {
+            change: what,
+            force,
+            ..
+        } => format!("{}{}", change(what), if *force { ", by force" } else { "" }),
+        Request::Kill { tasks, wipe: false } => format!("kill {}", selection(tasks)),
+        Request::Kill { tasks, wipe: true } => format!("kill and wipe {}", selection(tasks)),
+        Request::Cancel(id) => format!("cancel deployment {id}"),
+        other => unreachable!("users do not choose {other:?}"),
+    }
+}
+
+fn change(change: &Change) -> String {
+    match change {
+        Change::Apps { apps, .. } => list(apps.iter().map(|(id, one)| app_change(id, one))),
+        Change::DeleteApp(id) | Change::DeleteGroup(id) => format!("remove {id}"),
+        Change::Restart(id) => format!("restart {id}"),
+        Change::KillAndScale(tasks) => format!("kill {}, and scale down", selection(tasks)),
+        Change::Group { group, .. } => {
+            let apps = list(group.apps.iter().flatten().map(app));
+            format!("put {} with [{apps}]", group.id)
+        }
+        Change::ScaleGroup(id, factor) => format!("scale {id} by {}", factor.to_f64()),
+        Change::RevertGroup(id, version) => format!("revert {id} to {version}"),
+        Change::Rollback(id) => format!("roll back deployment {id}"),
+    }
+}
+
+fn app_change(id: &PathId, change: &AppChange) -> String {
+    match change {
+        AppChange::Replace(new) => format!("put {}", app(new)),
+        AppChange::Revert(version) => format!("revert {id} to {version}"),
+        AppChange::Patch(_) | AppChange::Scale(_) => format!("change {id}"),
+    }
+}
+
+fn app(app: &App) -> String {
+    let (id, count, build, behaviour) = (&app.id, app.instances, build_of(app), Behaviour::of(app));
+    format!("{id} ({count} of build {build}, {behaviour:?})")
+}
+
+fn selection(tasks: &Selection) -> String {
+    match tasks {
+        Selection::Task(_, id) => id.to_string(),
+        Selection::Tasks(ids) => list(ids.iter().map(ToString::to_string)),
+        Selection::App { id, host } => {
+            format!("{id} on {}", host.as_deref().unwrap_or("all hosts"))
+        }
+    }
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
+}
