@@ -299,7 +299,7 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     }
     let versions = view
         .history()
-        .map(|(version, changes)| joined(&[version, changes]));
+        .map(|(version, changes)| joined(&[version, &changes]));
     facts.add("versions", lines(versions));
     facts
 }

@@ -111,3 +111,58 @@ fn a_scheduler_cannot_control_the_terminal() {
         assert!(!ran.out.contains(['\x1b', '\u{202e}']), "{words}");
     }
 }
+
+/// The made-up answer, but the version before the current one has never served.
+fn with_broken_version(call: &Call, rollback_to: &str) -> Reply {
+    let versions = r#""2026-12-09T09:30:00.000Z"]"#;
+    let history = format!(r#"{{"neverServed":[{versions},"rollbackTo":{rollback_to}}}"#);
+    edited(call, versions, &format!(r#"{versions},"tepui":{history}"#))
+}
+
+#[test]
+fn a_rollback_skips_a_version_that_never_served() {
+    // The deployment of `/shop/search` is under way.
+    for (app, force) in [("/shop/web", false), ("/shop/search", true)] {
+        let mut place = Place::new(Size::Small);
+        place.fake.scheduler = |call| with_broken_version(call, r#""2026-12-01T00:00:00.000Z""#);
+        assert!(place.run(&["apps", app]).out.contains("never served"));
+        let ran = place.run(&["rollback", app, "--yes", "--no-wait"]);
+        assert!(ran.errors.contains("is skipped"), "{}", ran.errors);
+        let sent = format!(r#"{app}?force={force} {{"version":"2026-12-01T"#);
+        assert!(place.fake.acts.concat().contains(&sent));
+
+        let mut place = Place::new(Size::Small);
+        place.fake.scheduler = |call| with_broken_version(call, "null");
+        let ran = place.run(&["rollback", app, "--yes"]);
+        assert!(
+            ran.code == 1 && ran.errors.contains("--to"),
+            "{}",
+            ran.errors
+        );
+        assert!(place.fake.acts.is_empty());
+    }
+}
+
+#[test]
+fn an_app_whose_deployment_is_stuck_is_destroyed_or_suspended_without_force() {
+    fn shared(call: &Call) -> Reply {
+        edited(call, r#"["/shop/search"]"#, r#"["/shop/search","/other"]"#)
+    }
+    fn shared_and_down(call: &Call) -> Reply {
+        match call.path.starts_with("/v2/deployments") {
+            true => shared(call),
+            false => edited(call, r#""tasksHealthy":1"#, r#""tasksHealthy":0"#),
+        }
+    }
+    let alone: fn(&Call) -> Reply = sample::reply;
+    for words in ["destroy /shop/search", "scale /shop/search 0"] {
+        for (scheduler, code) in [(alone, 0), (shared, 1), (shared_and_down, 0)] {
+            let mut place = Place::new(Size::Small);
+            place.fake.scheduler = scheduler;
+            let words: Vec<_> = words.split(' ').chain(["--yes", "--no-wait"]).collect();
+            let ran = place.run(&words);
+            assert_eq!(ran.code, code, "{}", ran.errors);
+            assert_eq!(place.fake.acts.concat().contains("force=true"), code == 0);
+        }
+    }
+}

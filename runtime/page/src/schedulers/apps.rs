@@ -216,9 +216,15 @@ pub struct AppDetail {
     pub deployment: Option<Deployment>,
     /// The newest first.
     pub versions: Vec<String>,
+    /// The versions of which no instance has ever served.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub never_served: Vec<String>,
     /// What each of the first versions has changed. Only on request, with `changes=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
+    /// The newest version that differs from the current one, and is not in `never_served`.
+    #[serde(default)]
+    pub rollback_to: Option<String>,
     pub definition: Value,
 }
 
@@ -288,7 +294,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
     let path = path("apps", id);
     let [own, versions, running] = to.ask([
         Call::get(format!("{path}?embed=tepui")),
-        Call::get(format!("{path}/versions")),
+        Call::get(format!("{path}/versions?embed=tepui")),
         Call::get(DEPLOYMENTS.to_string()),
     ])?;
     let json = found(own)?.ok_or_else(|| unknown(id))?;
@@ -302,6 +308,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
         one.service.endpoints.truncate(ENDPOINTS_MAX);
     }
     let mut running = running.read::<Vec<Deployment>>()?.into_iter();
+    let (versions, history) = newest(versions, &app.version)?;
     Ok(AppDetail {
         scheduler: to.scheduler().clone(),
         instances: own.tasks,
@@ -310,7 +317,9 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
         deployment: running
             .find(|one| one.apps.contains(&app.id))
             .map(Deployment::shown),
-        versions: newest(versions)?,
+        versions,
+        never_served: history.never_served,
+        rollback_to: history.rollback_to,
         changes: Vec::new(),
         definition: definition(json),
         app,
@@ -332,16 +341,31 @@ pub(crate) fn definition_at(
     Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
 }
 
-/// The versions in a reply, the newest first.
-fn newest(reply: &Reply) -> Result<Vec<String>, Refusal> {
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct History {
+    never_served: Vec<String>,
+    rollback_to: Option<String>,
+}
+
+/// The versions in a reply, the newest first, and what became of them.
+fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusal> {
     #[derive(Deserialize)]
     struct Listed {
         versions: Vec<String>,
+        tepui: Option<History>,
     }
-    let Listed { mut versions } = reply.read()?;
+    let listed: Listed = reply.read()?;
+    let mut versions = listed.versions;
     versions.sort_unstable_by(|a, b| b.cmp(a));
     versions.truncate(LISTED_MAX);
-    Ok(versions)
+    // An older scheduler does not report which versions have served.
+    let mut history = listed.tepui.unwrap_or_else(|| History {
+        never_served: Vec::new(),
+        rollback_to: versions.iter().find(|one| one.as_str() < current).cloned(),
+    });
+    history.never_served.truncate(LISTED_MAX);
+    Ok((versions, history))
 }
 
 /// What a user would write: no status, and each setting in one spelling. With two spellings, an

@@ -10,6 +10,7 @@ mod calendar;
 pub(crate) mod change;
 mod connection;
 mod deployments;
+mod differences;
 pub(crate) mod editor;
 mod graph;
 mod jobs;

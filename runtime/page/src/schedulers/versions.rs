@@ -1,11 +1,10 @@
 //! What the versions of an app have changed, so that an operator can choose one to return to.
 
 use super::apps::{definition, path};
+use super::differences::{below, different_keys};
 use super::{AppDetail, Call, Connection, Stop};
 use crate::html::link::encoded;
-use crate::query::start;
 use serde_json::Value;
-use std::collections::BTreeSet;
 
 /// How many of the newest versions are read. Each costs a request.
 const READ_MAX: usize = 8;
@@ -30,25 +29,20 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
     Ok(())
 }
 
-/// The keys in which two stored definitions differ.
-pub(super) fn different_keys<'a>(old: &'a Value, new: &'a Value) -> BTreeSet<&'a String> {
-    let both = [old, new].into_iter().filter_map(Value::as_object);
-    let keys = both.flat_map(serde_json::Map::keys);
-    keys.filter(|key| old[*key] != new[*key]).collect()
-}
-
-/// As in `instances from 2 to 3, labels`. Texts are not shown, because they can be long or secret.
+/// As in `image shop:v2 to shop:v3, instances from 2 to 3, labels`. Other texts are not shown,
+/// because they can be long or secret.
 fn changes(old: &Value, new: &Value) -> String {
-    let keys = different_keys(old, new);
-    let each = keys.iter().take(NAMED).map(|key| {
-        let name = start(key, 40);
-        match (old[*key].as_f64(), new[*key].as_f64()) {
-            (Some(before), Some(after)) => format!("{name} from {before} to {after}"),
-            _ => name.to_string(),
+    let keys = different_keys(old, new).into_iter();
+    let all: Vec<_> = keys.flat_map(|key| below(key, [old, new], true)).collect();
+    let each = all.iter().take(NAMED).map(|one| {
+        let numbers = one.old.as_f64().zip(one.new.as_f64());
+        match numbers.filter(|_| !one.may_be_secret()) {
+            Some((before, after)) => format!("{} from {before} to {after}", one.path),
+            None => one.of_image().unwrap_or_else(|| one.path.clone()),
         }
     });
     let text = each.collect::<Vec<_>>().join(", ");
-    match keys.len() {
+    match all.len() {
         0 => String::from("the same settings"),
         1..=NAMED => text,
         count => format!("{text}, and {} more", count - NAMED),
@@ -56,10 +50,38 @@ fn changes(old: &Value, new: &Value) -> String {
 }
 
 impl AppDetail {
-    /// Each version with what it has changed. That text is empty if it was not read.
-    pub fn history(&self) -> impl Iterator<Item = (&str, &str)> {
-        let changes = self.changes.iter().map(String::as_str);
-        let versions = self.versions.iter().map(String::as_str);
-        versions.zip(changes.chain(std::iter::repeat("")))
+    /// Each version with what it has changed, if that was read, and whether it never served.
+    pub fn history(&self) -> impl Iterator<Item = (&str, String)> {
+        self.versions.iter().enumerate().map(|(index, version)| {
+            let changes = self.changes.get(index).map_or("", String::as_str);
+            let text = match (self.never_served.contains(version), changes) {
+                (false, _) => changes.to_string(),
+                (true, "") => String::from("never served"),
+                (true, _) => format!("{changes} (never served)"),
+            };
+            (version.as_str(), text)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_version_names_its_image_and_hides_its_secrets() {
+        let app = |tag: u32| {
+            let docker = json!({ "image": format!("shop:v{tag}") });
+            let ports = json!([{ "containerPort": 78 + tag }]);
+            json!({
+                "container": { "docker": docker, "portMappings": ports },
+                "env": { "KEY": tag, "SAME": "" },
+            })
+        };
+        assert_eq!(
+            super::changes(&app(2), &app(3)),
+            "image shop:v2 to shop:v3, container.portMappings[0].containerPort from 80 to 81, \
+             env.KEY"
+        );
     }
 }

@@ -204,7 +204,7 @@ fn a_preview_names_what_a_definition_leaves_out() {
     let body = json!({ "do": "put-app", "definition": app, "dry_run": true }).to_string();
     let preview = text(&send(Asked::post("/tepui/v1/change", &body)).0);
     for wanted in [
-        "Changes env.",
+        "Changes env.MODE.",
         "Removes healthChecks",
         "up to 2 run at once",
     ] {

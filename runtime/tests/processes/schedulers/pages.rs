@@ -92,6 +92,34 @@ fn an_app_is_created_changed_rolled_back_and_destroyed() {
 }
 
 #[test]
+fn a_version_that_dies_at_once_replaces_nothing_and_is_never_returned_to() {
+    let site = Cluster::start(1, 1);
+    // No trial ends during the test, however late the end of a task is reported.
+    let service = site.service(&["--task_min_uptime=3600000"]);
+    let master = &site.masters[0].api;
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let mut app = json!({ "id": "web", "cmd": "sleep 600", "cpus": 0.1, "instances": 2 });
+    says(&site, &["run", &file(&site, &app)]);
+    let tasks = || service.api.get("/v2/apps/web/tasks").json()["tasks"].take();
+    let good = tasks();
+    app["cmd"] = json!("exit 1");
+    says(&site, &["run", &file(&site, &app), "--yes", "--no-wait"]);
+    master.until("/tepui/v1/apps/web", "a new task fails", |view| {
+        !view["last_failure"].is_null()
+    });
+    says(&site, &["rollback", "web", "--yes"]);
+    assert_eq!(tasks(), good);
+    assert!(says(&site, &["apps", "web"]).contains("cmd (never served)"));
+    let (code, _, errors) = run(&site, &["rollback", "web", "--yes"]);
+    assert!(code == 1 && errors.contains("--to"), "{code}: {errors}");
+
+    let huge = json!({ "id": "huge", "cmd": "sleep 600", "cpus": 640 });
+    says(&site, &["run", &file(&site, &huge), "--no-wait"]);
+    says(&site, &["destroy", "huge", "--yes"]);
+    service.api.get("/v2/apps/huge").expect(404);
+}
+
+#[test]
 fn jobs_are_created_run_and_shown() {
     let site = Cluster::start(1, 1);
     let (master, mut cron) = (&site.masters[0].api, site.cron(&[]));

@@ -6,6 +6,7 @@ mod wait;
 use super::{Consent, agree, description, would};
 use crate::failure::{Failure, code};
 use crate::session::Session;
+use crate::text::command;
 use crate::things::schedulers::Scheduler;
 use crate::things::write_json;
 use clap::Args;
@@ -70,7 +71,8 @@ pub struct Scale {
 #[derive(Clone, Debug, Default, Args)]
 pub struct Rollback {
     /// A version, as `tepui apps ID` lists them. Without it: the deployment that is under way is
-    /// rolled back, or else the version before the current one is deployed.
+    /// rolled back, or else the last different version is deployed. Versions that never served are
+    /// skipped.
     #[arg(long = "to", value_name = "VERSION")]
     earlier: Option<String>,
     #[command(flatten)]
@@ -109,17 +111,39 @@ pub fn restart(session: &mut Session<'_, '_>, flags: &OfApp) -> Result<(), Failu
 pub fn rollback(session: &mut Session<'_, '_>, flags: &Rollback) -> Result<(), Failure> {
     let app = flags.of.app.clone();
     let view: AppDetail = session.view(&flags.of.common.of.path("apps", &app))?;
-    let mut versions = view.versions.into_iter();
-    let before = versions.find(|version| *version < view.app.version);
-    let change = match (flags.earlier.clone(), view.deployment, before) {
-        (Some(version), ..) | (None, None, Some(version)) => Change::Revert { app, version },
-        (None, Some(one), _) => Change::Rollback { deployment: one.id },
-        (None, None, None) => {
-            let text = format!("{} has no earlier version", session.shown(&app));
-            return Err(Failure::new(code::FAILED, text));
+    if let Some(version) = flags.earlier.clone() {
+        return of_app(session, &flags.of, &Change::Revert { app, version });
+    }
+    let before = view.versions.iter().find(|one| **one < view.app.version);
+    let broken = before.filter(|version| view.never_served.contains(version));
+    let mut patience = flags.of.patience;
+    let change = match (&view.deployment, view.rollback_to.clone()) {
+        (Some(one), _) if broken.is_none() => Change::Rollback {
+            deployment: one.id.clone(),
+        },
+        // A revert would cancel the deployment for its other apps too.
+        (running, Some(version)) if running.iter().all(|one| one.apps.len() == 1) => {
+            patience.force |= running.is_some();
+            Change::Revert { app, version }
+        }
+        (_, target) => {
+            let list = command(&["apps", &app]);
+            let choose = format!("see `{list}`, and choose a version with --to");
+            let text = match (before, target) {
+                (None, _) => format!("{app} has no earlier version"),
+                (_, None) => format!("no other definition of {app} has served: {choose}"),
+                _ => format!("the version before this deployment never served: {choose}"),
+            };
+            return Err(Failure::new(code::FAILED, session.shown(&text)));
         }
     };
-    of_app(session, &flags.of, &change)
+    if let Some(version) = broken {
+        let version = session.shown(version);
+        session.hint(format_args!(
+            "Version {version} never served, and is skipped."
+        ));
+    }
+    deploy(session, &change, &flags.of.common, patience)
 }
 
 pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Failure> {

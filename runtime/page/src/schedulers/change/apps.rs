@@ -52,8 +52,9 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         Change::PutApp { .. } => found(current)?,
         _ => Some(found(current)?.ok_or_else(|| unknown(&id))?),
     };
-    let is_locked = is_locked(&id, forced, running)?;
-    if is_locked && !force {
+    let locks = locks(&id, forced, running)?;
+    let is_locked = !locks.is_empty();
+    if is_locked && !force && !may_take_over(change, current.as_ref(), &locks) {
         let text = format!("A deployment of {id} is under way. Wait for it, or use --force.");
         return Err(Refusal::Invalid(text).into());
     }
@@ -78,15 +79,29 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     Ok(plan)
 }
 
-/// Whether a deployment concerns `id` or an app that the dry run changes. A dry run itself succeeds
-/// in spite of deployments.
-fn is_locked(id: &str, dry_run: &Reply, running: &Reply) -> Result<bool, Refusal> {
+/// Whether a change that ends all instances needs no `--force`. The deployment of an app that
+/// cannot start never ends. One that other apps share is only replaced if this app does not run.
+fn may_take_over(change: &Change, app: Option<&Value>, locks: &[Deployment]) -> bool {
+    let is_down = |app: &Value| match app["healthChecks"][0].is_null() {
+        true => app["tasksRunning"] == 0,
+        false => app["tasksHealthy"] == 0,
+    };
+    let ends_all = matches!(
+        change,
+        Change::Destroy { .. } | Change::Scale { instances: 0, .. }
+    );
+    ends_all && (locks.iter().all(|one| one.apps.len() == 1) || app.is_some_and(is_down))
+}
+
+/// The deployments that concern `id` or an app that the dry run changes. A dry run itself succeeds
+/// in spite of them.
+fn locks(id: &str, dry_run: &Reply, running: &Reply) -> Result<Vec<Deployment>, Refusal> {
     let DryRun { steps } = dry_run.read()?;
     let actions = steps.iter().flat_map(|step| &step.actions);
     let changed: BTreeSet<&str> = actions.map(|action| &*action.app).chain([id]).collect();
-    let running: Vec<Deployment> = running.read()?;
-    let mut locked = running.iter().flat_map(|deployment| &deployment.apps);
-    Ok(locked.any(|app| changed.contains(app.as_str())))
+    let mut running: Vec<Deployment> = running.read()?;
+    running.retain(|one| one.apps.iter().any(|app| changed.contains(app.as_str())));
+    Ok(running)
 }
 
 fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
@@ -118,7 +133,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
         Change::PutApp { definition: new } => {
             let mut old = definition(current.clone());
             // A file can use the spellings that `definition` removes.
-            for key in ["uris", "ports"]
+            for key in ["uris", "ports", "container"]
                 .into_iter()
                 .filter(|key| new.get(key).is_some())
             {

@@ -5,7 +5,7 @@ mod jobs;
 mod keys;
 
 use super::apps::absolute;
-use super::versions::different_keys;
+use super::differences::{Difference, below, different_keys, is_within};
 use super::{Api, Call, Connection, Stop};
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
@@ -271,30 +271,33 @@ impl Plan {
             (Value::Object(_), _) if ["env", "labels"].contains(&key.as_str()) => true,
             (before, after) => *key != "id" && !is_within(after, before),
         };
-        self.say_keys(
-            different_keys(old, new).into_iter().filter(is_changed),
-            old,
-            new,
-        );
+        let keys = different_keys(old, new).into_iter().filter(is_changed);
+        self.say_each(keys.flat_map(|key| below(key, [old, new], false)));
     }
 
     /// Names the keys in which two stored definitions differ. Both have their defaults, so every
     /// difference counts.
     fn say_all_differences(&mut self, old: &Value, new: &Value) {
-        self.say_keys(different_keys(old, new).into_iter(), old, new);
+        let keys = different_keys(old, new).into_iter();
+        self.say_each(keys.flat_map(|key| below(key, [old, new], true)));
     }
 
-    fn say_keys<'a>(&mut self, keys: impl Iterator<Item = &'a String>, old: &Value, new: &Value) {
-        for key in keys.take(NAMED) {
-            let [before, after] = [&old[key], &new[key]].map(Value::to_string);
-            let is_short = before.len() + after.len() < 200;
-            // Values of the environment can be secrets.
-            self.say(match is_short && !key.starts_with("env") {
-                true if new[key].is_null() => format!("Removes {key}, which is {before}."),
-                true if old[key].is_null() => format!("Sets {key} to {after}."),
-                true => format!("Changes {key} from {before} to {after}."),
-                false => format!("Changes {}.", start(key, 100)),
+    fn say_each<'a>(&mut self, mut differences: impl Iterator<Item = Difference<'a>>) {
+        for one in differences.by_ref().take(NAMED) {
+            let [before, after] = [one.old, one.new].map(Value::to_string);
+            let is_shown = before.len() + after.len() < 200 && !one.may_be_secret();
+            let key = &one.path;
+            self.say(match (one.of_image(), is_shown) {
+                (Some(image), _) => format!("Changes {image}."),
+                (_, true) if one.new.is_null() => format!("Removes {key}, which is {before}."),
+                (_, true) if one.old.is_null() => format!("Sets {key} to {after}."),
+                (_, true) => format!("Changes {key} from {before} to {after}."),
+                (_, false) => format!("Changes {key}."),
             });
+        }
+        match differences.count() {
+            0 => {}
+            more => self.say(format!("And {more} more of such settings.")),
         }
     }
 
@@ -315,20 +318,5 @@ impl Plan {
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
         })
-    }
-}
-
-/// Whether `whole` has everything that `part` has. The scheduler adds defaults to what it stores.
-fn is_within(part: &Value, whole: &Value) -> bool {
-    match (part, whole) {
-        (Value::Object(keys), Value::Object(_)) => {
-            keys.iter().all(|(key, part)| is_within(part, &whole[key]))
-        }
-        (Value::Array(parts), Value::Array(all)) => {
-            parts.len() == all.len() && parts.iter().zip(all).all(|(a, b)| is_within(a, b))
-        }
-        (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
-        (_, Value::Null) => super::editor::is_empty(part),
-        _ => part == whole,
     }
 }
