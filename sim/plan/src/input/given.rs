@@ -13,6 +13,8 @@ pub struct Given {
     pub notes: Vec<String>,
     /// Those notes that say why an answer may be wrong, such as columns that were not recognised.
     pub doubts: Vec<String>,
+    /// Resources are in use, but the input does not list tasks. Only what is free is known.
+    pub lacks_tasks: bool,
 }
 
 impl Given {

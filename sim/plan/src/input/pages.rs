@@ -27,8 +27,21 @@ pub(super) struct Framework<'a> {
     pub(super) name: Text<'a>,
     #[serde(borrow)]
     pub(super) role: Option<Text<'a>>,
+    /// `/state-summary` lists frameworks without their tasks.
+    #[serde(borrow)]
+    pub(super) tasks: Option<Vec<TaskPage<'a>>>,
     #[serde(borrow, default)]
-    pub(super) tasks: Vec<TaskPage<'a>>,
+    pub(super) executors: Vec<ExecutorPage<'a>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ExecutorPage<'a> {
+    #[serde(borrow, default)]
+    pub(super) executor_id: Text<'a>,
+    #[serde(borrow, default)]
+    pub(super) slave_id: Text<'a>,
+    #[serde(borrow, default)]
+    pub(super) resources: Flat<'a>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -39,6 +52,8 @@ pub(super) struct TaskPage<'a> {
     pub(super) name: Text<'a>,
     #[serde(borrow)]
     pub(super) slave_id: Text<'a>,
+    #[serde(borrow, default)]
+    pub(super) executor_id: Text<'a>,
     #[serde(borrow)]
     pub(super) state: Text<'a>,
     #[serde(borrow, default)]

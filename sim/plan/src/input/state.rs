@@ -3,14 +3,14 @@
 //! `/state` alone is enough. `/slaves` adds how much of each reservation is used, and which disks
 //! are volumes. `/roles` adds weights and quota.
 //!
-//! Resources that are used, but not by tasks, are subtracted from the agent, such as those of
-//! executors. Finished tasks are ignored. A task belongs to the application that its label
+//! An executor's resources count for its first task, because they move with it. What else is in use
+//! stays on its agent. Finished tasks are ignored. A task belongs to the application that its label
 //! `application` names. Without this label, the application is `framework/name`: the name of the
 //! framework, and that of the task without a number at the end (`web.3`, `web-3` and `web_3` are
 //! instances of `web`).
 
 use super::given::Given;
-use super::pages::{Agent, Flat, Framework, Item, Page, RolePage, TaskPage};
+use super::pages::{Agent, Framework, Item, Page, RolePage, TaskPage};
 use super::texts::{self, AMOUNT_MAX};
 use crate::PlanError;
 use crate::cluster::roles::{RoleSettings, Roles, covers, named};
@@ -76,9 +76,10 @@ impl<'a> Pages<'a> {
     /// If no page lists agents, or an agent has more GPUs or GPU models than the planner supports.
     pub fn given(self) -> Result<Given, PlanError> {
         let agents = |page: Option<Page<'a>>| page.and_then(|page| page.slaves);
-        let (mut frameworks, mut listed) = (Vec::new(), None);
+        let (mut frameworks, mut listed, mut has_tasks) = (Vec::new(), None, false);
         if let Some(state) = self.state {
             frameworks = state.frameworks.unwrap_or_default();
+            has_tasks = frameworks.iter().all(|framework| framework.tasks.is_some());
             listed = state.slaves;
         }
         // Prefer `/slaves`: it has more details about agents than `/state`.
@@ -90,7 +91,11 @@ impl<'a> Pages<'a> {
         let mut snapshot = Snapshot::default();
         let tasks = tasks_by_agent(&frameworks, &agents);
         let mut models = ModelNames::default();
+        let mut with_unnamed = Vec::new();
         for (place, (agent, tasks)) in agents.iter().zip(tasks).enumerate() {
+            let unnamed = unnamed(agent, &tasks);
+            with_unnamed.extend(unnamed.as_ref().map(|_| &agent.hostname.0));
+            let tasks = (tasks, unnamed.filter(|_| has_tasks));
             let (machine, running) = cut_out(agent, tasks, place, &mut models)?;
             snapshot.machines.push(machine);
             snapshot.running.extend(running);
@@ -101,8 +106,17 @@ impl<'a> Pages<'a> {
         snapshot.models = models.0;
         let roles = self.roles.and_then(|page| page.roles).unwrap_or_default();
         snapshot.roles = Roles(roles.iter().filter_map(settings).collect());
+        let doubt = with_unnamed.first().filter(|_| has_tasks).map(|first| {
+            let count = with_unnamed.len();
+            format!(
+                "resources are in use without a task's name on {count} of the machines, such as \
+                 {first}. They count as a task that cannot be moved"
+            )
+        });
         Ok(Given {
             snapshot,
+            doubts: doubt.into_iter().collect(),
+            lacks_tasks: !has_tasks && !with_unnamed.is_empty(),
             ..Given::default()
         })
     }
@@ -113,15 +127,22 @@ fn tasks_by_agent(frameworks: &[Framework<'_>], agents: &[Agent<'_>]) -> Vec<Vec
     let mut by_agent = vec![Vec::new(); agents.len()];
     let mut texts = Texts::default();
     for framework in frameworks {
-        for task in &framework.tasks {
+        let executors = framework.executors.iter();
+        let executors = executors.map(|one| ((&one.slave_id, &one.executor_id), &one.resources));
+        let mut executors: BTreeMap<_, _> = executors.collect();
+        for task in framework.tasks.iter().flatten() {
             let agent = agents.binary_search_by(|agent| agent.id.cmp(&task.slave_id));
             if let (Ok(agent), true) = (agent, LIVE.contains(&&*task.state.0)) {
                 let role = task.role.as_ref().or(framework.role.as_ref());
+                let mut exact = task.resources.exact();
+                if let Some(executor) = executors.remove(&(&task.slave_id, &task.executor_id)) {
+                    exact += executor.exact();
+                }
                 by_agent[agent].push(Task {
                     name: task.id.0.clone().into_owned(),
                     application: texts.shared(&application(framework, task)),
                     role: texts.shared(named(role.map_or("", |role| &role.0))),
-                    shape: shape(&task.resources),
+                    shape: shape(&exact),
                     cost: label(task, COST_LABEL).map_or(0, |cost| cost.parse().unwrap_or(0)),
                 });
             }
@@ -131,6 +152,24 @@ fn tasks_by_agent(frameworks: &[Framework<'_>], agents: &[Agent<'_>]) -> Vec<Vec
         tasks.sort_by(|left, right| left.name.cmp(&right.name));
     }
     by_agent
+}
+
+/// What is in use on an agent beyond its tasks, as one more task.
+fn unnamed(agent: &Agent<'_>, tasks: &[Task]) -> Option<Task> {
+    let mut rest = down(&agent.used_resources.exact());
+    for task in tasks {
+        rest -= Amounts::of_shape(&task.shape);
+    }
+    for resource in Dimension::ALL {
+        rest[resource] = rest[resource].max(0) * (1000 / resource.units());
+    }
+    // Disk and ports alone are left by volumes and rounding. Nothing runs without cpus or memory.
+    let runs = rest[Dimension::Cpu] > 0 || rest[Dimension::Memory] > 0;
+    runs.then(|| Task {
+        name: format!("in use on {}", agent.hostname.0),
+        shape: shape(&rest),
+        ..Task::default()
+    })
 }
 
 /// Interned texts: equal texts share one allocation.
@@ -171,8 +210,7 @@ fn stem(name: &str) -> &str {
 }
 
 /// The resources that a task requests, rounded up to whole units.
-fn shape(resources: &Flat<'_>) -> Shape {
-    let exact = resources.exact();
+fn shape(exact: &Amounts) -> Shape {
     let up = |resource: Dimension| {
         let units = 1000 / resource.units();
         (exact[resource] + units - 1) / units
@@ -210,11 +248,13 @@ fn down(exact: &Amounts) -> Amounts {
 /// the free resources and of those that the tasks request.
 fn cut_out(
     agent: &Agent<'_>,
-    tasks: Vec<Task>,
+    (mut tasks, unnamed): (Vec<Task>, Option<Task>),
     place: usize,
     models: &mut ModelNames,
 ) -> Result<(Machine, Vec<Running>), PlanError> {
     let left = Left::of(agent, &tasks);
+    let unnamed_name = unnamed.as_ref().map(|task| task.name.clone());
+    tasks.extend(unnamed);
     let mut all = left.free;
     tasks
         .iter()
@@ -228,9 +268,10 @@ fn cut_out(
     let bound: Vec<&str> = used.filter_map(Item::bound_for).collect();
     for running in &mut running {
         let role = named(&running.task.role);
-        running.pinned = bound
-            .iter()
-            .any(|reserved| reserved.is_empty() || covers(reserved, role));
+        running.pinned = unnamed_name.as_ref() == Some(&running.task.name)
+            || bound
+                .iter()
+                .any(|reserved| reserved.is_empty() || covers(reserved, role));
     }
     let whole = i64::from(WHOLE_GPU_MILLI);
     // Tasks that use parts of GPUs may need more GPUs than the sum of these parts.

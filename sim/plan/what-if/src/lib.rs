@@ -18,6 +18,7 @@ mod losses;
 mod plan;
 mod remedy;
 mod state;
+mod unsure;
 mod waiting;
 
 pub use best_case::{BestCase, Placed, TooFew, best_case, fewest_waiting};
@@ -28,6 +29,7 @@ pub use losses::{ALL_MAX, Losses, any};
 pub use plan::{AGENTS_MAX, FRAMEWORKS_MAX, Plan, TASKS_MAX, Unit};
 pub use remedy::{Remedy, remedy};
 pub use state::{ApplicationState, RoleState, Room, State};
+pub use unsure::{losing_too, unsure};
 pub use waiting::Waiting;
 
 use serde::Serialize;
@@ -169,8 +171,9 @@ pub fn what_if(
     let mut notes = plan.notes.clone();
     if stages[0].state.waits > 0 {
         notes.push(format!(
-            "{} tasks wait before anything changes",
-            stages[0].state.waits
+            "{} {} before anything changes",
+            stages[0].state.waits,
+            tepui_core::words::by_number(&stages[0].state.waits, "task waits", "tasks wait")
         ));
     }
     if changes.change_more_than_losses() {

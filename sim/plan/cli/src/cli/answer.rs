@@ -4,7 +4,7 @@ use crate::report::Headline;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use tepui_plan::PlanError;
-use tepui_show::say;
+use tepui_show::{plain, say};
 
 /// The exit status if the requested tasks do not fit.
 pub(super) const EXIT_DOES_NOT_FIT: u8 = 2;
@@ -14,12 +14,12 @@ pub(super) type Done = Result<ExitCode, PlanError>;
 
 /// Prints the answer and the cluster that it is about, before the details.
 pub(super) fn say_first(headline: &Headline) {
-    say!("{}", headline.verdict);
+    say::sentence(&headline.verdict);
     if !headline.baseline.is_empty() {
-        say!("{}", headline.baseline);
+        say::sentence(&headline.baseline);
     }
     for note in &headline.notes {
-        say!("Note: {note}");
+        say::sentence(&format!("Note: {note}"));
     }
     say!("");
 }
@@ -27,7 +27,7 @@ pub(super) fn say_first(headline: &Headline) {
 /// Prints what to do next, after the details.
 pub(super) fn say_next(headline: &Headline) {
     for step in &headline.next {
-        say!("\n{}:\n  {}", step.what, step.command);
+        say!("\n{}:\n  {}", plain(&step.what), plain(&step.command));
     }
 }
 

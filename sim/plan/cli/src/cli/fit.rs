@@ -2,7 +2,7 @@
 
 use super::answer::{Done, exit_code, say_first, say_json, say_next};
 use super::outputs::{Outputs, quoted};
-use super::source::{Filled, Filling, Source, doubts};
+use super::source::{Filled, Filling, Needs, Source, doubts};
 use crate::report::fit::Fitted;
 use crate::report::{Headline, Step, fit as report};
 use crate::yaml::read_release;
@@ -52,7 +52,12 @@ pub(super) struct Fit {
 }
 
 pub(super) fn run(arguments: &Fit, ask: Ask<'_>) -> Done {
-    let given = arguments.input.given(ask, arguments.filling.policy)?;
+    // Without a shape, the shapes of the cluster's own tasks are tried.
+    let has_shape = arguments.release.is_some() || !arguments.shapes.is_empty();
+    let needs = if has_shape { Needs::Room } else { Needs::Tasks };
+    let given = arguments
+        .input
+        .given_for(needs, ask, arguments.filling.policy)?;
     let mut filled = arguments.input.filled(&given, &arguments.filling)?;
     let baseline = arguments
         .input
@@ -337,8 +342,8 @@ fn line(found: &Found) -> Value {
 }
 
 fn print(found: &Found) {
-    say!("{}", explain::headline(found));
+    say::sentence(&explain::headline(found));
     for line in explain::obstacles(found) {
-        say!("  {line}");
+        say::sentence(&format!("  {line}"));
     }
 }

@@ -83,7 +83,7 @@ pub(super) fn run(arguments: &Fragmentation, ask: Ask<'_>) -> Done {
     }
     say_first(&headline);
     for line in fragmented.summary() {
-        say!("{line}");
+        say::sentence(&line);
     }
     say_part!("\n{}", fragmented.table().plain());
     say_next(&headline);

@@ -2,7 +2,7 @@
 
 use super::answer::{Done, exit_code, say_first, say_json, say_next};
 use super::outputs::{Outputs, quoted};
-use super::source::{Filling, Source, doubts};
+use super::source::{Filling, Needs, Source, doubts};
 use crate::report::grow::Grown;
 use crate::report::{Headline, Step};
 use crate::yaml::{read_growth, read_types};
@@ -63,7 +63,9 @@ pub(super) struct Grow {
 
 pub(super) fn run(arguments: &Grow, ask: Ask<'_>) -> Done {
     let filling = &arguments.filling;
-    let given = arguments.input.given(ask, filling.policy)?;
+    let grows = arguments.growth != "0%" || arguments.headroom > 0;
+    let needs = if grows { Needs::Tasks } else { Needs::Room };
+    let given = arguments.input.given_for(needs, ask, filling.policy)?;
     // Place all arrivals together, on the present machines and on those that are bought. To place
     // some of them before anything is bought would waste room.
     let pending = arguments.input.coming(&given, filling)?;
@@ -132,7 +134,7 @@ pub(super) fn run(arguments: &Grow, ask: Ask<'_>) -> Done {
 
 fn say_all(headline: &Headline, grown: &Grown<'_>) {
     say_first(headline);
-    grown.summary().iter().for_each(|text| say!("{text}"));
+    grown.summary().iter().for_each(|text| say::sentence(text));
     if !grown.moved.is_empty() {
         say_part!("{}", grown.moves().plain());
     }

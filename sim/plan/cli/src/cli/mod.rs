@@ -16,7 +16,7 @@ mod source;
 mod what_if;
 
 use args::{Arguments, Command};
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tepui_plan::input::Ask;
@@ -30,7 +30,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
     let name = std::iter::once(OsString::from("tepui plan"));
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let typed = outputs::command(&arguments);
-    let mut arguments = match Arguments::try_parse_from(name.chain(arguments)) {
+    let command = tepui_show::with_both_spellings(Arguments::command());
+    let matches = command.try_get_matches_from(name.chain(arguments));
+    let mut arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
@@ -55,7 +57,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
     match result {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("tepui plan: {error}");
+            // An error continues on lines that are indented. Other breaks come from names.
+            let text = error.to_string().replace("\n\n  ", "\n  ");
+            let lines: Vec<_> = text.split("\n  ").map(tepui_show::plain).collect();
+            eprintln!("tepui plan: {}", lines.join("\n  "));
             ExitCode::from(EXIT_BAD)
         }
     }

@@ -219,7 +219,7 @@ fn show_drained(
         say_json(&headline, [drained_line(emptied)]);
     } else {
         say_first(&headline);
-        emptied.lists().iter().for_each(|line| say!("{line}"));
+        emptied.lists().iter().for_each(|line| say::sentence(line));
         let moves = emptied.moves(SHOWN_MAX);
         print(&emptied.summary(), &[moves], emptied.drained.moves.len());
         say_next(&headline);
@@ -285,7 +285,7 @@ fn step(snapshot: &Snapshot, step: &Move) -> Value {
 
 /// Prints the text output. The JSON output contains all moves.
 fn print(summary: &[String], tables: &[Table], moves: usize) {
-    summary.iter().for_each(|text| say!("{text}"));
+    summary.iter().for_each(|text| say::sentence(text));
     for table in tables.iter().filter(|table| !table.is_empty()) {
         say_part!("\n{}", table.plain());
     }

@@ -4,15 +4,16 @@ use super::outputs::quoted;
 use crate::report::{Baseline, Placed};
 use crate::yaml::read_cluster;
 use clap::Args;
-use std::fs;
 use std::path::{Path, PathBuf};
 use tepui_core::placement::{Free, Measure, Policy};
 use tepui_core::rng::SplitMix64;
+use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{
     Daemons, Machine, Order, Running, Snapshot, Task, Workload, arrivals_up_to_load, unmatched,
 };
 use tepui_plan::grow::{places, why_nowhere};
+use tepui_plan::input::files::{PAGE_BYTES_MAX, read_bytes};
 use tepui_plan::input::{self, Ask, ColumnName, Given, Mapping, Pages};
 use tepui_plan::place::usual_policies;
 use tepui_show::Cell;
@@ -56,7 +57,7 @@ pub(super) struct Source {
     order: Option<PathBuf>,
     /// A column with another name or other units than above: `cpu_milli=Cores*1000`,
     /// `tasks.memory_mib=RAM_GiB*1024`. Applies to both lists, unless it begins with `nodes.` or
-    /// `tasks.`; may be given more than once.
+    /// `tasks.`; may be given more than once. `count=` and `status=` say that there is none.
     #[arg(long = "column", value_name = "USUAL=THEIRS[*FACTOR]")]
     columns: Vec<ColumnName>,
     /// A column of --nodes that contains an attribute; may be given more than once.
@@ -65,12 +66,25 @@ pub(super) struct Source {
     /// A cluster as YAML: machines, roles, running applications, arrivals.
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
-    /// A live cluster: host:port[,host:port..] of any masters, or zk://host:port/path.
-    #[arg(long, value_name = "MASTERS")]
+    /// A live cluster: host:port[,host:port..] of any masters, zk://host:port/path, or a name from
+    /// `tepui context`. Without a value, the cluster that other commands ask.
+    #[arg(long, value_name = "MASTERS", alias = "master", alias = "context", num_args = 0..=1,
+          default_missing_value = "")]
     from: Option<String>,
     /// A file with a master's answer to /state, /slaves or /roles; may be given once for each.
     #[arg(long = "state", value_name = "FILE")]
     states: Vec<PathBuf>,
+}
+
+/// What a question needs to know of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// Only what is free.
+    Room,
+    /// The tasks that run or wait.
+    Tasks,
+    /// Also the tasks that have ended.
+    History,
 }
 
 /// The input with empty machines: all tasks are arrivals.
@@ -174,12 +188,22 @@ impl Source {
 
     /// The masters of a live cluster.
     pub(super) fn masters(&self) -> Option<&str> {
-        self.from.as_deref()
+        self.from.as_deref().filter(|from| from.contains(':'))
     }
 
     /// Reads the cluster and its arrivals. The running applications in a YAML file are placed by
     /// `policy`, or by the first usual policy that finds a place for all of them.
     pub(super) fn given(&self, ask: Ask<'_>, policy: Option<Policy>) -> Result<Given, PlanError> {
+        self.given_for(Needs::Tasks, ask, policy)
+    }
+
+    /// Like [`Source::given`], for a question that needs more or less of the input.
+    pub(super) fn given_for(
+        &self,
+        needs: Needs,
+        ask: Ask<'_>,
+        policy: Option<Policy>,
+    ) -> Result<Given, PlanError> {
         let sources = [
             self.nodes.is_some(),
             self.cluster.is_some(),
@@ -194,15 +218,19 @@ impl Source {
             ));
         }
         if let Some(nodes) = &self.nodes {
-            let mapping = Mapping {
+            let mut mapping = Mapping {
                 columns: self.columns.clone(),
                 attributes: self.attributes.clone(),
             };
+            // An order has positions in the whole list.
+            if needs == Needs::History || self.has_order() {
+                mapping.keep_ended_tasks();
+            }
             let given = input::read_lists(nodes, self.tasks.as_deref(), &mapping)?;
             // Doubts are printed with the answer.
             let notes = given.notes.iter();
             let notes = notes.filter(|note| !given.doubts.contains(note));
-            notes.for_each(|note| eprintln!("tepui plan: {note}"));
+            notes.for_each(|note| eprintln!("tepui plan: {}", tepui_show::plain(note)));
             return Ok(given);
         }
         if let Some(cluster) = &self.cluster {
@@ -211,10 +239,17 @@ impl Source {
             let first = read.next().expect("there is a policy");
             return first.or_else(|error| read.find_map(Result::ok).ok_or(error));
         }
-        match &self.from {
-            Some(masters) => input::read_master(masters, ask),
-            None => saved(&self.states),
+        let given = match &self.from {
+            Some(masters) => input::read_master(masters, ask)?,
+            None => saved(&self.states)?,
+        };
+        if given.lacks_tasks && needs != Needs::Room {
+            let text = "resources are in use, but these pages do not list the tasks, and the answer \
+                        depends on them: save the master's /state and add it with --state, or ask \
+                        the master with --from";
+            return Err(PlanError::Mismatch(text.to_owned()));
         }
+        Ok(given)
     }
 
     /// Places the arrivals on the cluster, up to the load in `filling`.
@@ -289,7 +324,7 @@ impl Source {
 
     /// Reads the input with empty machines: all tasks are arrivals.
     pub(super) fn read(&self, ask: Ask<'_>) -> Result<Read, PlanError> {
-        Source::workload(self.given(ask, None)?)
+        Source::workload(self.given_for(Needs::History, ask, None)?)
     }
 
     /// The same from what was read before.
@@ -314,10 +349,18 @@ impl Source {
         let shown = |path: &PathBuf| path.display().to_string();
         let machines = Cell::from(workload.machines.len()).shown();
         let gpus = Cell::from(workload.gpu_milli() / 1000).shown();
-        let machines = format!("{machines} machines, {gpus} GPUs");
+        let machines = format!(
+            "{}, {}",
+            counted(&machines, "machine"),
+            counted(&gpus, "GPU")
+        );
         let shapes = Cell::from(workload.shapes.len()).shown();
         let tasks = Cell::from(workload.tasks.len()).shown();
-        let tasks = format!("{tasks} tasks of {shapes} shapes");
+        let tasks = format!(
+            "{} of {}",
+            counted(&tasks, "task"),
+            counted(&shapes, "shape")
+        );
         let both = format!("{machines}; {tasks}");
         let mut inputs = Vec::new();
         inputs.extend(
@@ -404,12 +447,7 @@ pub(super) fn doubts(given: &Given, snapshot: &Snapshot) -> Vec<String> {
 
 /// Reads saved answers of a master.
 fn saved(paths: &[PathBuf]) -> Result<Given, PlanError> {
-    let read = |path: &PathBuf| {
-        fs::read(path).map_err(|source| PlanError::File {
-            path: path.display().to_string(),
-            source,
-        })
-    };
+    let read = |path: &PathBuf| read_bytes(path, PAGE_BYTES_MAX);
     let bodies: Result<Vec<Vec<u8>>, PlanError> = paths.iter().map(read).collect();
     let bodies = bodies?;
     let mut pages = Pages::default();

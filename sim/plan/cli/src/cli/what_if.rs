@@ -11,19 +11,19 @@ use clap::Args;
 use serde_json::json;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::fs;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use tepui_core::allocator::AgentOrder;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{ModelNames, Snapshot, Task};
+use tepui_plan::input::files::read_text;
 use tepui_plan::input::{Ask, Wanted};
 use tepui_plan::parallel::in_parallel;
 use tepui_scenario::units::parse_seeds;
 use tepui_show::{progress, say, say_part};
 use tepui_what_if::{
     Addition, Answer, BestCase, Changes, Growth, Loss, QuotaChange, Settings, WeightChange, any,
-    best_case, what_if,
+    best_case, losing_too, unsure, what_if,
 };
 
 /// The text output lists at most this many futures. A future is a set of changes that is simulated.
@@ -39,7 +39,7 @@ const SEEDED_MAX: usize = 8;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The cluster is simulated with the scheduler's own code.\n\
-    Exit status: 0 it survives, 1 bad flags or input, 2 it does not."
+    Exit status: 0 it survives, 1 bad flags, or input that allows no verdict, 2 it does not."
 )]
 pub(super) struct WhatIf {
     #[command(flatten)]
@@ -107,7 +107,7 @@ impl WhatIf {
             weights: self.weight.clone(),
         };
         if let Some(path) = &self.changes {
-            let text = fs::read_to_string(path).map_err(|why| PlanError::file(path, why))?;
+            let text = read_text(path)?;
             changes.extend(read_changes(&path.display().to_string(), &text)?);
         }
         Ok(changes)
@@ -157,6 +157,7 @@ pub(super) fn run(arguments: &WhatIf, ask: Ask<'_>) -> Done {
     let settings = arguments.settings(&filled)?;
     let (runs, answers) = simulate(now, &futures, arguments.seeds.as_ref(), &settings)?;
     let survives = answers.iter().all(|answer| answer.survives);
+    let doubt = check_unsure(arguments, now, (&futures, survives), &settings)?;
     let best_cases = best_cases(now, &runs, &answers, &settings)?;
     let futures = Futures {
         answers: &answers,
@@ -165,7 +166,7 @@ pub(super) fn run(arguments: &WhatIf, ask: Ask<'_>) -> Done {
         best_cases: &best_cases,
     };
     let mut headline = Headline {
-        verdict: futures.verdict(),
+        verdict: futures.verdict() + &doubt,
         baseline: arguments
             .input
             .baseline(&given, &arguments.filling, &filled),
@@ -201,6 +202,53 @@ pub(super) fn run(arguments: &WhatIf, ask: Ask<'_>) -> Done {
         say_next(&headline);
     }
     Ok(exit_code(survives))
+}
+
+/// Simulates the futures again with the machines that may be a part of their losses. Returns a
+/// sentence for the verdict, which is empty if there are none.
+///
+/// # Errors
+/// If the verdict depends on these machines.
+fn check_unsure(
+    arguments: &WhatIf,
+    now: (&Snapshot, &[Task]),
+    (futures, survives): (&[Changes], bool),
+    settings: &Settings,
+) -> Result<String, PlanError> {
+    let (mut worse, mut hosts, mut fields) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for future in futures {
+        let mut more = Vec::new();
+        for loss in &future.lose {
+            let is_any = arguments.lose_any.as_ref() == Some(&loss.field);
+            let found = unsure(&now.0.machines, loss, is_any);
+            fields.extend(found.first().map(|_| loss.field.as_str()));
+            more.extend(found);
+        }
+        hosts.extend(more.iter().map(|machine| machine.host()));
+        worse.extend(more.first().map(|_| losing_too(future, &more)));
+    }
+    let Some(first) = hosts.first() else {
+        return Ok(String::new());
+    };
+    let which = match hosts.len() - 1 {
+        0 => (*first).to_owned(),
+        more => format!("{first} and {more} more"),
+    };
+    let field = Vec::from_iter(fields).join(" or ");
+    let doubt = format!("{field} of {which} is missing, or spelt in another way");
+    if !survives {
+        return Ok(format!(" It may be worse: the {doubt}."));
+    }
+    let (_, answers) = simulate(now, &worse, arguments.seeds.as_ref(), settings)?;
+    if answers.iter().all(|answer| answer.survives) {
+        return Ok(format!(
+            " The {doubt}; it also survives if they are lost too."
+        ));
+    }
+    Err(PlanError::Mismatch(format!(
+        "no verdict: the {doubt}. The cluster survives only if they are not lost too. Give every \
+         machine its {field}; a spreadsheet saves a merged cell only in its first line"
+    )))
 }
 
 /// Changes, and the seed with which they are simulated.
@@ -296,7 +344,7 @@ fn lose_more(arguments: &WhatIf) -> Step {
 
 fn show(futures: &Futures<'_>) {
     for text in futures.summary() {
-        say!("{text}");
+        say::sentence(&text);
     }
     if futures.are_many() {
         say_part!("\n{}", futures.table(SHOWN_MAX).plain());
@@ -306,6 +354,6 @@ fn show(futures: &Futures<'_>) {
         say_part!("\n{}", table.plain());
     }
     for text in sentences(worst) {
-        say!("{text}");
+        say::sentence(&text);
     }
 }

@@ -184,6 +184,12 @@ fn read<T>(
 fn build(file: &File, policy: Policy) -> Result<Given, Wrong> {
     let mut models = ModelNames::default();
     let mut snapshot = Snapshot::default();
+    let machines = file.machines.iter().map(|one| one.value.count.unwrap_or(1));
+    let tasks = file.running.iter().chain(&file.arrivals);
+    // A single count that is too large has an error of its own, with its line.
+    let counts = machines.chain(tasks.map(|one| one.value.instances));
+    let sum = counts.map(|count| count.min(COUNT_MAX) as usize).sum();
+    files::check_count(sum, "machines and instances").map_err(|why| (1, why))?;
     for group in &file.machines {
         group
             .value

@@ -2,13 +2,13 @@
 
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use tepui_core::placement::{Capacity, GPUS_MAX, Models};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::ModelNames;
 use tepui_plan::grow::{MachineType, Moment};
+use tepui_plan::input::files::read_text;
 use tepui_plan::input::files::read_types as read_list;
 use tepui_plan::input::size::{is_doubtful, parse_mib};
 use tepui_plan::input::texts;
@@ -115,14 +115,16 @@ fn listed(path: &Path, models: &mut Vec<String>) -> Result<Vec<MachineType>, Pla
 }
 
 fn written(path: &Path, models: &mut Vec<String>) -> Result<Vec<MachineType>, PlanError> {
-    let text = fs::read_to_string(path).map_err(|source| match source.kind() {
-        ErrorKind::NotFound => PlanError::Mismatch(format!(
-            "{}: there is no such file. List in it what can be bought:\n\n  types:\n  \
+    let text = read_text(path).map_err(|error| match error {
+        PlanError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
+            PlanError::Mismatch(format!(
+                "{}: there is no such file. List in it what can be bought:\n\n  types:\n  \
              - {{name: small, cpus: 16, mem: 64GB, price: 800}}\n  \
              - {{name: large, cpus: 64, mem: 512GB, price: 4000}}",
-            path.display()
-        )),
-        _ => PlanError::file(path, source),
+                path.display()
+            ))
+        }
+        error => error,
     })?;
     let file = serde_saphyr::from_str::<TypesFile>(&text);
     let entries = file.map_err(|error| wrong(path, &error.to_string()))?.types;
@@ -250,10 +252,7 @@ pub fn read_growth(text: &str) -> Result<Vec<Moment>, PlanError> {
             return Err(bad(format!("write {text}%, or name a file")));
         }
         let path = Path::new(text);
-        let content = fs::read_to_string(path).map_err(|source| PlanError::File {
-            path: text.to_owned(),
-            source,
-        })?;
+        let content = read_text(path)?;
         let rows = csv_rows::<MomentRow>(path, &content)?;
         rows.into_iter().map(|row| (row.when, row.factor)).collect()
     };
@@ -280,12 +279,12 @@ mod tests {
 
     fn types(name: &str, text: &str) -> Result<Vec<MachineType>, String> {
         let folder = std::env::temp_dir().join(format!("tepui-types-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
+        std::fs::create_dir_all(&folder).unwrap();
         let path = folder.join(name);
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         let mut models = vec!["T4".to_owned()];
         let read = read_types(&path, &mut models).map_err(|error| error.to_string());
-        fs::remove_file(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
         read
     }
 

@@ -170,11 +170,12 @@ fn what_was_not_understood_is_part_of_the_answer() {
         page.contains("Alone, there is room for 1 of 2 kinds of tasks."),
         "{page}"
     );
-    let count = "Job,Cores,RAM_GiB,Copies\ndb,1,1,2\nweb,1,1,2\n";
+    // A column whose name suggests a count gets a question instead.
+    let count = "Job,Cores,RAM_GiB,Tier\ndb,1,1,2\nweb,1,1,2\n";
     let texts = [
         "Note: ",
-        "does not read 'Copies'",
-        "--column 'tasks.count=Copies'",
+        "does not read 'Tier'",
+        "--column 'tasks.count=Tier'",
     ];
     fit("count", count, &texts);
     let zone = "Job,Cores,RAM_GiB,Replicas,Constraints\ndb,1,1,2,zone:UNIQUE\n";

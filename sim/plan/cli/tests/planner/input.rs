@@ -405,7 +405,12 @@ fn tasks_are_read_from_a_state() {
     );
     let given = pages(&[&state]);
     let running = &given.snapshot.running;
-    assert_eq!(running.len(), 2);
+    // What is in use beyond the two tasks stays where it is.
+    let rest = &running[2];
+    assert_eq!(
+        (running.len(), rest.task.shape.cpu_milli, rest.pinned),
+        (3, 1100, true)
+    );
     assert_eq!(
         (&*running[0].task.application, &*running[0].task.role),
         ("shop", "r")

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use tepui_plan::input::{Mapping, read_lists};
 
-fn file(name: &str, text: &str) -> PathBuf {
+pub fn file(name: &str, text: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(std::process::id().to_string());
     std::fs::create_dir_all(&folder).unwrap();
     let path = folder.join(name);

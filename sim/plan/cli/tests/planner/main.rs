@@ -7,6 +7,7 @@ mod clusters;
 mod compact_moves;
 mod constraints;
 mod daemons;
+mod doubts;
 mod grow;
 mod input;
 mod known;

@@ -79,7 +79,7 @@ fn several_orders_are_tried_for_a_release() {
     let none = "No place was found for 1 of 5 tasks, in 2 orders that were tried.";
     says("no-order", &release(4), fit, 2, &[none]);
     // The tasks request more cpus than there are, so no order can help.
-    let texts = ["It does not fit: 1 of 5 tasks have no place."];
+    let texts = ["It does not fit: 1 of 5 tasks has no place."];
     says("too-much", &release(3), fit, 2, &texts);
 }
 
@@ -200,10 +200,10 @@ fn an_error_says_how_the_lists_were_read() {
     ] {
         assert!(error.contains(text), "{text}: {error}");
     }
-    let error = read("ram", &MACHINES.replace("RAM GiB", "RAM"), tasks).unwrap_err();
+    let error = read("ram", &MACHINES.replace("RAM GiB", "RAM MiB"), tasks).unwrap_err();
     for text in [
         "it asks for 1 GiB of memory, and 32 MiB of 32 MiB are left",
-        "'nodes.memory_mib=RAM*1024'",
+        "'nodes.memory_mib=RAM MiB*1024'",
     ] {
         assert!(error.contains(text), "{text}: {error}");
     }

@@ -16,7 +16,7 @@ pub(super) enum List {
 }
 
 impl List {
-    const fn name(self) -> &'static str {
+    pub(super) const fn name(self) -> &'static str {
         match self {
             List::Nodes => "nodes",
             List::Tasks => "tasks",
@@ -32,7 +32,7 @@ pub struct ColumnName {
     list: Option<List>,
     /// The usual name of the column.
     pub(super) usual: String,
-    /// The name of the column in the file.
+    /// The name of the column in the file. Empty if the user says that the file has none.
     pub(super) theirs: String,
     /// The factor by which the values of the column are multiplied, if one is given.
     pub(super) factor: Option<f64>,
@@ -100,6 +100,32 @@ pub struct Mapping {
     pub attributes: Vec<String>,
 }
 
+impl Mapping {
+    /// Keeps the tasks that have ended, unless the user names a column with their status.
+    pub fn keep_ended_tasks(&mut self) {
+        self.columns.push(ColumnName {
+            list: Some(List::Tasks),
+            usual: "status".to_owned(),
+            theirs: String::new(),
+            factor: None,
+        });
+    }
+
+    /// The first entry for a usual column that the file has, or that says that there is none, with
+    /// its index.
+    pub(super) fn named(
+        &self,
+        usual: &str,
+        list: List,
+        header: &csv::StringRecord,
+    ) -> Option<(usize, &ColumnName)> {
+        self.columns.iter().enumerate().find(|(_, own)| {
+            let is_there = own.theirs.is_empty() || header.iter().any(|name| name == own.theirs);
+            own.usual == usual && own.is_for(list) && is_there
+        })
+    }
+}
+
 /// Other common names of a column, in lowercase, with the factor by which its values are
 /// multiplied.
 type Others = &'static [(&'static str, f64)];
@@ -115,6 +141,14 @@ const CPUS: Others = &[
     ("vcpu", 1e3),
     ("cpu_count", 1e3),
     ("vcpu_count", 1e3),
+    ("num_cpus", 1e3),
+    ("num_cores", 1e3),
+    ("core_count", 1e3),
+    ("total_cores", 1e3),
+    ("physical_cores", 1e3),
+    ("logical_cores", 1e3),
+    ("logical_cpus", 1e3),
+    ("logical_processors", 1e3),
 ];
 const MEMORY: Others = &[
     ("mem", 1.0),
@@ -226,12 +260,27 @@ const COUNT: Others = &[
     ("anzahl", 1.0),
 ];
 
+/// A list of machines can have one line for each model.
+const MACHINE_COUNT: Others = &[
+    ("quantity", 1.0),
+    ("qty", 1.0),
+    ("number_of_machines", 1.0),
+    ("number_of_servers", 1.0),
+    ("number_of_hosts", 1.0),
+    ("number_of_nodes", 1.0),
+    ("node_count", 1.0),
+    ("how_many", 1.0),
+    ("anzahl", 1.0),
+];
+
 /// Columns of machines that are always read as attributes.
 const ATTRIBUTES: [&str; 5] = ["rack", "zone", "region", "datacenter", "row"];
 
-/// Normalizes a name, so that `RAM (GB)` and `ram_gb` are equal.
-fn plain(name: &str) -> String {
-    let letters = name.chars().filter(char::is_ascii_alphanumeric);
+/// Normalizes a name, so that `RAM (GB)` and `ram_gb` are equal. `CPU %` is not `CPU`.
+pub(super) fn plain(name: &str) -> String {
+    let letters = name
+        .chars()
+        .filter(|c| c.is_ascii_alphanumeric() || *c == '%');
     letters.map(|c| c.to_ascii_lowercase()).collect()
 }
 
@@ -274,26 +323,27 @@ fn others(usual: &str, list: List) -> Others {
         "memory_mib" => MEMORY,
         "disk_mib" => DISK,
         "gpu" | "num_gpu" => GPUS,
+        "count" if list == List::Nodes => MACHINE_COUNT,
         "count" => COUNT,
         "application" => APPLICATIONS,
         _ => &[],
     }
 }
 
-/// Finds a usual column by its other common names. Returns its index and the factor for its values.
-pub(super) fn guess(usual: &str, list: List, header: &csv::StringRecord) -> Option<(usize, f64)> {
-    let known = others(usual, list).iter().find_map(|(name, factor)| {
-        let place = header
-            .iter()
-            .position(|column| plain(column) == plain(name))?;
-        Some((place, *factor))
-    });
-    known.or_else(|| {
-        let place = header
-            .iter()
-            .position(|column| plain(column) == plain(usual))?;
-        Some((place, 1.0))
-    })
+/// Finds the columns that have a common name of a usual one, the likeliest first. Returns the index
+/// of each, and the factor for its values.
+pub(super) fn guess(usual: &str, list: List, header: &csv::StringRecord) -> Vec<(usize, f64)> {
+    let names: Vec<String> = header.iter().map(plain).collect();
+    let mut found: Vec<(usize, f64)> = Vec::new();
+    for (name, factor) in others(usual, list).iter().chain(&[(usual, 1.0)]) {
+        let name = plain(name);
+        for place in (0..names.len()).filter(|place| names[*place] == name) {
+            if found.iter().all(|(other, _)| *other != place) {
+                found.push((place, *factor));
+            }
+        }
+    }
+    found
 }
 
 /// The meaning of a usual column, for error messages.
@@ -303,6 +353,9 @@ pub(super) fn meaning(usual: &str) -> &'static str {
         "name" => "the task's name",
         "cpu_milli" => "the cpus",
         "memory_mib" => "the memory",
+        "disk_mib" => "the disk",
+        "gpu" | "num_gpu" => "the GPUs",
+        "count" => "their number",
         _ => "this",
     }
 }

@@ -4,6 +4,7 @@ use super::cells;
 use super::columns::{self, List, Mapping};
 use super::running::{self, Listed};
 use super::table::{Kept, Row, Table};
+use super::text::{ITEMS_MAX, check_count};
 use crate::PlanError;
 use crate::cluster::{Constraint, Machine, ModelNames, Snapshot, Task, Workload};
 use crate::input::given::Given;
@@ -30,17 +31,19 @@ const MACHINE_COLUMNS: [(&str, Kept); 11] = [
     ("price", Kept::Optional),
 ];
 
-/// The columns of a list of machine types that can be bought: those of machines, and the number
-/// that is available.
-const TYPE_COLUMNS: [(&str, Kept); 12] = {
-    let mut columns = [("max", Kept::Optional); 12];
+/// A line of machines that exist can stand for several, and a type can have a most that is sold.
+const NODE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("count");
+const TYPE_COLUMNS: [(&str, Kept); 12] = machine_columns_and("max");
+
+const fn machine_columns_and(last: &str) -> [(&str, Kept); 12] {
+    let mut columns = [(last, Kept::Optional); 12];
     let mut column = 0;
     while column < MACHINE_COLUMNS.len() {
         columns[column] = MACHINE_COLUMNS[column];
         column += 1;
     }
     columns
-};
+}
 
 /// The columns of a list of tasks.
 const TASK_COLUMNS: [(&str, Kept); 14] = [
@@ -63,13 +66,10 @@ const TASK_COLUMNS: [(&str, Kept); 14] = [
 /// A row with one of these names is rejected, because it has the totals of the other rows.
 const SUMS: [&str; 6] = ["total", "totals", "sum", "sums", "summe", "gesamt"];
 
-/// The most tasks of one list.
-const TASKS_MAX: usize = 10_000_000;
-
 /// Checks that the mapping uses only names of columns that lists can have.
 fn check(mapping: &Mapping) -> Result<(), PlanError> {
     let known = MACHINE_COLUMNS.iter().chain(&TASK_COLUMNS);
-    let known: Vec<&str> = known.map(|(name, _)| *name).collect();
+    let known: Vec<&str> = known.map(|(name, _)| *name).chain(["status"]).collect();
     for column in &mapping.columns {
         if !known.contains(&column.usual.as_str()) {
             let (usual, names) = (&column.usual, known.join(", "));
@@ -97,7 +97,7 @@ fn read_machines(
     mapping: &Mapping,
     models: &mut ModelNames,
 ) -> Result<(Vec<Machine>, Table), PlanError> {
-    let table = Table::read(path, &MACHINE_COLUMNS, mapping, List::Nodes)?;
+    let table = Table::read(path, &NODE_COLUMNS, mapping, List::Nodes)?;
     let mut machines = table.machines(models)?;
     if machines.is_empty() {
         let text = format!("{}: there is no machine in it", path.display());
@@ -138,6 +138,9 @@ pub fn read_lists(
             ..mapping.clone()
         };
         let table = Table::read(tasks, &TASK_COLUMNS, &mapping, List::Tasks)?;
+        let all_little = table.has_little_memory() && tables[0].has_little_memory();
+        tables[0].ask_units(&mapping, all_little)?;
+        table.ask_units(&mapping, all_little)?;
         let read = table.tasks(&mut models, &mut given.snapshot.constraints)?;
         let shapes = read.iter().map(|task| &task.task.shape);
         let sizes = shapes.map(|shape| (shape.cpu_milli, shape.memory_mib));
@@ -152,9 +155,11 @@ pub fn read_lists(
         let running = running::placed(&given.snapshot, &table, &placed);
         given.snapshot.running = running.map_err(|error| explained(error, &given))?;
         tables.push(table);
+    } else {
+        tables[0].ask_units(mapping, false)?;
     }
     for (index, column) in mapping.columns.iter().enumerate() {
-        if !tables.iter().any(|table| table.used.contains(&index)) {
+        if !column.theirs.is_empty() && !tables.iter().any(|table| table.used.contains(&index)) {
             let headers = tables
                 .iter()
                 .map(|table| format!("{}: {}", table.path, table.header));
@@ -200,7 +205,7 @@ pub fn read_types(
     for (machine, row) in table.machines(models)?.into_iter().zip(&table.rows) {
         let most = match table.text(row, 11) {
             "" => None,
-            _ => Some(table.amount(row, 11, TASKS_MAX as i64)? as usize),
+            _ => Some(table.amount(row, 11, ITEMS_MAX as i64)? as usize),
         };
         if machine.price_milli.is_none() {
             return Err(table.wrong(row, "it has no price"));
@@ -226,7 +231,7 @@ impl Table {
     fn machines(&self, models: &mut ModelNames) -> Result<Vec<Machine>, PlanError> {
         let mut machines = Vec::new();
         let mut lines: BTreeMap<String, usize> = BTreeMap::new();
-        for row in &self.rows {
+        for (row, count) in self.rows.iter().zip(self.counts(11, "machines")?) {
             let name = self.name(row)?;
             if let Some(line) = lines.insert(name.clone(), row.line) {
                 return Err(self.wrong(row, format!("'{name}' is on line {line} already")));
@@ -249,7 +254,7 @@ impl Table {
                     attributes.insert(name.clone(), value.to_owned());
                 }
             }
-            machines.push(Machine {
+            let machine = Machine {
                 name,
                 reserved: self.read_cell(row, 8, |text| {
                     cells::reservations(texts::parse_resources(text)?, &capacity)
@@ -261,10 +266,35 @@ impl Table {
                     "" => Ok(None),
                     price => cells::price(&self.plain(price)?).map(Some),
                 })?,
-                closed: false,
-            });
+                closed: row.is_out,
+            };
+            let numbered = |name: &str, number: usize| match (name, count) {
+                ("", _) | (_, 1) => name.to_owned(),
+                _ => format!("{name}-{number}"),
+            };
+            machines.extend((1..=count).map(|number| Machine {
+                name: numbered(&machine.name, number),
+                hostname: numbered(&machine.hostname, number),
+                ..machine.clone()
+            }));
         }
         Ok(machines)
+    }
+
+    /// How many machines or tasks each row stands for. Their sum is checked before any is made.
+    fn counts(&self, column: usize, what: &str) -> Result<Vec<usize>, PlanError> {
+        let count = |row: &Row| match (self.count_column, self.text(row, column)) {
+            (None, _) => Ok(1),
+            (_, "") => {
+                let text = format!("{} is empty: write 0 for none", self.names[column]);
+                Err(self.wrong(row, text))
+            }
+            _ => Ok(self.amount(row, column, ITEMS_MAX as i64)? as usize),
+        };
+        let counts: Vec<usize> = self.rows.iter().map(count).collect::<Result<_, _>>()?;
+        let checked = check_count(counts.iter().sum(), what);
+        checked.map_err(|why| PlanError::Mismatch(format!("{}: {why}", self.path)))?;
+        Ok(counts)
     }
 
     fn tasks(
@@ -273,7 +303,8 @@ impl Table {
         constraints: &mut BTreeMap<Arc<str>, Vec<Constraint>>,
     ) -> Result<Vec<Listed>, PlanError> {
         let mut tasks = Vec::with_capacity(self.rows.len());
-        for row in &self.rows {
+        let rows = self.rows.iter().zip(self.counts(12, "tasks")?);
+        for (row, count) in rows.filter(|(row, _)| !row.is_out) {
             let name = self.name(row)?;
             let application = match (self.text(row, 9), self.places[12]) {
                 // In a list with counts, a row without an application is an application of its own.
@@ -281,17 +312,6 @@ impl Table {
                 (application, _) => Arc::from(application),
             };
             self.constraints(row, &application, constraints)?;
-            let count = match self.text(row, 12) {
-                "" if self.places[12].is_some() => {
-                    let text = format!("{} is empty: write 0 for none", self.names[12]);
-                    return Err(self.wrong(row, text));
-                }
-                "" => 1,
-                _ => self.amount(row, 12, TASKS_MAX as i64)?,
-            };
-            if tasks.len() + count as usize > TASKS_MAX {
-                return Err(self.wrong(row, format!("more than {TASKS_MAX} tasks")));
-            }
             let task = Task {
                 name: name.clone(),
                 shape: self.shape(row, models)?,

@@ -5,7 +5,9 @@ mod columns;
 mod lists;
 mod numbers;
 mod order;
+mod questions;
 mod running;
+mod status;
 mod table;
 mod text;
 
@@ -14,4 +16,4 @@ pub use columns::{ColumnName, Mapping};
 pub use lists::{read, read_lists, read_types};
 pub use order::{read_arrivals, read_order};
 pub use running::on_machines;
-pub use text::read_text;
+pub use text::{PAGE_BYTES_MAX, check_count, read_bytes, read_text};

@@ -2,7 +2,7 @@
 
 use super::columns::{self, Largest, List, Mapping};
 use super::numbers;
-use super::text::read_text;
+use super::text::{check_count, read_text};
 use crate::PlanError;
 use crate::cluster::Constraint;
 use std::borrow::Cow;
@@ -32,8 +32,10 @@ pub(super) struct Table {
     /// Ignored columns, with their indices in the file, if the user should be told about them.
     pub(super) passed_over: Vec<(String, usize)>,
     pub(super) names: Vec<String>,
-    /// Whether one of the columns has the number of tasks for each row.
-    has_count: bool,
+    /// The index of the column with the number of machines or tasks that each row stands for.
+    pub(super) count_column: Option<usize>,
+    /// The indices of the columns that [`Row::is_out`] comes from.
+    pub(super) status_columns: Vec<usize>,
     /// Whether each requested column may be missing in the file. If it may, its cells may also be
     /// empty.
     pub(super) wanted: Vec<Kept>,
@@ -48,6 +50,8 @@ pub(super) struct Table {
 pub(super) struct Row {
     pub(super) line: usize,
     pub(super) cells: csv::StringRecord,
+    /// The machine accepts no tasks, or the task has ended.
+    pub(super) is_out: bool,
 }
 
 impl Table {
@@ -65,6 +69,8 @@ impl Table {
                 "it is empty".into(),
             ));
         }
+        let lines = check_count(text.lines().count() - 1, "lines");
+        lines.map_err(|why| PlanError::Mismatch(format!("{}: {why}", path.display())))?;
         let delimiter = delimiter(&text);
         let mut reader = csv::ReaderBuilder::new()
             .flexible(true)
@@ -72,7 +78,7 @@ impl Table {
             .delimiter(delimiter)
             .from_reader(text.as_bytes());
         let header = reader.headers().map_err(|error| unreadable(path, &error))?;
-        let header = header.clone();
+        let mut header = header.clone();
         let mut table = Table {
             path: path.display().to_string(),
             list,
@@ -83,7 +89,8 @@ impl Table {
             guessed: Vec::new(),
             passed_over: Vec::new(),
             names: Vec::new(),
-            has_count: false,
+            count_column: None,
+            status_columns: Vec::new(),
             wanted: wanted.iter().map(|(_, kept)| *kept).collect(),
             delimiter,
             attributes: Vec::new(),
@@ -96,10 +103,17 @@ impl Table {
                 return Err(table.surplus(line, cells.len(), header.len()));
             }
             if !cells.iter().all(str::is_empty) {
-                table.rows.push(Row { line, cells });
+                table.rows.push(Row {
+                    line,
+                    cells,
+                    is_out: false,
+                });
             }
         }
-        table.place(&header, wanted, mapping)?;
+        table.place(&mut header, wanted, mapping)?;
+        table.mark(&header, mapping)?;
+        table.ask_count(&header, mapping)?;
+        table.passed_over = table.unread(&header);
         Ok(table)
     }
 
@@ -107,27 +121,26 @@ impl Table {
     /// common names.
     pub(super) fn place(
         &mut self,
-        header: &csv::StringRecord,
+        header: &mut csv::StringRecord,
         wanted: &[(&str, Kept)],
         mapping: &Mapping,
     ) -> Result<(), PlanError> {
-        let place = |name: &str| header.iter().position(|column| column == name);
+        let names = header.clone();
+        let place = |name: &str| names.iter().position(|own| own == name && !name.is_empty());
         let mut missing = Vec::new();
         for (usual, kept) in wanted {
-            let named = mapping.columns.iter().enumerate();
-            let mut named = named.filter(|(_, own)| own.usual == *usual && own.is_for(self.list));
-            let named = named.find_map(|(index, own)| Some((index, own, place(&own.theirs)?)));
-            let (found, factor) = if let Some((index, own, found)) = named {
+            let named = mapping.named(usual, self.list, header);
+            let (found, factor) = if let Some((index, own)) = named {
                 self.used.push(index);
                 let factor = columns::factor(own);
                 if own.factor.is_none() && factor != 1.0 {
                     let own = columns::shown(&own.theirs, factor);
                     self.guessed.push(format!("{own} as {usual}"));
                 }
-                (Some(found), factor)
+                (place(&own.theirs), factor)
             } else if let Some(found) = place(usual) {
                 (Some(found), 1.0)
-            } else if let Some((found, factor)) = columns::guess(usual, self.list, header) {
+            } else if let Some((found, factor)) = self.choose(usual, header)? {
                 let own = columns::shown(&header[found], factor);
                 self.guessed.push(format!("{own} as {usual}"));
                 (Some(found), factor)
@@ -143,7 +156,9 @@ impl Table {
             if found.is_none() && *kept == Kept::Always {
                 missing.push(*usual);
             }
-            self.has_count |= *usual == "count" && found.is_some();
+            if *usual == "count" {
+                self.count_column = found;
+            }
             self.places.push(found);
             self.factors.push(factor);
             self.names
@@ -171,7 +186,6 @@ impl Table {
                 self.attributes.push((name.to_owned(), found));
             }
         }
-        self.passed_over = self.unread(header);
         Ok(())
     }
 
@@ -230,19 +244,19 @@ impl Table {
         if self.guessed.is_empty() {
             return Vec::new();
         }
-        let read = |place: usize| {
-            let attributes = self.attributes.iter().map(|(_, place)| *place);
-            self.places
-                .iter()
-                .flatten()
-                .copied()
-                .chain(attributes)
-                .any(|one| one == place)
-        };
-        let unread = header.iter().enumerate().filter(|(place, _)| !read(*place));
+        let unread = header
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| !self.is_read(*place));
         unread
             .map(|(place, name)| (name.to_owned(), place))
             .collect()
+    }
+
+    pub(super) fn is_read(&self, place: usize) -> bool {
+        self.places.contains(&Some(place))
+            || self.status_columns.contains(&place)
+            || self.attributes.iter().any(|(_, own)| *own == place)
     }
 
     /// A note for the user on how the list was interpreted.
@@ -274,6 +288,7 @@ impl Table {
         let unread = (!unread.is_empty()).then(|| format!("does not read {unread}"));
         let notes = unread
             .into_iter()
+            .chain(self.marked())
             .chain(self.count())
             .chain(largest.doubts());
         notes.map(|note| format!("{}: {note}", self.path)).collect()
@@ -282,7 +297,7 @@ impl Table {
     /// A question to the user: whether an ignored column of whole numbers is the number of tasks.
     /// It is only asked for lists of tasks without such a column.
     fn count(&self) -> Option<String> {
-        if self.list != List::Tasks || self.has_count {
+        if self.list != List::Tasks || self.count_column.is_some() {
             return None;
         }
         let is_count = |(_, place): &&(String, usize)| {

@@ -1,0 +1,293 @@
+//! Decides which column has an amount, and in which unit. Where the list does not settle it, the
+//! user gets a question instead of an answer that may be wrong.
+
+use super::columns::{self, List, Mapping, plain};
+use super::table::{Row, Table};
+use crate::PlanError;
+use crate::input::size::is_doubtful;
+use csv::StringRecord;
+
+/// The usual columns whose values are amounts.
+const AMOUNTS: [&str; 6] = [
+    "cpu_milli",
+    "memory_mib",
+    "disk_mib",
+    "gpu",
+    "num_gpu",
+    "count",
+];
+
+/// Two columns agree if they differ by at most this part, as GB and GiB do.
+const TOLERANCE: f64 = 0.08;
+
+/// Names that inventories use for sockets, and other lists for cores.
+const CPUS_OR_SOCKETS: [&str; 4] = ["cpu", "cpus", "cpucount", "numcpus"];
+const SOCKETS: [&str; 6] = [
+    "sockets",
+    "socket",
+    "cpusockets",
+    "numsockets",
+    "socketcount",
+    "processors",
+];
+const CORES_PER_SOCKET: [&str; 5] = [
+    "corespercpu",
+    "corespersocket",
+    "coresperprocessor",
+    "corescpu",
+    "coressocket",
+];
+const SOCKETS_MAX: f64 = 8.0;
+
+/// No machine has as much memory for each core, but many have it for each socket.
+const MIB_PER_SOCKET: f64 = 48.0 * 1024.0;
+
+/// With more memory for each cpu, the column counts KiB or bytes.
+const MIB_PER_CPU_MAX: i64 = 256 * 1024;
+
+/// Parts of the names of columns that may say how many machines or tasks a line stands for.
+const HOW_MANY: &str = "qty quantity count replica instances number desired copies amount units \
+                        servers nodes hosts machines tasks stck stueck menge";
+
+/// Parts of the names of columns that count or number something else.
+const SOMETHING_ELSE: &str = "cpu core gpu disk drive nic socket restart vm thread port dimm mem \
+                              ram account serial asset rack slot retr fail error order phone part";
+
+/// A column, and the factor for its values.
+type Choice = (usize, f64);
+
+impl Table {
+    fn number(&self, row: &Row, place: usize) -> Option<f64> {
+        self.plain(row.cells.get(place)?).ok()?.parse().ok()
+    }
+
+    fn numbers(&self, place: usize) -> impl Iterator<Item = f64> {
+        self.rows
+            .iter()
+            .filter_map(move |row| self.number(row, place))
+    }
+
+    /// Whether the numbers in these columns pass `test`, in all rows that have them.
+    fn always<const N: usize>(&self, places: [usize; N], test: impl Fn([f64; N]) -> bool) -> bool {
+        self.rows.iter().all(|row| {
+            let numbers = places.map(|place| self.number(row, place));
+            numbers.contains(&None) || test(numbers.map(Option::unwrap_or_default))
+        })
+    }
+
+    pub(super) fn ask(&self, question: &str, answers: &[(&str, String)]) -> PlanError {
+        let list = self.list.name();
+        let lines = answers.iter().map(|(when, column)| match self.list {
+            List::Types => String::new(),
+            _ => format!("\n  {when}: --column '{list}.{column}'"),
+        });
+        let advice = match self.list {
+            List::Types => " Delete the other one.".to_owned(),
+            _ => lines.collect(),
+        };
+        PlanError::Mismatch(format!("{}: {question}{advice}", self.path))
+    }
+
+    /// Chooses the column for a usual one that the file has under other names. It may add a column.
+    pub(super) fn choose(
+        &mut self,
+        usual: &str,
+        header: &mut StringRecord,
+    ) -> Result<Option<Choice>, PlanError> {
+        let named = columns::guess(usual, self.list, header);
+        if !AMOUNTS.contains(&usual) {
+            return Ok(named.first().copied());
+        }
+        // `CPU` may be the processor's model.
+        let has_numbers = |(place, _): &Choice| self.numbers(*place).next().is_some();
+        let found: Vec<Choice> = named.iter().copied().filter(has_numbers).collect();
+        if usual == "cpu_milli"
+            && let Some(cores) = self.cores_of_sockets(&found, header)?
+        {
+            return Ok(Some(cores));
+        }
+        let Some((first, others)) = found.split_first() else {
+            // The error comes when the first cell is read.
+            return Ok(named.first().copied());
+        };
+        let agrees = |(place, factor): &Choice| {
+            let near = |one: f64, other: f64| (one - other).abs() <= TOLERANCE * one.max(other);
+            self.always([first.0, *place], |[one, other]| {
+                near(one * first.1, other * factor)
+            })
+        };
+        if others.iter().all(agrees) {
+            return Ok(Some(*first));
+        }
+        let answer = |(place, factor): &Choice| {
+            let theirs = columns::shown(&header[*place], *factor).replace('\'', "");
+            (&header[*place], format!("{usual}={theirs}"))
+        };
+        let question = format!(
+            "which column has {}? These differ:",
+            columns::meaning(usual)
+        );
+        Err(self.ask(&question, &Vec::from_iter(found.iter().map(answer))))
+    }
+
+    /// The column of all cores, if the list has the cores of one socket.
+    fn cores_of_sockets(
+        &mut self,
+        found: &[Choice],
+        header: &mut StringRecord,
+    ) -> Result<Option<Choice>, PlanError> {
+        let find = |names: &[&str]| header.iter().position(|own| names.contains(&&*plain(own)));
+        let (each, named) = (find(&CORES_PER_SOCKET), find(&SOCKETS));
+        let sockets = named.or_else(|| find(&CPUS_OR_SOCKETS));
+        let totals = found.iter().filter(|(place, _)| Some(*place) != sockets);
+        let totals: Vec<Choice> = totals.copied().collect();
+        let (sockets, each) = match (sockets, each, &*totals) {
+            (Some(sockets), Some(each), [total]) => {
+                let is_product = |[sockets, each, all]: [f64; 3]| sockets * each == all;
+                let is_settled = self.always([sockets, each, total.0], is_product);
+                return Ok(is_settled.then_some(*total));
+            }
+            (Some(sockets), Some(each), []) => (sockets, each),
+            // Beside a column of sockets, Slurm and others mean the cores of one socket by `Cores`.
+            (Some(sockets), None, [(cores, _)])
+                if named.is_some()
+                    && plain(&header[*cores]) == "cores"
+                    && self.numbers(sockets).any(|count| count > 1.0) =>
+            {
+                return Err(self.ask_sockets(&header[*cores], &header[sockets]));
+            }
+            _ => return Ok(None),
+        };
+        let are_sockets = |[sockets, each]: [f64; 2]| sockets <= SOCKETS_MAX && sockets < each;
+        if named.is_none() && !self.always([sockets, each], are_sockets) {
+            return match self.numbers(sockets).all(|count| count > SOCKETS_MAX) {
+                true => Ok(None),
+                false => Err(self.ask_sockets(&header[sockets], &header[each])),
+            };
+        }
+        let place = header.len();
+        for index in 0..self.rows.len() {
+            let [sockets, each] = [sockets, each].map(|at| self.number(&self.rows[index], at));
+            let cores = sockets.zip(each).map(|(sockets, each)| sockets * each);
+            let cells = &mut self.rows[index].cells;
+            cells.truncate(place);
+            (cells.len()..place).for_each(|_| cells.push_field(""));
+            cells.push_field(&cores.map(|cores| cores.to_string()).unwrap_or_default());
+        }
+        header.push_field(&format!("{} times {}", &header[sockets], &header[each]));
+        Ok(Some((place, 1e3)))
+    }
+
+    fn ask_sockets(&self, column: &str, times: &str) -> PlanError {
+        let question = format!(
+            "does '{column}' count all cores of a machine? If it must be multiplied by '{times}', add a \
+             column `cpus` with the product, and name that one."
+        );
+        self.ask(
+            &question,
+            &[("if it does", format!("cpu_milli={column}*1000"))],
+        )
+    }
+
+    /// Asks whether a column says how many machines or tasks each line stands for.
+    pub(super) fn ask_count(
+        &self,
+        header: &StringRecord,
+        mapping: &Mapping,
+    ) -> Result<(), PlanError> {
+        if self.list == List::Types || mapping.named("count", self.list, header).is_some() {
+            return Ok(());
+        }
+        let has = |name: &str, parts: &str| parts.split(' ').any(|part| name.contains(part));
+        let is_line_number = |place: usize| {
+            let mut numbers = self.numbers(place).zip(1..);
+            self.rows.len() > 2 && numbers.all(|(number, line)| number == f64::from(line))
+        };
+        let is_doubtful = |(place, name): &(usize, &str)| match self.count_column {
+            Some(count) => count == *place && plain(name) == "number" && is_line_number(count),
+            None => {
+                let name = plain(name);
+                !self.is_read(*place)
+                    && has(&name, HOW_MANY)
+                    && !has(&name, SOMETHING_ELSE)
+                    && self.numbers(*place).any(|number| number != 1.0)
+                    && self.numbers(*place).all(|number| number.fract() == 0.0)
+                    && !is_line_number(*place)
+            }
+        };
+        let Some((_, name)) = header.iter().enumerate().find(is_doubtful) else {
+            return Ok(());
+        };
+        let what = if self.list == List::Nodes {
+            "machines"
+        } else {
+            "tasks"
+        };
+        let question = format!("does '{name}' say how many {what} a line stands for?");
+        let answers = [
+            ("yes", format!("count={name}")),
+            ("no", "count=".to_owned()),
+        ];
+        Err(self.ask(&question, &answers))
+    }
+
+    /// The sums of cpus, in thousandths, and of memory in MiB.
+    fn sums(&self) -> (i64, i64) {
+        let sum = |column: usize| {
+            let numbers = self.places[column]
+                .into_iter()
+                .flat_map(|at| self.numbers(at));
+            (numbers.sum::<f64>() * self.factors[column]) as i64
+        };
+        (sum(1), sum(2))
+    }
+
+    /// Whether the memory seems to be in GiB, though it was read as MiB.
+    pub(super) fn has_little_memory(&self) -> bool {
+        let (cpu_milli, memory_mib) = self.sums();
+        is_doubtful(cpu_milli, memory_mib)
+    }
+
+    /// Asks for the unit of a column whose name has none, if the amounts are those of no real
+    /// cluster. Little memory is accepted if `all_little`: then both lists count in the same unit.
+    pub(super) fn ask_units(&self, mapping: &Mapping, all_little: bool) -> Result<(), PlanError> {
+        let is_guessed = |usual: &str| {
+            self.used
+                .iter()
+                .all(|at| mapping.columns[*at].usual != usual)
+        };
+        let (cpus, memory) = (&self.names[1], &self.names[2]);
+        let (cpu_milli, memory_mib) = self.sums();
+        let mib_per_cpu = memory_mib.saturating_mul(1000) / cpu_milli.max(1);
+        let mut counts = self.places[1].into_iter().flat_map(|at| self.numbers(at));
+        let may_be_sockets = self.list == List::Nodes
+            && is_guessed("cpu_milli")
+            && CPUS_OR_SOCKETS.contains(&&*plain(cpus))
+            && counts.all(|count| count <= SOCKETS_MAX)
+            && (MIB_PER_SOCKET..64.0 * MIB_PER_SOCKET).contains(&(mib_per_cpu as f64));
+        if may_be_sockets {
+            let question = format!("does '{cpus}' count cores or sockets?");
+            let answers = [
+                ("cores", format!("cpu_milli={cpus}*1000")),
+                ("sockets of 16 cores", format!("cpu_milli={cpus}*16000")),
+            ];
+            return Err(self.ask(&question, &answers));
+        }
+        let has_unit = !["mem", "memory", "ram"].contains(&&*plain(memory));
+        let is_much = cpu_milli > 0 && mib_per_cpu > MIB_PER_CPU_MAX;
+        let is_odd = is_much || !all_little && is_doubtful(cpu_milli, memory_mib);
+        if has_unit || !is_guessed("memory_mib") || !is_odd {
+            return Ok(());
+        }
+        let question =
+            format!("in which unit is '{memory}'? In MiB, it is {mib_per_cpu} MiB for each cpu.");
+        let units = [
+            ("GiB", "*1024"),
+            ("MiB", "*1"),
+            ("KiB", "/1024"),
+            ("bytes", "/1048576"),
+        ];
+        let answers = units.map(|(unit, by)| (unit, format!("memory_mib={memory}{by}")));
+        Err(self.ask(&question, &answers))
+    }
+}

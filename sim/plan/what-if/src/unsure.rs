@@ -1,0 +1,51 @@
+//! Machines of which the input does not say whether a loss includes them, such as those with an
+//! empty cell for their rack. A verdict counts only if it also holds when they are lost too.
+
+use super::change::{Changes, Loss};
+use tepui_plan::cluster::{Machine, is_host, same_name};
+use tepui_plan::input::MODEL_ATTRIBUTE;
+
+/// Every machine is in one of each of these. Other attributes may be absent on purpose.
+const PLACES: &str = "rack rack_id zone availability_zone az region datacenter dc site room row pod \
+                      chassis switch pdu";
+
+/// What people write for a value that they do not know, or that is the one above.
+const BLANKS: &str = "n/a none null nil unknown tbd todo ditto same";
+
+/// A value without case and spaces. `None` if it stands for no value.
+fn spelling(value: Option<&str>) -> Option<String> {
+    let value = value?;
+    let is_blank = BLANKS
+        .split(' ')
+        .chain([""])
+        .any(|blank| same_name(blank, value));
+    (!is_blank).then(|| value.to_lowercase().split_whitespace().collect())
+}
+
+/// The hosts that may be a part of `loss`, though they do not have its value. `is_any` says that
+/// the user asked for the loss of any value of this field, so it is a place.
+#[must_use]
+pub fn unsure<'a>(machines: &'a [Machine], loss: &Loss, is_any: bool) -> Vec<&'a Machine> {
+    let field = &loss.field;
+    if is_host(field) || field == MODEL_ATTRIBUTE {
+        return Vec::new();
+    }
+    let is_place = is_any || PLACES.split(' ').any(|place| same_name(place, field));
+    let lost = spelling(Some(&loss.value));
+    let is_unsure = |machine: &&Machine| match machine.value(field) {
+        Some(value) if value == loss.value => false,
+        value => spelling(value).map_or(is_place, |own| Some(own) == lost),
+    };
+    machines.iter().filter(is_unsure).collect()
+}
+
+/// The changes, with the loss of these machines too.
+#[must_use]
+pub fn losing_too(changes: &Changes, machines: &[&Machine]) -> Changes {
+    let mut worse = changes.clone();
+    worse.lose.extend(machines.iter().map(|machine| Loss {
+        field: "host".to_owned(),
+        value: machine.name.clone(),
+    }));
+    worse
+}
