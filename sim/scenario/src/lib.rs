@@ -11,6 +11,7 @@ mod entry;
 mod expect;
 pub mod invariants;
 mod latency;
+mod limits;
 mod load;
 mod masters;
 mod operator;

@@ -3,8 +3,10 @@
 use super::suggest::nearest;
 use super::{Always, COUNTS, GOALS, Kind, Scenario, Target, VARIANTS_MAX, Workload};
 use crate::invariants::known_invariants;
+use crate::limits::{self, FILE_BYTES_MAX};
 use std::fmt;
-use std::fs;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 /// An error in a scenario, found before anything ran.
@@ -35,12 +37,34 @@ impl std::error::Error for Bad {}
 /// When the file cannot be read or is not a valid scenario.
 pub fn load(path: &Path) -> Result<Scenario, Bad> {
     let file = path.display().to_string();
-    let text = fs::read_to_string(path).map_err(|error| Bad {
+    let text = read(path).map_err(|error| Bad {
         file: file.clone(),
         line: None,
         message: format!("cannot be read: {error}"),
     })?;
     parse(&file, &text)
+}
+
+fn read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    // A pipe or a device has no length to look at first.
+    File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        let most = FILE_BYTES_MAX >> 20;
+        return Err(io::Error::other(format!(
+            "it is over the limit of {most} MiB"
+        )));
+    }
+    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8: save it as UTF-8"))
+}
+
+/// Whether a text has no key. Every key has a default, so it would pass without testing anything.
+fn is_empty(text: &str) -> bool {
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    let mut words = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace));
+    words.all(|word| ["---", "...", "{}", "{", "}", "~", "null"].contains(&word))
 }
 
 /// Parses the text of a scenario. `file` is the name of the file for error messages.
@@ -53,6 +77,10 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
         line,
         message,
     };
+    if is_empty(text) {
+        let message = "the scenario is empty: begin with `cluster: { masters: 3, agents: 5 }`";
+        return Err(bad(None, message.to_owned()));
+    }
     let scenario: Scenario = serde_saphyr::from_str(text).map_err(|error| {
         let line = error.location().map(|at| at.line());
         bad(line, explain(&error.without_snippet().to_string()))
@@ -90,6 +118,7 @@ fn check(scenario: &Scenario) -> Result<(), String> {
     if scenario.cluster.masters == 0 {
         return Err("cluster: a cluster needs at least one master".into());
     }
+    limits::check(scenario)?;
     check_names(scenario)?;
     let (variants, most) = (scenario.variants.len(), VARIANTS_MAX);
     if variants > most {
@@ -192,6 +221,49 @@ mod tests {
         let bad = fails("faults:\n  - { at: 5s, crsh: leader }\n");
         assert_eq!(bad.line, Some(2));
         assert!(bad.message.contains("did you mean 'crash'?"), "{bad}");
+    }
+
+    #[test]
+    fn a_file_without_keys_is_refused() {
+        for text in [
+            "",
+            "\u{feff}\r\n",
+            "# cluster: {}\n---\n",
+            "--- {} # later",
+            "null",
+        ] {
+            assert!(fails(text).message.contains("is empty"), "{text}");
+        }
+    }
+
+    #[test]
+    fn numbers_over_a_limit_are_refused_with_their_key() {
+        for (text, key) in [
+            ("cluster: { agents: 1000000000 }", "agents"),
+            (
+                "cluster: { agents: [{ count: 4294967295 }, { count: 2 }] }",
+                "agents",
+            ),
+            ("cluster: { masters: 1000001 }", "masters"),
+            ("cluster: { spare_masters: 4294967295 }", "spare_masters"),
+            (
+                "workload: [ service: { instances: 1, frameworks: 2000000000 } ]",
+                "frameworks",
+            ),
+            (
+                "workload: [ service: { instances: 2000000000 } ]",
+                "instances",
+            ),
+            ("workload: [ append: { bytes: 99000000000 } ]", "bytes"),
+        ] {
+            let message = fails(text).message;
+            assert!(
+                message.contains(key) && message.contains("limit of"),
+                "{message}"
+            );
+        }
+        let endless = load(Path::new("/dev/zero")).unwrap_err();
+        assert!(endless.message.contains("limit of 64 MiB"), "{endless}");
     }
 
     #[test]

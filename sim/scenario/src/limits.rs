@@ -1,0 +1,72 @@
+//! The largest scenario. The simulator keeps every node and task in memory, so a mistyped number is
+//! refused before anything is allocated for it.
+
+use crate::{Action, Agents, Scenario, Workload};
+
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// With the spare ones. Each master has a link to each other one.
+const MASTERS_MAX: u64 = 1_000;
+const AGENTS_MAX: u64 = 1_000_000;
+
+/// Frameworks, instances of replicated schedulers and clients of the log together.
+const FRAMEWORKS_MAX: u64 = 100_000;
+
+/// Tasks or entries that are requested at one time.
+const TASKS_MAX: u64 = 10_000_000;
+const ENTRY_BYTES_MAX: u64 = 64 << 20;
+
+fn at_most(what: &str, count: u64, most: u64) -> Result<(), String> {
+    if count > most {
+        return Err(format!("{what}: {count} is over the limit of {most}"));
+    }
+    Ok(())
+}
+
+pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
+    let cluster = &scenario.cluster;
+    let masters = u64::from(cluster.masters) + u64::from(cluster.spare_masters);
+    at_most("cluster: masters and spare_masters", masters, MASTERS_MAX)?;
+    let agents = match &cluster.agents {
+        Agents::Count(count) => u64::from(*count),
+        Agents::Groups(groups) => groups.iter().map(|group| u64::from(group.count)).sum(),
+    };
+    at_most("cluster: agents", agents, AGENTS_MAX)?;
+
+    let (mut frameworks, mut tasks) = (0, 0_u64);
+    for entry in &scenario.workload {
+        let (count, each) = match entry {
+            Workload::Service(service) => (service.frameworks, service.instances.into()),
+            Workload::Execute(execute) => (execute.frameworks, execute.instances.into()),
+            Workload::Batch(batch) if batch.every.0.is_zero() => (batch.frameworks, batch.jobs),
+            // These jobs arrive one after another, and only until the run ends.
+            Workload::Batch(batch) => (batch.frameworks, 0),
+            Workload::Reserver(reserver) => (reserver.frameworks, 0),
+            Workload::Scheduler(own) => (own.frameworks, 0),
+            Workload::Replicated(replicated) => (replicated.instances.get(), 0),
+            Workload::Append(append) => {
+                at_most("workload: bytes", append.bytes as u64, ENTRY_BYTES_MAX)?;
+                (append.clients, 0)
+            }
+        };
+        frameworks += u64::from(count);
+        tasks = tasks.saturating_add(u64::from(count).saturating_mul(each));
+    }
+    at_most(
+        "workload: frameworks and clients",
+        frameworks,
+        FRAMEWORKS_MAX,
+    )?;
+    at_most("workload: instances and jobs", tasks, TASKS_MAX)?;
+
+    for step in scenario.faults.iter().chain(&scenario.operations) {
+        if let Action::Scale(scale) = &step.action {
+            at_most("scale: instances", scale.instances.into(), TASKS_MAX)?;
+        }
+        // With a pause between them, repetitions end with the run.
+        if let Some(repeat) = step.repeat.filter(|repeat| repeat.every.is_zero()) {
+            at_most("times", repeat.times.unwrap_or(u32::MAX).into(), TASKS_MAX)?;
+        }
+    }
+    Ok(())
+}
