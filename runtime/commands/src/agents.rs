@@ -16,6 +16,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// When no master has its address, or it does not answer there.
 pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<String, String> {
     let mut error = String::from("no master to ask");
+    let masters = crate::answering::ordered(masters).await;
     for master in masters.addresses() {
         let target = masters.target(master.clone());
         let answer = match target.find().await {
@@ -84,6 +85,7 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
 /// When none does. The text names each master.
 pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, String> {
     let mut failures = Vec::new();
+    let masters = crate::answering::ordered(masters).await;
     for address in masters.addresses() {
         let answer = match masters.target(address.clone()).find().await {
             Ok(found) => client::get(&found, path).await,

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tepui_base::cli;
+use tepui_base::disk::replaced;
+use tepui_base::net::find::Masters;
 
 /// The master that is asked if nothing names one.
 const HERE: &str = "127.0.0.1:5050";
@@ -30,6 +33,56 @@ pub struct To {
     /// Instead of --master: a name from `tepui context`.
     #[arg(long, value_name = "CONTEXT", global = true)]
     pub context: Option<String>,
+}
+
+/// Like [`To`], for the commands that Mesos has too. There the variable `MESOS_MASTER` counts as
+/// `--master`, as it does in Mesos.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Reach {
+    /// Any of the masters: host:port[,host:port..], zk://host:port/path or file:///path. Without
+    /// it: the context in use, if there is one [default: 127.0.0.1:5050].
+    #[arg(long, env = "TEPUI_MASTER", hide_env_values = true)]
+    pub master: Vec<String>,
+    /// Instead of --master: a name from `tepui context`.
+    #[arg(long, value_name = "CONTEXT")]
+    pub context: Option<String>,
+}
+
+/// What a command does with a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    /// A protected context allows this only if `--context` names it.
+    Change,
+}
+
+impl Reach {
+    /// Finds the masters as the daily commands do.
+    ///
+    /// # Errors
+    /// If the address is invalid, or the context is unknown or protected.
+    pub fn masters(&self, access: Access) -> Result<Masters, cli::Failure> {
+        let to = To {
+            master: (!self.master.is_empty()).then(|| self.master.join(",")),
+            context: self.context.clone(),
+        };
+        let mesos_master = std::env::var("MESOS_MASTER").ok();
+        let target = find(
+            &to,
+            crate::daily::settings().as_deref(),
+            mesos_master.as_deref(),
+        );
+        let target = target.map_err(|Failure { message, code }| cli::Failure { message, code })?;
+        let is_guarded = access == Access::Change && target.is_protected && !target.is_named;
+        if let Some(name) = target.name.filter(|_| is_guarded) {
+            return Err(cli::Failure {
+                message: format!("{name} is protected: add --context {name}"),
+                code: code::REFUSED,
+            });
+        }
+        let masters = target.masters.parse();
+        masters.map_err(|error| cli::Failure::usage(format!("--master: {error}")))
+    }
 }
 
 /// The cluster that a command asks.
@@ -89,12 +142,9 @@ impl Contexts {
         };
         let path = folder.join(FILE);
         let text = toml::to_string(self).map_err(|error| wrong(&path, &error))?;
-        // A crash between two writes must not leave half a file.
-        let new = folder.join(format!("{FILE}.new"));
-        let written = fs::create_dir_all(folder)
-            .and_then(|()| fs::write(&new, text))
-            .and_then(|()| fs::rename(&new, &path));
-        written.map_err(|error| wrong(&path, &error))?;
+        fs::create_dir_all(folder).map_err(|error| wrong(&path, &error))?;
+        // Only the owner can read the file, because an address of ZooKeeper can have a password.
+        replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))?;
         Ok(path)
     }
 }
@@ -105,6 +155,14 @@ fn wrong(path: &Path, error: &dyn std::fmt::Display) -> Failure {
 
 /// Finds out which cluster to ask.
 pub fn target(to: &To, around: &Surroundings<'_>) -> Result<Target, Failure> {
+    find(
+        to,
+        around.settings.as_deref(),
+        around.mesos_master.as_deref(),
+    )
+}
+
+fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<Target, Failure> {
     let plain = |masters: &str| Target {
         masters: masters.to_string(),
         name: None,
@@ -114,9 +172,9 @@ pub fn target(to: &To, around: &Surroundings<'_>) -> Result<Target, Failure> {
     if let (Some(masters), None) = (&to.master, &to.context) {
         return Ok(plain(masters));
     }
-    let file = Contexts::read(around.settings.as_deref())?;
+    let file = Contexts::read(settings)?;
     let Some(name) = to.context.clone().or(file.current) else {
-        return Ok(plain(around.mesos_master.as_deref().unwrap_or(HERE)));
+        return Ok(plain(mesos_master.unwrap_or(HERE)));
     };
     let Some(context) = file.contexts.get(&name) else {
         let names: Vec<&str> = file.contexts.keys().map(String::as_str).collect();

@@ -2,7 +2,7 @@
 //! connection to masters, and to the person at the terminal.
 
 use super::exec::terminal::Raw;
-use crate::{Command, Reply, Request, Screen, Surroundings, Unreachable, World};
+use crate::{Command, Reply, Request, Screen, Surroundings, Unreachable, World, answering};
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -40,6 +40,7 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
     let mut world = Outside {
         runtime: Rc::new(runtime),
         raw: None,
+        latest: None,
     };
     let out = io::stdout();
     let is_terminal = out.is_terminal();
@@ -60,7 +61,7 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
 }
 
 /// The folder for the user's settings.
-fn settings() -> Option<PathBuf> {
+pub(crate) fn settings() -> Option<PathBuf> {
     let folder = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
     let own = folder("XDG_CONFIG_HOME").map(PathBuf::from);
     let own = own.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".config")));
@@ -80,13 +81,24 @@ struct Outside {
     runtime: Rc<Runtime>,
     /// While a command uses the whole terminal. Dropping it restores the terminal.
     raw: Option<Raw>,
+    /// The text of the masters that were asked last, and the order that was found for them.
+    latest: Option<(String, Masters)>,
 }
 
 impl World for Outside {
-    fn send(&mut self, masters: &str, request: &Request<'_>) -> Result<Reply, Unreachable> {
-        let masters: Masters = masters.parse().map_err(Unreachable)?;
+    fn send(&mut self, text: &str, request: &Request<'_>) -> Result<Reply, Unreachable> {
+        let masters: Masters = match self.latest.take() {
+            Some((latest, masters)) if latest == text => masters,
+            _ => text.parse().map_err(Unreachable)?,
+        };
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
         let start = request.timeout.unwrap_or(START_TIMEOUT);
+        let probed = self.runtime.block_on(answering::probed(&masters, start));
+        let masters = probed.map_err(Unreachable)?;
+        // A file is read again each time, because it can change while a command follows events.
+        if !text.starts_with("file://") {
+            self.latest = Some((text.to_owned(), masters.clone()));
+        }
         let json = request.body.map(str::as_bytes);
         // The master passes it on to a scheduler that requires it.
         let login = std::env::var("TEPUI_HTTP_CREDENTIALS").ok();

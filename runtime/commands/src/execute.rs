@@ -4,6 +4,7 @@ mod container;
 
 use super::output::{Source, follow};
 use super::waiting::{self, Waiting};
+use crate::{Access, Reach, answering, plain};
 use clap::Args;
 use container::ContainerFlags;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,10 +33,8 @@ use tokio::task::JoinHandle;
 /// Flags of `tepui execute`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// How to find the leader: host:port[,host:port..] of any masters,
-    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
-    #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
-    pub(crate) master: Masters,
+    #[command(flatten)]
+    pub(crate) reach: Reach,
     /// The command line to run, in a shell. The task is killed if its output cannot be written any
     /// more, for example because the next command of a pipe has ended. If it is absent, the image
     /// runs its own command.
@@ -88,6 +87,7 @@ const NOTICES_MAX: usize = 4_096;
 /// When a flag is wrong or the cluster cannot be asked.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
+    let masters = flags.reach.masters(Access::Change)?;
     let logic = flags.logic()?;
     let info = flags.framework()?;
     let logging = Logging {
@@ -96,7 +96,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         log_dir: None,
     };
     logging::start(&logging, "execute")?;
-    process::block_on(2, serve(flags, logic, info))
+    process::block_on(2, serve(flags, masters, logic, info))
 }
 
 impl Flags {
@@ -175,30 +175,36 @@ impl Flags {
     }
 }
 
-async fn serve(flags: &Flags, logic: Execute, info: FrameworkInfo) -> Result<ExitCode, Failure> {
+async fn serve(
+    flags: &Flags,
+    masters: Masters,
+    logic: Execute,
+    info: FrameworkInfo,
+) -> Result<ExitCode, Failure> {
     let clock = Clock::start();
     let parent = EndWithParent {
         end_with_parent: false,
     };
     let mut signals = Signals::listen(&parent)?;
+    let masters = answering::ordered(&masters).await;
     let (node, inputs) = Handle::queue();
     let (notices, shown) = mpsc::channel(NOTICES_MAX);
-    let ports = FrameworkPorts::new(flags.master.clone(), node.clone(), notices);
+    let ports = FrameworkPorts::new(masters.clone(), node.clone(), notices);
     let rng = fresh_rng("execute").map_err(|error| Failure::run(error.to_string()))?;
-    let masters = flags.master.addresses().to_vec();
+    let addresses = masters.addresses().to_vec();
     let config = Config::default();
     let waiting = Waiting {
-        masters: flags.master.clone(),
+        masters: masters.clone(),
         resources: flags.resources()?,
         role: flags.role.clone(),
         instances: flags.instances,
     };
-    let machine = FrameworkNode::new(config, info, logic, &rng, masters, clock.now());
+    let machine = FrameworkNode::new(config, info, logic, &rng, addresses, clock.now());
     let mut node_loop = NodeLoop::new(machine, ports);
     let launched = Arc::new(AtomicBool::new(false));
     let unwritable = Arc::new(Notify::new());
     let showing = Showing {
-        masters: flags.master.clone(),
+        masters: masters.clone(),
         launched: Arc::clone(&launched),
         unwritable: Arc::clone(&unwritable),
     };
@@ -277,8 +283,8 @@ fn exit_code(
 }
 
 /// Statistics may follow the first line. They are in the task's status.
-fn first_line(message: &str) -> &str {
-    message.lines().next().unwrap_or_default()
+fn first_line(message: &str) -> std::borrow::Cow<'_, str> {
+    plain(message.lines().next().unwrap_or_default())
 }
 
 /// The exit status that shells report for a command that Ctrl-C ended.

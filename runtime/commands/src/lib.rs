@@ -24,6 +24,8 @@
 
 mod act;
 mod agents;
+mod answering;
+mod attention;
 mod changes;
 mod check;
 mod command;
@@ -42,6 +44,7 @@ mod logs;
 mod output;
 mod program;
 mod raw;
+mod recall;
 mod search;
 mod session;
 mod short;
@@ -56,6 +59,7 @@ mod world;
 
 pub use agents::leader_page;
 pub use command::{Command, run};
+pub use contexts::{Access, Reach};
 pub use failure::{EXIT_CODES, code};
 pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;

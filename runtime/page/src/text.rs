@@ -1,24 +1,6 @@
 //! Plain texts that the pages and the command line share.
 
-/// The symbol for a character that acts on a terminal, has no width, or changes the direction of
-/// text.
-#[must_use]
-pub fn symbol(c: char) -> Option<char> {
-    match c {
-        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)),
-        '\x7f' => Some('\u{2421}'),
-        '\u{80}'..='\u{9f}'
-        | '\u{ad}'
-        | '\u{61c}'
-        | '\u{200b}'..='\u{200f}'
-        | '\u{2028}'..='\u{202e}'
-        | '\u{2060}'..='\u{206f}'
-        | '\u{feff}'
-        | '\u{fff9}'..='\u{fffb}'
-        | '\u{e0000}'..='\u{e007f}' => Some('\u{fffd}'),
-        _ => None,
-    }
-}
+pub use tepui_show::symbol;
 
 /// A `tepui` command that can be pasted into a shell. Words with spaces or signs of the shell are
 /// quoted.
@@ -50,6 +32,43 @@ pub fn separated(number: &str) -> String {
         out.push(digit);
     }
     out
+}
+
+/// `1 task`, `1,000 tasks`. The plural of `thing` must end with an added s.
+#[must_use]
+pub fn counted(number: impl std::fmt::Display, thing: &str) -> String {
+    let number = separated(&number.to_string());
+    format!("{number} {thing}{}", if number == "1" { "" } else { "s" })
+}
+
+/// The first line of a text, in about `bytes` at most. It is cut between words if possible,
+/// because a part of a flag or a path would mislead.
+#[must_use]
+pub fn shortened(text: &str, bytes: usize) -> String {
+    let line = text
+        .trim_start()
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .trim_end();
+    if line.len() <= bytes {
+        return line.to_string();
+    }
+    let start = crate::query::start(line, bytes);
+    let space = start.rfind(' ').filter(|at| *at > bytes / 2);
+    format!("{}\u{2026}", &start[..space.unwrap_or(start.len())])
+}
+
+/// The text with a full stop, unless it ends like a sentence already.
+#[must_use]
+pub fn ended(text: &str) -> String {
+    let text = text.trim_end_matches([' ', ':', '\n']);
+    let stop = if text.ends_with(['.', '!', '?', '\u{2026}']) {
+        ""
+    } else {
+        "."
+    };
+    format!("{text}{stop}")
 }
 
 /// Thousandths as a number of at most one decimal place, or as many as it takes below one.
@@ -104,4 +123,19 @@ pub fn percent(part: f64, total: f64) -> String {
         _ if part < total => format!("{:.0} %", share.min(99.0)),
         _ => format!("{share:.0} %"),
     }
+}
+
+#[test]
+fn sentences_have_whole_words_and_one_stop() {
+    assert_eq!(
+        shortened("start it with --mesos_user\nmore", 20),
+        "start it with\u{2026}"
+    );
+    assert_eq!(shortened("short\nmore", 20), "short");
+    assert_eq!(shortened("ééééé", 5), "éé\u{2026}");
+    assert_eq!(["no!", "no.", "no: "].map(ended), ["no!", "no.", "no."]);
+    assert_eq!(
+        [1, 1000].map(|n| counted(n, "CPU")),
+        ["1 CPU", "1,000 CPUs"]
+    );
 }

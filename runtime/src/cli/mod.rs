@@ -1,6 +1,7 @@
 //! The command line: one binary, one subcommand for each role.
 
 mod discovery;
+mod help;
 mod local;
 mod masters;
 #[cfg(feature = "tools")]
@@ -16,9 +17,11 @@ use tepui_commands::{daily, exec, execute};
 use tepui_isolation::launch::{HELPER, helper};
 use tepui_schedulers::cli as schedulers;
 
-/// A cluster kernel for Linux hosts: Mesos' two-level scheduling around one pure, simulated core.
+/// Runs your apps and jobs on a cluster of Linux hosts. To try it on this host: tepui local
 #[derive(Debug, Parser)]
 #[command(name = "tepui", version = version(), max_term_width = 100)]
+#[command(after_help = "`tepui COMMAND --help` explains one command.")]
+#[command(after_long_help = tepui_commands::EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -115,14 +118,10 @@ const OF_MESOS: [&str; 6] = ["master", "masters", "agent", "local", "execute", "
 /// Reads the arguments from the command line, or from environment variables if they are missing
 /// there.
 fn arguments_given() -> Arguments {
-    // `agent` runs one; people who know other tools expect it to list them.
-    let mut words = std::env::args().skip(1);
-    if words.next().as_deref() == Some("agent")
-        && words
-            .next()
-            .is_some_and(|word| ["list", "ls", "get"].contains(&&*word))
-    {
-        report("did you mean 'tepui agents'? 'tepui agent' runs an agent on this host");
+    let words = std::env::args_os().skip(1).take(2);
+    let words: Vec<String> = words.map(|word| word.to_string_lossy().into()).collect();
+    if let Some(advice) = help::advice(&words) {
+        report(advice);
         std::process::exit(2);
     }
     let command = Arguments::command().mut_subcommands(|role| {
@@ -136,7 +135,7 @@ fn arguments_given() -> Arguments {
         let role = role.mut_args(with_variable);
         role.mut_subcommands(|part| part.mut_args(with_variable))
     });
-    let matches = command.get_matches();
+    let matches = help::grouped(tepui_show::with_both_spellings(command)).get_matches();
     // No error is expected: the matches come from this same command.
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }

@@ -4,8 +4,7 @@ use clap::Subcommand;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use tepui_base::cli::process;
-use tepui_base::net::find::Masters;
-use tepui_commands::leader_page;
+use tepui_commands::{Access, Reach, leader_page};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -36,9 +35,25 @@ pub(super) fn run(command: Command) -> ExitCode {
     }
 }
 
-/// Requests a page of the leader. `masters` has any of the forms that `--master` takes.
-fn ask_master(masters: &str, path: &str) -> Result<Vec<u8>, String> {
-    let masters: Masters = masters.parse()?;
+/// Requests a page of the leader. `from` has any of the forms that `--master` takes, or is the name
+/// of a context. If it is empty, the cluster is found as by the other commands.
+fn ask_master(from: &str, path: &str) -> Result<Vec<u8>, String> {
+    let mut reach = Reach::default();
+    match from {
+        "" => reach.master.extend(std::env::var("TEPUI_MASTER")),
+        // Every address has a colon, before its port or behind its scheme.
+        _ if from.contains(':') => reach.master.push(from.to_owned()),
+        _ => reach.context = Some(from.to_owned()),
+    }
+    let masters = reach
+        .masters(Access::Read)
+        .map_err(|failure| match reach.context {
+            Some(_) => format!(
+                "'{from}' must be HOST:PORT or a context: {}",
+                failure.message
+            ),
+            None => failure.message,
+        })?;
     let mut page = Err(String::new());
     let asked = process::block_on(1, async {
         page = leader_page(&masters, path).await;

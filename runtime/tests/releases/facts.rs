@@ -76,6 +76,8 @@ pub fn names(text: &str) -> Facts {
 /// Returns its subcommands.
 pub fn help(command: &str, text: &str, facts: &mut Facts) -> Vec<String> {
     let (mut section, mut subcommands) = ("", Vec::new());
+    // The program's own help lists its commands under several headings.
+    let is_group = |heading| command == "tepui" && !["Options:", "Exit codes:"].contains(&heading);
     // Each flag with its description, which may have several lines.
     let mut flags: Vec<(&str, String)> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty()) {
@@ -83,7 +85,7 @@ pub fn help(command: &str, text: &str, facts: &mut Facts) -> Vec<String> {
         let indent = line.len() - content.len();
         if indent == 0 {
             section = line;
-        } else if section == "Commands:" {
+        } else if section == "Commands:" || is_group(section) {
             let name = content.split(' ').next().unwrap();
             subcommands.extend((indent == 2 && name != "help").then(|| name.to_owned()));
         } else if indent <= 6 && content.starts_with('-') {

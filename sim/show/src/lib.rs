@@ -3,6 +3,7 @@
 //!
 //! The feature `plots` brings a drawing library and a font, and `progress` brings progress bars.
 
+mod flags;
 mod html;
 mod page;
 #[cfg(feature = "plots")]
@@ -11,7 +12,9 @@ mod plot;
 pub mod progress;
 pub mod say;
 mod table;
+mod text;
 
+pub use flags::with_both_spellings;
 pub use html::escape;
 pub use page::Page;
 #[cfg(feature = "plots")]
@@ -19,3 +22,4 @@ pub use plot::{
     Curve, Curves, Groups, Heat, Plot, Row, Series, Shape, Spread, Spreading, Stacks, Tone,
 };
 pub use table::{Cell, Table};
+pub use text::{plain, symbol};

@@ -27,6 +27,11 @@ pub fn line(text: Arguments<'_>) {
     self::text(format_args!("{text}\n"));
 }
 
+/// Writes one line that may contain names from users. They cannot end it or control the terminal.
+pub fn sentence(text: &str) {
+    line(format_args!("{}", crate::plain(text)));
+}
+
 /// Like `println!`, but exits quietly when the reader has closed the pipe.
 #[macro_export]
 macro_rules! say {

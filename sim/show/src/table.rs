@@ -159,9 +159,11 @@ impl Table {
     /// The table as text, for terminals.
     #[must_use]
     pub fn plain(&self) -> String {
+        let plain = |text: &str| crate::plain(text).into_owned();
+        let headers = self.headers.iter().map(|header| plain(header)).collect();
         let rows = self.rows.iter();
-        let rows = rows.map(|row| row.iter().map(Cell::shown).collect());
-        let rows: Vec<Vec<String>> = std::iter::once(self.headers.clone()).chain(rows).collect();
+        let rows = rows.map(|row| row.iter().map(|cell| plain(&cell.shown())).collect());
+        let rows: Vec<Vec<String>> = std::iter::once(headers).chain(rows).collect();
         let width = |column: usize| {
             rows.iter()
                 .map(move |row| row[column].chars().count())

@@ -11,7 +11,7 @@ mod summary;
 
 use crate::framework::Schedulers;
 use args::{Arguments, Command, RunArguments};
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -45,7 +45,9 @@ pub fn run_watched(
     watch_interrupts: WatchInterrupts<'_>,
 ) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui sim"));
-    match Arguments::try_parse_from(name.chain(arguments)) {
+    let command = tepui_show::with_both_spellings(Arguments::command());
+    let matches = command.try_get_matches_from(name.chain(arguments));
+    match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(Arguments {
             command: Command::Run(arguments),
         }) => run_scenarios(&arguments, schedulers, watch_interrupts),

@@ -78,13 +78,44 @@ impl LogLines {
     }
 }
 
+/// Appends one message. Names from clients stand in messages, so control characters are escaped as
+/// in JSON. Otherwise a name could begin a line that looks like a message of its own.
+fn append_as_one_line(lines: &mut Vec<u8>, message: &[u8]) {
+    let text = message.strip_suffix(b"\n").unwrap_or(message);
+    if text.iter().all(|byte| matches!(byte, b' '..=b'~')) {
+        return lines.extend_from_slice(message);
+    }
+    let shown = String::from_utf8_lossy(text);
+    for (at, c) in shown.char_indices() {
+        // Writing to a vector cannot fail.
+        let _ = match c {
+            '\n' => write!(lines, "\\n"),
+            '\x1b' if is_log_colour(&shown[at + 1..]) => write!(lines, "{c}"),
+            c if c != '\t' && c.is_control() || matches!(c, '\u{2028}'..='\u{202e}') => {
+                write!(lines, "\\u{:04x}", u32::from(c))
+            }
+            c => write!(lines, "{c}"),
+        };
+    }
+    lines.extend_from_slice(&message[text.len()..]);
+}
+
+/// Whether an escape character before `rest` sets one of the styles that logs have on a terminal.
+fn is_log_colour(rest: &str) -> bool {
+    let styles = [
+        "[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m",
+    ];
+    styles.iter().any(|style| rest.starts_with(style))
+}
+
 impl Write for LogLines {
+    /// Each call is one message.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut waiting = self.waiting();
         if waiting.is_empty() {
             self.shared.first.notify_one();
         }
-        waiting.extend_from_slice(line);
+        append_as_one_line(&mut waiting, line);
         if waiting.len() > WAITING_BYTES_MAX {
             LogLines::write(self, waiting);
         }
@@ -108,6 +139,15 @@ impl<'a> MakeWriter<'a> for LogLines {
 mod tests {
     use super::*;
     use std::io::Read;
+
+    #[test]
+    fn a_name_cannot_begin_a_line_or_control_the_terminal() {
+        let mut lines = Vec::new();
+        let message = "\x1b[2mINFO\x1b[0m gr\u{fc}n\nERROR\r\x1b[2J\u{9b}\u{2028}\n";
+        append_as_one_line(&mut lines, message.as_bytes());
+        let expected = "\x1b[2mINFO\x1b[0m gr\u{fc}n\\nERROR\\u000d\\u001b[2J\\u009b\\u2028\n";
+        assert_eq!(String::from_utf8(lines).unwrap(), expected);
+    }
 
     #[test]
     fn lines_come_whole_in_order_and_all_of_them() {

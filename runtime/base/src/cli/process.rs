@@ -38,6 +38,9 @@ where
 /// The exit status of a process that Ctrl-C ended, as shells report it: 128 + SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
+/// How long work may continue after SIGTERM. Its sender is a program, which sends no second one.
+const TERMINATE_GRACE: Duration = Duration::from_secs(3);
+
 /// From now on the first Ctrl-C or SIGTERM sets `interrupted`, and the second ends the process at
 /// once. Where the host refuses to deliver signals to us, the first one ends the process.
 pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
@@ -46,10 +49,14 @@ pub fn watch_interrupts(interrupted: Arc<AtomicBool>) {
             let mut signals = Signals::listen(&EndWithParent {
                 end_with_parent: false,
             })?;
-            signals.next().await;
+            let grace = tokio::select! {
+                _ = signals.terminate.recv() => TERMINATE_GRACE,
+                _ = signals.interrupt.recv() => Duration::MAX,
+                _ = signals.retire.recv() => Duration::MAX,
+            };
             interrupted.store(true, Ordering::Relaxed);
             eprintln!("tepui: ending; press Ctrl-C again to end at once");
-            signals.next().await;
+            let _ = tokio::time::timeout(grace, signals.next()).await;
             std::process::exit(EXIT_INTERRUPTED)
         });
         if let Err(failure) = watched {

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -155,7 +156,15 @@ impl Replacer {
 /// When the disk refuses; then the former version is still there.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh).map_err(tried("cannot create", &fresh))?;
+    // These files hold the environments of apps, so only their owner may read them. A file that a
+    // crash has left would keep its mode.
+    let _ = fs::remove_file(&fresh);
+    let created = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&fresh);
+    let mut file = created.map_err(tried("cannot create", &fresh))?;
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .map_err(tried("cannot write", &fresh))?;

@@ -54,7 +54,9 @@ impl Masters {
         if text.starts_with("zk://") {
             return Masters::in_zookeeper(text);
         }
-        let addresses = text.split(',').map(super::address::parse);
+        // People copy the address from their browser.
+        let bare = |one| str::trim_end_matches(str::trim_start_matches(one, "http://"), '/');
+        let addresses = text.split(',').map(bare).map(super::address::parse);
         addresses.collect::<Result<_, String>>().map(Masters::known)
     }
 

@@ -12,6 +12,7 @@ pub(super) mod terminal;
 use super::agents::find_agent;
 use super::execute::variable;
 use super::output::show;
+use crate::{Access, Reach, answering};
 use agent::Agent;
 use clap::Args;
 use http_body_util::BodyExt;
@@ -63,10 +64,8 @@ pub struct Flags {
     /// The program and its arguments.
     #[arg(required = true, trailing_var_arg = true)]
     command: Vec<String>,
-    /// How to find the leader: host:port[,host:port..] of any masters,
-    /// zk://host:port[,host:port..]/path, or file:///path of a file that contains either.
-    #[arg(long, env = "TEPUI_MASTER", default_value = "127.0.0.1:5050")]
-    master: Masters,
+    #[command(flatten)]
+    reach: Reach,
     /// Only consider tasks of the framework with this id.
     #[arg(long, env = "TEPUI_FRAMEWORK")]
     framework: Option<String>,
@@ -96,7 +95,8 @@ pub struct Flags {
 /// # Errors
 /// When the task is not found, when the program cannot be started, or when its end is unknown.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
-    process::block_on(2, serve(flags))
+    let masters = flags.reach.masters(Access::Change)?;
+    process::block_on(2, serve(flags, &masters))
 }
 
 fn failed(message: String) -> Failure {
@@ -106,12 +106,13 @@ fn failed(message: String) -> Failure {
     }
 }
 
-async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
+async fn serve(flags: &Flags, masters: &Masters) -> Result<ExitCode, Failure> {
     let mut signals = EndSignals::listen()?;
     let has_terminal = flags.tty || !flags.no_tty && terminal::is_present();
     let starting = async {
-        let target = find::find(&flags.master, &flags.task, flags.framework.as_deref()).await?;
-        let agent = Agent(find_agent(&flags.master, &target.agent_id).await?);
+        let masters = answering::ordered(masters).await;
+        let target = find::find(&masters, &flags.task, flags.framework.as_deref()).await?;
+        let agent = Agent(find_agent(&masters, &target.agent_id).await?);
         let rng = fresh_rng("exec").map_err(|error| error.to_string());
         let container_id = ContainerId {
             value: Some(UpdateId::draw(&mut rng?).to_string()),

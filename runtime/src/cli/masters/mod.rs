@@ -14,8 +14,7 @@ use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_base::cli::process;
 use tepui_base::http::client;
-use tepui_base::net::address;
-use tepui_commands::daily;
+use tepui_commands::{Access, Reach, daily};
 use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
 use tepui_show::say;
@@ -41,15 +40,8 @@ pub struct Flags {
 /// Whom to ask.
 #[derive(Clone, Debug, Args)]
 pub struct Asked {
-    /// Any of the masters, or several: host:port,host:port.
-    #[arg(
-        long,
-        env = "TEPUI_MASTER",
-        value_delimiter = ',',
-        value_parser = master_address,
-        default_value = "127.0.0.1:5050"
-    )]
-    master: Vec<String>,
+    #[command(flatten)]
+    reach: Reach,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -92,7 +84,8 @@ enum Command {
         asked: Asked,
     },
     /// Save the masters' registry to a file, from the running cluster or from the work directory of
-    /// a master that does not run.
+    /// a master that does not run. The file holds all apps and jobs with their environments, so
+    /// only you can read it.
     Save {
         /// The file.
         file: PathBuf,
@@ -116,12 +109,6 @@ enum Command {
         #[arg(long, value_parser = member, default_value = "1=127.0.0.1:5050")]
         master: Member,
     },
-}
-
-/// Parses `HOST:PORT`, also in the form `http://HOST:PORT/`.
-fn master_address(text: &str) -> Result<String, String> {
-    let text = text.trim_start_matches("http://");
-    address::parse(text.trim_end_matches('/'))
 }
 
 /// Runs the command.
@@ -154,11 +141,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 async fn ask(command: &Command) -> Result<ExitCode, Failure> {
     match command {
         Command::List { asked } => {
-            let masters = Cluster::new(asked).masters().await?;
+            let masters = Cluster::new(asked, Access::Read).await?.masters().await?;
             show(&masters, asked.json);
         }
         Command::Add { masters, asked } => {
-            let mut cluster = Cluster::new(asked);
+            let mut cluster = Cluster::new(asked, Access::Change).await?;
             let known = cluster.masters().await?;
             for master in masters {
                 require_same_address(&known, master)?;
@@ -167,7 +154,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             cluster.change(changes.collect()).await?;
         }
         Command::Remove { masters, asked } => {
-            let mut cluster = Cluster::new(asked);
+            let mut cluster = Cluster::new(asked, Access::Change).await?;
             let known = cluster.masters().await?;
             for id in masters {
                 require(&known, *id)?;
@@ -183,7 +170,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             }
         }
         Command::Replace { old, new, asked } => {
-            let mut cluster = Cluster::new(asked);
+            let mut cluster = Cluster::new(asked, Access::Change).await?;
             let known = cluster.masters().await?;
             if has(&known, new.id) && has(&known, *old) {
                 return Err(Failure::usage(format!(
@@ -202,7 +189,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             cluster.change(changes).await?;
         }
         Command::Save { file, asked, .. } => {
-            rescue::save(file, &mut Cluster::new(asked)).await?;
+            rescue::save(file, &mut Cluster::new(asked, Access::Read).await?).await?;
         }
         Command::Rescue { .. } => unreachable!("it asks nobody"),
     }
@@ -286,11 +273,14 @@ impl Question {
 }
 
 impl Cluster<'_> {
-    fn new(asked: &Asked) -> Cluster<'_> {
-        Cluster {
-            asked,
-            addresses: asked.master.clone(),
+    async fn new(asked: &Asked, access: Access) -> Result<Cluster<'_>, Failure> {
+        let masters = asked.reach.masters(access)?;
+        let mut addresses = Vec::new();
+        for address in masters.addresses() {
+            let found = masters.target(address.clone()).find().await;
+            addresses.push(found.map_err(|error| Failure::run(error.to_string()))?);
         }
+        Ok(Cluster { asked, addresses })
     }
 
     /// Sends the request to all masters at the same time, because a silent one must not delay the

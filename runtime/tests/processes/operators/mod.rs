@@ -1,6 +1,8 @@
 //! The web interface, its JSON API and the daily commands, on real masters and agents.
 
 mod advice;
+mod finding;
+mod trouble;
 mod watching;
 
 use crate::support::client::Exchange;

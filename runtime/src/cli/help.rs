@@ -1,0 +1,125 @@
+//! The first page of the help, and advice for commands that other programs have.
+
+use clap::Command;
+use std::fmt::Write;
+
+/// The commands by what a user wants to do. A test checks that none is missing.
+const GROUPS: [(&str, &str); 8] = [
+    ("Start here", "local run status logs why"),
+    (
+        "Apps and jobs",
+        "apps jobs scale restart rollback destroy disable enable abort import",
+    ),
+    ("Tasks", "tasks execute exec kill ls cat cp"),
+    (
+        "Watch the cluster",
+        "top events search check metrics agents frameworks roles offers",
+    ),
+    (
+        "Steer the cluster",
+        "drain deactivate reactivate mark-gone maintenance quota weights teardown rescind \
+         forget-filters forget-scheduler api",
+    ),
+    (
+        "Set up hosts",
+        "doctor master masters agent service cron dns haproxy",
+    ),
+    ("Plan and rehearse", "plan sim"),
+    ("Your terminal", "context completion man"),
+];
+
+/// Words of Mesos, Marathon and other tools, and the command for each.
+const ELSEWHERE: [(&str, &str); 9] = [
+    ("slave", "agent"),
+    ("marathon", "service"),
+    ("chronos", "cron"),
+    ("ps", "tasks"),
+    ("apply", "run"),
+    ("deploy", "run"),
+    ("delete", "destroy"),
+    ("rm", "destroy"),
+    ("cordon", "deactivate"),
+];
+
+const WIDTH: usize = 100;
+
+/// Where the descriptions of commands begin.
+const INDENT: usize = 20;
+
+/// Lists the program's commands in groups.
+pub(super) fn grouped(program: Command) -> Command {
+    let mut text = String::from("{about}\n\n{usage-heading} {usage}\n");
+    let heading = *program.get_styles().get_header();
+    for (title, names) in GROUPS {
+        let commands = names
+            .split(' ')
+            .filter_map(|name| program.find_subcommand(name));
+        let lines: String = commands.map(entry).collect();
+        // A build can lack the simulator and the planner.
+        if !lines.is_empty() {
+            let _ = write!(text, "\n{heading}{title}:{heading:#}\n{lines}");
+        }
+    }
+    let _ = write!(
+        text,
+        "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}"
+    );
+    program.help_template(text)
+}
+
+/// The name of a command and the first sentence about it.
+fn entry(command: &Command) -> String {
+    let about = command
+        .get_about()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let mut text = format!("  {:1$}", command.get_name(), INDENT - 3);
+    let mut column = text.len();
+    for word in about
+        .split(". ")
+        .next()
+        .unwrap_or_default()
+        .split_whitespace()
+    {
+        if column + 1 + word.len() > WIDTH {
+            column = INDENT - 1;
+            let _ = write!(text, "\n{:column$}", "");
+        }
+        column += 1 + word.len();
+        text.extend([" ", word]);
+    }
+    text + "\n"
+}
+
+/// What to type instead of `words`, if they are the habit of another program.
+pub(super) fn advice(words: &[String]) -> Option<String> {
+    // `agent` runs one; people who know other tools expect it to list them.
+    if let [first, second] = words
+        && first == "agent"
+        && ["list", "ls", "get"].contains(&second.as_str())
+    {
+        return Some(
+            "did you mean 'tepui agents'? 'tepui agent' runs an agent on this host".into(),
+        );
+    }
+    let first = words.first()?;
+    let (_, ours) = ELSEWHERE.iter().find(|(theirs, _)| theirs == first)?;
+    Some(format!(
+        "there is no command '{first}': did you mean 'tepui {ours}'?"
+    ))
+}
+
+#[test]
+fn every_command_is_in_one_group_and_advice_hides_none() {
+    let program = <super::Arguments as clap::CommandFactory>::command();
+    for command in program.get_subcommands().filter(|one| !one.is_hide_set()) {
+        let names = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
+        let count = names.filter(|name| *name == command.get_name()).count();
+        assert_eq!(count, 1, "{}", command.get_name());
+    }
+    for (theirs, ours) in ELSEWHERE {
+        assert!(program.find_subcommand(theirs).is_none(), "{theirs}");
+        assert!(program.find_subcommand(ours).is_some(), "{ours}");
+    }
+    tepui_show::with_both_spellings(program).debug_assert();
+}

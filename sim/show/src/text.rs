@@ -1,0 +1,32 @@
+//! Users' text on a terminal. Control characters are shown, not obeyed.
+
+use std::borrow::Cow;
+
+/// The symbol for a character that acts on a terminal, has no width, or changes the direction of
+/// text.
+#[must_use]
+pub fn symbol(c: char) -> Option<char> {
+    match c {
+        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)),
+        '\x7f' => Some('\u{2421}'),
+        '\u{80}'..='\u{9f}'
+        | '\u{ad}'
+        | '\u{61c}'
+        | '\u{200b}'..='\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2060}'..='\u{206f}'
+        | '\u{feff}'
+        | '\u{fff9}'..='\u{fffb}'
+        | '\u{e0000}'..='\u{e007f}' => Some('\u{fffd}'),
+        _ => None,
+    }
+}
+
+/// The text with symbols instead of control characters, also of ends of lines.
+#[must_use]
+pub fn plain(text: &str) -> Cow<'_, str> {
+    if text.chars().all(|c| symbol(c).is_none()) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.chars().map(|c| symbol(c).unwrap_or(c)).collect())
+}
