@@ -33,7 +33,7 @@ pub mod scheduler;
 
 pub use agent::executor;
 pub(crate) use base::context;
-pub use base::{durable, ids, invariant, journal, machine, outbox, rng, time, timers, wire};
+pub use base::{durable, ids, invariant, journal, machine, outbox, rng, time, timers, wire, words};
 pub use data::{message, model, resources};
 pub use master::{allocator, log, registry};
 pub use scheduler::frameworks;

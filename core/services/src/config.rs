@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 use tepui_core::resources::Role;
+use tepui_workload::DefaultUser;
 
 /// The settings. Marathon's names for them are given in brackets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct Config {
     pub versions_max: usize,
     /// How many deployments may run at once (`max_running_deployments`).
     pub deployments_max: usize,
+    /// For apps that name no user (`mesos_user`).
+    pub user: DefaultUser,
 }
 
 impl Default for Config {
@@ -46,6 +49,7 @@ impl Default for Config {
             reservation_timeout: Duration::from_secs(20),
             versions_max: 50,
             deployments_max: 20_000,
+            user: DefaultUser::Framework,
         }
     }
 }

@@ -2,6 +2,7 @@ use crate::ids::{AgentId, ContainerId, ExecutorId, FrameworkId, OperationUuid, T
 use crate::log::Ballot;
 use crate::message::agent::AgentRun;
 use crate::model::{OperationState, TaskState};
+use crate::words::counted;
 use alloc::string::String;
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -186,18 +187,22 @@ impl fmt::Display for Notice {
                 lost,
             } => write!(
                 f,
-                "recovered {tasks} tasks, {executors} executors came back, {lost} did not"
+                "recovered {}, {} came back, {lost} did not",
+                counted(tasks, "task"),
+                counted(executors, "executor")
             ),
             Notice::Registered { agent_id, ballot } => {
                 write!(f, "registered as {agent_id} with leader {ballot}")
             }
             Notice::Reregistered { ballot, tasks } => {
-                write!(f, "re-registered with leader {ballot}, {tasks} tasks")
+                let tasks = counted(tasks, "task");
+                write!(f, "re-registered with leader {ballot}, {tasks}")
             }
             Notice::LostMaster(why) => write!(f, "lost its master: {why}"),
             Notice::NoMaster { address, attempts } => write!(
                 f,
-                "no master accepts this agent ({attempts} attempts, last {address}): check --master"
+                "no master accepts this agent ({}, last {address}): check --master",
+                counted(attempts, "attempt")
             ),
             Notice::StaleLeader { ballot, highest } => {
                 write!(f, "refused leader {ballot}: {highest} is newer")
@@ -215,18 +220,13 @@ impl fmt::Display for Notice {
                 executor_id,
             } => write!(f, "executor {framework_id}/{executor_id} subscribed"),
             Notice::ExecutorExited {
-                framework_id,
+                framework_id: id,
                 executor_id,
-                status: Some(status),
-            } => write!(
-                f,
-                "executor {framework_id}/{executor_id} exited with status {status}"
-            ),
-            Notice::ExecutorExited {
-                framework_id,
-                executor_id,
-                status: None,
-            } => write!(f, "executor {framework_id}/{executor_id} is over"),
+                status,
+            } => match status {
+                Some(code) => write!(f, "executor {id}/{executor_id} exited with status {code}"),
+                None => write!(f, "executor {id}/{executor_id} is over"),
+            },
             Notice::TaskAccepted {
                 framework_id,
                 task_id,

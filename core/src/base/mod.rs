@@ -12,3 +12,4 @@ pub mod rng;
 pub mod time;
 pub mod timers;
 pub mod wire;
+pub mod words;

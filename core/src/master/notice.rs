@@ -2,6 +2,7 @@ use super::leading;
 use crate::ids::MasterId;
 use crate::log::{self, Ballot};
 use crate::registry::Ending;
+use crate::words::counted;
 use alloc::string::String;
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,8 @@ impl fmt::Display for Notice {
                 agents,
             } => write!(
                 f,
-                "leads under ballot {ballot}; registry version {version}, {agents} agents"
+                "leads under ballot {ballot}; registry version {version}, {}",
+                counted(agents, "agent")
             ),
             Notice::Demoted { ballot, why } => {
                 write!(f, "no longer leads under ballot {ballot}: {why}")

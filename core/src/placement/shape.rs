@@ -1,5 +1,6 @@
 //! The requirements of tasks that determine where they fit.
 
+use crate::words::counted;
 use core::fmt;
 
 /// Thousandths in a whole GPU.
@@ -63,7 +64,7 @@ impl fmt::Display for Shape {
             write!(f, ", {} MiB of disk", self.disk_mib)?;
         }
         if self.ports > 0 {
-            write!(f, ", {} ports", self.ports)?;
+            write!(f, ", {}", counted(&self.ports, "port"))?;
         }
         match self.gpus {
             0 => Ok(()),

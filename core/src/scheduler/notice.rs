@@ -4,6 +4,7 @@ use crate::ids::{AgentId, FrameworkId, TaskId};
 use crate::message::Reject;
 use crate::message::scheduler::CallKind;
 use crate::model::{Reason, TaskState, TaskStatus};
+use crate::words::counted;
 use alloc::string::String;
 use core::fmt;
 use core::time::Duration;
@@ -203,7 +204,12 @@ impl fmt::Display for Notice {
             Notice::CallRejected { reject } => write!(f, "call rejected: {reject}"),
             Notice::DuplicateUpdate { task_id } => write!(f, "update of {task_id} came again"),
             Notice::Reconciled { tasks, rounds } => {
-                write!(f, "reconciled {tasks} tasks in {rounds} rounds")
+                write!(
+                    f,
+                    "reconciled {} in {}",
+                    counted(tasks, "task"),
+                    counted(rounds, "round")
+                )
             }
             Notice::Launching {
                 task_id,

@@ -41,9 +41,9 @@ mod why;
 pub use agent::Agent;
 pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
-    CheckPort, Container, ContainerKind, Discovery, DiskKind, Fetch, HealthCheck, NamedNetwork,
-    Network, PersistentVolume, Port, Probe, Protocol, SERVICE_PORT_LABEL, TaskSpec, Volume,
-    VolumeSource, command, port_variables, variable_name,
+    ARGUMENT_BYTES_MAX, CheckPort, Container, ContainerKind, DefaultUser, Discovery, DiskKind,
+    Fetch, HealthCheck, LinuxInfo, NamedNetwork, Network, PersistentVolume, Port, Probe, Protocol,
+    SERVICE_PORT_LABEL, TaskSpec, Volume, VolumeSource, command, port_variables, variable_name,
 };
 pub use kills::Kills;
 pub use messages::ip_addresses;

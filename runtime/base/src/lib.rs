@@ -9,6 +9,7 @@
 //! - [`cli`]: common flags, logging, signals and exit codes.
 //! - `zookeeper`: the leader's node in ZooKeeper, where clients of Mesos look for it.
 //! - [`verbosity`]: how much is logged.
+//! - [`json_file`]: definitions in the encodings that editors write.
 //! - [`histogram`]: durations for Prometheus.
 //! - [`mod@format`]: the version of the wire format that the process uses.
 
@@ -18,6 +19,7 @@ pub mod driver;
 pub mod format;
 pub mod histogram;
 pub mod http;
+pub mod json_file;
 pub mod net;
 pub mod node;
 pub mod verbosity;

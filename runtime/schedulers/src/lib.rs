@@ -8,6 +8,7 @@
 
 pub mod chronos;
 pub mod cli;
+mod hints;
 pub mod instance;
 pub mod marathon;
 pub mod node;

@@ -131,6 +131,26 @@ fn limits_are_flags() {
 }
 
 #[test]
+fn the_limit_for_heads_is_exact_and_the_same_on_all_nodes() {
+    let cluster = Cluster::start(1, 1);
+    let service = cluster.service(&[]);
+    for (address, path) in [
+        (cluster.master(), "/version"),
+        (&*cluster.agents[0].api.0, "/version"),
+        (&*service.api.0, "/ping"),
+    ] {
+        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        for (bytes, status) in [(512 << 10, 200), (512 << 10, 200), ((512 << 10) + 1, 431)] {
+            let start = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nX-Long: ");
+            let head = format!("{start}{}\r\n\r\n", "a".repeat(bytes - start.len() - 4));
+            connection.write_all(head.as_bytes()).unwrap();
+            let answer = connection.response().unwrap().expect(status);
+            assert_eq!(answer.text().contains("524288 bytes"), status == 431);
+        }
+    }
+}
+
+#[test]
 fn a_response_to_http_1_0_has_no_chunks_and_ends_its_connection() {
     let master = Cluster::with_masters(1, &[]);
     let mut connection = open(&master);

@@ -1,6 +1,7 @@
 //! Settings that hold for all jobs.
 
 use core::time::Duration;
+use tepui_workload::DefaultUser;
 
 /// The settings of an instance. All instances of one scheduler should have the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct Config {
     pub open_runs_max: usize,
     /// How many jobs may exist.
     pub jobs_max: usize,
+    /// For jobs that name no user.
+    pub user: DefaultUser,
 }
 
 impl Default for Config {
@@ -33,6 +36,7 @@ impl Default for Config {
             history_bytes_max: 128 << 20,
             open_runs_max: 100,
             jobs_max: 250_000,
+            user: DefaultUser::Framework,
         }
     }
 }

@@ -226,6 +226,12 @@ pub struct Job {
     pub owner_name: String,
     /// For display.
     pub description: String,
+    /// For display: `epsilon` as it was posted, if that was an ISO 8601 duration.
+    #[serde(default)]
+    pub epsilon_text: Option<String>,
+    /// For display: the same for `retry_delay`.
+    #[serde(default)]
+    pub retry_delay_text: Option<String>,
 }
 
 impl Job {
@@ -270,6 +276,8 @@ impl Job {
             owner: String::new(),
             owner_name: String::new(),
             description: String::new(),
+            epsilon_text: None,
+            retry_delay_text: None,
         }
     }
 
@@ -282,6 +290,7 @@ impl Job {
     pub fn validate(&self) -> Result<(), Error> {
         let problem = self.limits_problem();
         let problem = problem.or_else(|| self.command_problem());
+        let problem = problem.or_else(|| self.launch_problem());
         match problem.or_else(|| self.container_problem()) {
             None => Ok(()),
             Some((field, why)) => Err(Error::Invalid {
@@ -348,6 +357,39 @@ impl Job {
                 uris.any(|uri| uri.trim().is_empty()),
                 "list of files",
                 "a URI is empty",
+            ),
+        ])
+    }
+
+    /// Texts that the scheduler joins before Linux receives them.
+    fn launch_problem(&self) -> Option<Problem> {
+        let is_long = |one: &str, other: &str| {
+            one.len() + 1 + other.len() > tepui_workload::ARGUMENT_BYTES_MAX
+        };
+        let mut variables = self.environment.iter();
+        let mut texts = [&self.executor, &self.executor_flags]
+            .into_iter()
+            .chain(&self.user);
+        first_problem([
+            (
+                variables.any(|(name, value)| is_long(name, value)),
+                "environment variable",
+                "NAME=VALUE must have less than 128 KiB",
+            ),
+            (
+                is_long("CHRONOS_JOB_OWNER", &self.owner),
+                "owner",
+                "it becomes the variable CHRONOS_JOB_OWNER, which must have less than 128 KiB",
+            ),
+            (
+                !self.executor.is_empty() && is_long(&self.executor, &self.executor_flags),
+                "executor",
+                "together with its flags, it must have less than 128 KiB",
+            ),
+            (
+                texts.any(|text| text.contains('\0')),
+                "executor or user",
+                "it must not contain the character NUL",
             ),
         ])
     }

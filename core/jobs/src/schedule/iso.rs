@@ -53,20 +53,22 @@ pub(super) struct Start {
 
 impl Start {
     pub(super) fn parse(text: &str) -> Result<Start, ScheduleError> {
-        let invalid = || ScheduleError::Time(shortened(text));
-        let pieces = Pieces::parse(text).map_err(|_| invalid())?;
+        let start = Start::read(text).or_else(|| super::joda::start(text));
+        let start = start.filter(|start| start.local >= start.offset.unwrap_or(0));
+        start.ok_or_else(|| ScheduleError::Time(shortened(text)))
+    }
+
+    fn read(text: &str) -> Option<Start> {
+        let pieces = Pieces::parse(text).ok()?;
         // A zone in brackets would be ignored: the zone is a field of its own.
         if pieces.time_zone_annotation().is_some() {
-            return Err(invalid());
+            return None;
         }
         let time = pieces.time().unwrap_or(jiff::civil::Time::midnight());
-        let local = local_of(pieces.date().to_datetime(time)).ok_or_else(invalid)?;
+        let local = local_of(pieces.date().to_datetime(time))?;
         let offset = pieces.to_numeric_offset();
         let offset = offset.map(|offset| i64::from(offset.seconds()) * 1000);
-        if local - offset.unwrap_or(0) < 0 {
-            return Err(invalid());
-        }
-        Ok(Start { local, offset })
+        Some(Start { local, offset })
     }
 
     /// The instant in `zone`. The written offset only chooses between two equal local times.
@@ -172,7 +174,7 @@ pub(super) fn number(text: &str) -> Option<i64> {
 }
 
 /// A decimal number times `unit`, rounded down.
-fn scaled(text: &str, unit: i64) -> Option<i64> {
+pub(super) fn scaled(text: &str, unit: i64) -> Option<i64> {
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
     let digits = u32::try_from(fraction.len()).ok().filter(|n| *n <= 9)?;
     let fraction = number(fraction)? * unit / 10_i64.pow(digits);

@@ -11,6 +11,7 @@
 mod calendar;
 mod cron;
 mod iso;
+mod joda;
 #[cfg(test)]
 mod tests;
 mod zone;

@@ -181,4 +181,7 @@ pub struct Changed {
     pub apps: Vec<Arc<Definition>>,
     /// Whether the group, or one of the apps of [`Change::Apps`], did not exist before.
     pub created: bool,
+    /// Sentences about what is valid in the request, but probably not meant. Each begins with the
+    /// id of an app or a group, and a colon.
+    pub hints: Vec<String>,
 }

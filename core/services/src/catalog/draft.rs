@@ -25,6 +25,7 @@ pub struct Draft<'a> {
     /// The dependencies of groups.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
     pub(super) problems: Vec<Problem>,
+    pub(super) hints: Vec<String>,
     pattern_bytes: usize,
     /// See [`Wanted::reclaimed`].
     reclaimed: BTreeMap<PathId, Vec<u16>>,
@@ -49,6 +50,7 @@ impl<'a> Draft<'a> {
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             problems: Vec::new(),
+            hints: Vec::new(),
             pattern_bytes: 0,
             reclaimed: BTreeMap::new(),
         }
@@ -83,6 +85,7 @@ impl<'a> Draft<'a> {
 
     fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
         app.normalise();
+        self.replace_foreign_roles(&mut app, &self.config.role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
         let stored = before.map_or(&[][..], |before| &before.constraints);
         let new = app.constraints.iter().filter(|one| !stored.contains(one));

@@ -8,6 +8,7 @@ mod archive;
 mod dependencies;
 mod draft;
 mod groups;
+mod hints;
 mod ports;
 mod proposal;
 

@@ -62,6 +62,11 @@ impl ServicePorts {
         app
     }
 
+    /// How many ports of apps have this number.
+    pub fn users(&self, port: u16) -> u32 {
+        self.used.get(&port).copied().unwrap_or(0)
+    }
+
     /// The free ports, lowest first.
     pub fn free(&self) -> impl Iterator<Item = u16> {
         self.free.iter().copied()

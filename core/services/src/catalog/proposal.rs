@@ -7,6 +7,7 @@ use crate::api::{AppDifference, Error, Problem};
 use crate::definition::{Definition, GroupInfo, PathId, Version};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::wire;
@@ -22,6 +23,8 @@ const INSTANCE_BYTES: usize = 500;
 #[derive(Debug)]
 pub struct Proposal {
     pub version: Version,
+    /// See [`crate::Changed::hints`].
+    pub hints: Vec<String>,
     /// The apps that differ, ordered by id.
     pub apps: Vec<AppDifference>,
     /// For each of `apps`: greater than the ranks of all apps on which it depends.
@@ -49,6 +52,7 @@ impl Draft<'_> {
         let (catalog, version) = (self.catalog, self.version);
         let mut proposal = Proposal {
             version,
+            hints: self.take_hints(),
             apps: differences(catalog, self.apps, version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
@@ -83,12 +87,12 @@ impl Draft<'_> {
         Ok(proposal)
     }
 
-    fn has_group(&self, id: &PathId) -> bool {
+    pub(super) fn has_group(&self, id: &PathId) -> bool {
         let drafted = self.groups.get(id).map(Option::is_some);
         drafted.unwrap_or_else(|| self.catalog.has_group(id))
     }
 
-    fn has_app(&self, id: &PathId) -> bool {
+    pub(super) fn has_app(&self, id: &PathId) -> bool {
         let drafted = self.apps.get(id).map(Option::is_some);
         drafted.unwrap_or_else(|| self.catalog.app(id).is_some())
     }
@@ -140,7 +144,7 @@ fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     if adds && stored + definitions + groups > STORED_BYTES_MAX {
         let message = format!(
             "The store has no room for these apps with {total} instances in all. Remove apps or \
-             instances, or keep fewer versions (--zk_max_versions)."
+             instances, or keep fewer versions (--max_versions)."
         );
         return Err(Error::invalid("/", message));
     }

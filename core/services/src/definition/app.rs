@@ -11,12 +11,16 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
-use tepui_workload::{Constraint, Container, Fetch, Network, Port, VolumeSource};
+use tepui_workload::{Constraint, Container, Fetch, LinuxInfo, Network, Port, VolumeSource};
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
 pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 
-/// An app. A change of a field up to `every_agent` replaces the tasks; the later ones do not.
+/// Longer names and values of labels are left out of the environment, as in Marathon.
+pub(crate) const LABEL_BYTES_MAX: usize = 512;
+
+/// An app. A change of a field up to `every_agent` replaces the tasks, and so does one of `linux`
+/// or `tty`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -79,6 +83,12 @@ pub struct App {
     pub unreachable: UnreachableStrategy,
     /// The time between SIGTERM and SIGKILL; the agent's default if missing.
     pub kill_grace: Option<Duration>,
+    /// Not with a container of Docker Engine.
+    #[serde(default)]
+    pub linux: LinuxInfo,
+    /// Whether the command has a terminal. Not with a container of Docker Engine.
+    #[serde(default)]
+    pub tty: bool,
 }
 
 impl App {
@@ -115,6 +125,8 @@ impl App {
             kill_selection: KillSelection::default(),
             unreachable: UnreachableStrategy::DEFAULT,
             kill_grace: None,
+            linux: LinuxInfo::default(),
+            tty: false,
         }
     }
 
@@ -209,11 +221,14 @@ impl App {
             kill_selection: _,
             unreachable: _,
             kill_grace: _,
+            linux,
+            tty,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
             && (container, network, fetch) == (&self.container, &self.network, &self.fetch)
             && (accepted_roles, *every_agent) == (&self.accepted_roles, self.every_agent)
+            && (linux, *tty) == (&self.linux, self.tty)
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

@@ -48,8 +48,8 @@ pub struct HealthCheck {
     pub path: Option<String>,
     /// The shell line of a `Command` check.
     pub command: Option<String>,
-    /// The index among the app's ports. Normalised to 0 if `port` is missing too, and the app has
-    /// exactly one port.
+    /// The index among the app's ports. Normalised to 0 if `port` is missing too, and the app has a
+    /// port.
     pub port_index: Option<u32>,
     /// A fixed port, in place of `port_index`.
     pub port: Option<u16>,
@@ -65,6 +65,9 @@ pub struct HealthCheck {
     pub delay: Duration,
     /// Whether a status from 100 to 199 is neither a success nor a failure.
     pub ignore_http_1xx: bool,
+    /// Whether the agent connects by IPv6. Only for checks that agents run.
+    #[serde(default)]
+    pub ipv6: bool,
 }
 
 impl Default for HealthCheck {
@@ -81,6 +84,7 @@ impl Default for HealthCheck {
             max_consecutive_failures: 3,
             delay: Duration::from_secs(15),
             ignore_http_1xx: false,
+            ipv6: false,
         }
     }
 }
@@ -99,7 +103,7 @@ impl HealthCheck {
             return;
         }
         self.command = None;
-        if self.port.is_none() && ports == 1 {
+        if self.port.is_none() && ports > 0 {
             self.port_index.get_or_insert(0);
         }
     }

@@ -8,6 +8,7 @@ mod ratio;
 mod validate;
 mod version;
 
+pub(crate) use app::LABEL_BYTES_MAX;
 pub use app::{App, SINGLE_INSTANCE_LABEL};
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
 pub use path::{PATH_BYTES_MAX, PathError, PathId};

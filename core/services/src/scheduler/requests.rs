@@ -118,7 +118,8 @@ impl Services {
         dry_run: bool,
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
-        let proposal = self.propose(change, turn.now)?;
+        let mut proposal = self.propose(change, turn.now)?;
+        let hints = core::mem::take(&mut proposal.hints);
         let locks = proposal.apps.iter().map(|app| &app.id);
         let locks = locks.filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
@@ -152,6 +153,7 @@ impl Services {
             deployment,
             apps,
             created,
+            hints,
         })
     }
 

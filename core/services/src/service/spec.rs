@@ -2,7 +2,7 @@
 
 use crate::Config;
 use crate::api::Task;
-use crate::definition::{App, Definition, HealthCheck, HealthProtocol};
+use crate::definition::{App, Definition, HealthCheck, HealthProtocol, LABEL_BYTES_MAX};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -14,9 +14,6 @@ use tepui_workload::{
     self as workload, CheckPort, Container, Discovery, Needs, Network, Port, Probe, TaskSpec,
     port_variables, variable_name,
 };
-
-/// Longer names and values of labels are left out of the environment, as in Marathon.
-const LABEL_BYTES_MAX: usize = 512;
 
 pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
     let app = &definition.app;
@@ -59,7 +56,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         key: key.clone(),
         value: Some(value.clone()),
     };
-    TaskSpec {
+    let mut spec = TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
             environment: environment(task, config).into_iter().collect(),
@@ -68,6 +65,8 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         },
         fetch: app.fetch.clone(),
         container: app.container.clone(),
+        linux: app.linux.clone(),
+        tty: app.tty,
         network: app.network.clone(),
         ports: app.ports.clone(),
         health_check: app.health_checks.iter().find_map(agent_check),
@@ -78,7 +77,9 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         kill_grace: app.kill_grace,
         executor: executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok()),
         ..TaskSpec::default()
-    }
+    };
+    config.user.apply(&mut spec);
+    spec
 }
 
 /// As in Marathon, the app's command becomes the executor's arguments.
@@ -153,5 +154,6 @@ fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
         interval: check.interval,
         timeout: check.timeout,
         consecutive_failures: check.max_consecutive_failures,
+        ipv6: check.ipv6,
     })
 }

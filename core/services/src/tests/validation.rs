@@ -67,6 +67,37 @@ fn general_rules() {
 }
 
 #[test]
+fn what_linux_cannot_pass_to_a_program_is_refused() {
+    fn text(bytes: usize) -> String {
+        "x".repeat(bytes)
+    }
+    let cases: &[Case] = &[
+        ("/cmd", |a| a.cmd = Some(text(131_072))),
+        ("/args(1)", |a| {
+            (a.cmd, a.args) = (None, vec![text(1), text(131_072)])
+        }),
+        ("/args", |a| {
+            (a.cmd, a.args) = (None, vec![String::new(); 250_000])
+        }),
+        ("/env/AB", |a| a.env = [("AB".into(), text(131_069))].into()),
+        ("/labels", |a| {
+            let label = |number| (alloc::format!("{number:0>400}"), String::new());
+            a.labels = (0..400).map(label).collect();
+        }),
+        ("/healthChecks(0)/command", |a| {
+            a.health_checks = vec![HealthCheck {
+                protocol: HealthProtocol::Command,
+                command: Some(text(131_072)),
+                ..HealthCheck::default()
+            }];
+        }),
+    ];
+    let mut longest = with_cmd(&app("/web", 1), &text(131_071));
+    longest.env = [("AB".into(), text(131_068))].into();
+    check(&longest, cases);
+}
+
+#[test]
 fn rules_for_checks() {
     let mut base = app("/web", 1);
     base.ports[0].name = Some("http-api".into());
@@ -76,7 +107,10 @@ fn rules_for_checks() {
         ("/healthChecks(0)/portIndex", |a| {
             a.health_checks[0].port_index = Some(1);
         }),
-        ("/healthChecks(0)", |a| a.ports.push(port(0))),
+        ("/healthChecks(0)", |a| {
+            a.ports.clear();
+            a.readiness_checks.clear();
+        }),
         ("/healthChecks(0)/command", |a| {
             a.health_checks[0].protocol = HealthProtocol::Command;
         }),

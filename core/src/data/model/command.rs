@@ -19,6 +19,18 @@ pub struct CommandInfo {
 }
 
 impl CommandInfo {
+    /// The variable that names the account for a command without a `user`, if the framework's user
+    /// is root and the agent refuses root. It is no field, because Mesos' messages have none.
+    pub const USER_INSTEAD_OF_ROOT: &str = "TEPUI_USER_INSTEAD_OF_ROOT";
+
+    /// The value of [`Self::USER_INSTEAD_OF_ROOT`], unless the command names a user.
+    #[must_use]
+    pub fn user_instead_of_root(&self) -> Option<&str> {
+        let mut variables = self.environment.iter().filter(|_| self.user.is_none());
+        let found = variables.rfind(|(name, _)| name == Self::USER_INSTEAD_OF_ROOT);
+        found.map(|(_, value)| value.as_str())
+    }
+
     /// A command line for the shell.
     #[must_use]
     pub fn shell(line: &str) -> CommandInfo {

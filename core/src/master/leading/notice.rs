@@ -1,5 +1,6 @@
 use crate::ids::{AgentId, FrameworkId, OperationUuid, TaskId};
 use crate::model::{AgentMark, DrainState, OperationState, Reason, TaskState, TaskStatus};
+use crate::words::counted;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt;
@@ -337,15 +338,23 @@ impl fmt::Display for Notice {
             Notice::Offered {
                 framework_id,
                 agents,
-            } => write!(f, "{} offers to {framework_id}", agents.len()),
+            } => write!(f, "{} to {framework_id}", counted(&agents.len(), "offer")),
             Notice::Rescinded {
                 framework_id,
                 agents,
-            } => write!(f, "{} offers rescinded from {framework_id}", agents.len()),
+            } => write!(
+                f,
+                "{} rescinded from {framework_id}",
+                counted(&agents.len(), "offer")
+            ),
             Notice::AskedToLeave {
                 framework_id,
                 count,
-            } => write!(f, "{framework_id} is asked to leave {count} agents"),
+            } => write!(
+                f,
+                "{framework_id} is asked to leave {}",
+                counted(count, "agent")
+            ),
             Notice::Operation {
                 uuid,
                 name,
@@ -377,11 +386,19 @@ impl Notice {
                 } else {
                     ""
                 };
-                write!(f, "agent {agent_id} is back{from} with {tasks} tasks")
+                write!(
+                    f,
+                    "agent {agent_id} is back{from} with {}",
+                    counted(tasks, "task")
+                )
             }
             Notice::AgentDisconnected { agent_id } => write!(f, "agent {agent_id} disconnected"),
             Notice::AgentUnreachable { agent_id, tasks } => {
-                write!(f, "agent {agent_id} is unreachable with {tasks} tasks")
+                write!(
+                    f,
+                    "agent {agent_id} is unreachable with {}",
+                    counted(tasks, "task")
+                )
             }
             Notice::AgentGone { agent_id } => write!(f, "agent {agent_id} is gone for ever"),
             Notice::AgentRemoved { agent_id } => write!(f, "agent {agent_id} is removed"),

@@ -98,9 +98,9 @@ impl fmt::Display for Notice {
             Notice::Truncated { begin } => write!(f, "log now begins at {begin}"),
             Notice::TooFewVotes { votes, needed } => write!(
                 f,
-                "only {votes} masters can still vote, and {needed} must: the others lost records \
-                 or their disks, and no leader can be elected. Restore one of their disks, or \
-                 begin anew with what is left: 'tepui masters rescue --help'"
+                "only {votes} of the masters can still vote, and {needed} must: the others lost \
+                 records or their disks, and no leader can be elected. Restore one of their \
+                 disks, or begin anew with what is left: 'tepui masters rescue --help'"
             ),
             Notice::Joining { why, .. } => write!(f, "joins as a new incarnation: {why}"),
             Notice::Fenced { joiner, .. } => {

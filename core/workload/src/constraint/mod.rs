@@ -136,7 +136,8 @@ impl Constraint {
             [field, name, value] => (field, name.as_ref(), Some(value.as_ref())),
             _ => return Err(ConstraintError::Parts),
         };
-        let operator = Operator::ALL.into_iter().find(|one| one.name() == name);
+        let is_named = |one: &Operator| one.name().eq_ignore_ascii_case(name);
+        let operator = Operator::ALL.into_iter().find(is_named);
         Ok(Constraint {
             field: field.as_ref().to_string(),
             operator: operator.ok_or_else(|| ConstraintError::Operator(name.to_string()))?,

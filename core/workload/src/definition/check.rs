@@ -19,6 +19,8 @@ pub struct HealthCheck {
     pub timeout: Duration,
     /// The agent kills the task after this many failures in a row. Zero means never.
     pub consecutive_failures: u32,
+    /// Whether the agent connects to `::1` and not to `127.0.0.1`.
+    pub ipv6: bool,
 }
 
 /// What a health check tests.

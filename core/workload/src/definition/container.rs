@@ -33,6 +33,20 @@ pub enum ContainerKind {
     Mesos,
 }
 
+/// Changes to the isolation of a container that the agent runs itself. The agent's flags must allow
+/// them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinuxInfo {
+    /// The name of one of the agent's seccomp profiles.
+    pub seccomp_profile: Option<String>,
+    /// Whether no system call is filtered. Not with a profile.
+    pub unconfined: bool,
+    /// Whether the container uses the agent's IPC namespace. `None` for the agent's default.
+    pub shares_ipc: Option<bool>,
+    /// The size of its own `/dev/shm`.
+    pub shm_mib: Option<u32>,
+}
+
 /// A folder or file that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {

@@ -27,9 +27,12 @@ impl Fetch {
     /// An entry of the older field `uris`: it is extracted if its name is that of an archive.
     #[must_use]
     pub fn of_uri(uri: &str) -> Fetch {
+        // Signed URLs have a query after the name. A path of the host may contain `?` and `#`.
+        let path = uri.split(['?', '#']).next().unwrap_or(uri);
+        let is_archive = |ending: &&str| path.ends_with(ending) || uri.ends_with(ending);
         Fetch {
             uri: String::from(uri),
-            extract: ARCHIVES.iter().any(|ending| uri.ends_with(ending)),
+            extract: ARCHIVES.iter().any(is_archive),
             ..Fetch::default()
         }
     }

@@ -5,15 +5,17 @@ mod container;
 mod fetch;
 mod ports;
 mod task;
+mod user;
 
 pub use check::{CheckPort, HealthCheck, Probe};
 pub use container::{
-    Container, ContainerKind, DiskKind, NamedNetwork, Network, PersistentVolume, Volume,
+    Container, ContainerKind, DiskKind, LinuxInfo, NamedNetwork, Network, PersistentVolume, Volume,
     VolumeSource,
 };
 pub use fetch::Fetch;
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
-pub use task::{Discovery, TaskSpec, command};
+pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};
+pub use user::DefaultUser;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
-use super::{Container, Fetch, HealthCheck, Network, Port};
+use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port};
 use crate::{Placement, messages};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -10,6 +10,10 @@ use tepui_core::ids::{ExecutorId, TaskId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
 use tepui_core::resources::Resources;
 use tepui_mesos_v1::protobuf;
+
+/// The longest argument that Linux passes to a program, and the longest `NAME=VALUE`. A line for
+/// the shell is one argument.
+pub const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
 
 /// Everything about one task except its id and its placement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +26,10 @@ pub struct TaskSpec {
     pub fetch: Vec<Fetch>,
     /// `None` runs the command on the host's files.
     pub container: Option<Container>,
+    /// Only for a task that Docker Engine does not run.
+    pub linux: LinuxInfo,
+    /// Whether the command has a terminal. Only for a task that Docker Engine does not run.
+    pub tty: bool,
     /// The networks that the task joins.
     pub network: Network,
     /// The placement must have been made for [`Port::needed`] of these.

@@ -5,6 +5,7 @@ use crate::pool::tests::{needs, offer, place, pool};
 use crate::*;
 use core::time::Duration;
 use serde_json::{Value, json};
+use std::string::String;
 use std::vec::Vec;
 use std::{format, vec};
 use tepui_core::ids::{ExecutorId, TaskId};
@@ -94,6 +95,7 @@ fn checks_use_the_inner_port_and_discovery_the_outer() {
             interval: Duration::from_millis(1_500),
             timeout: Duration::from_secs(1),
             consecutive_failures: 4,
+            ipv6: false,
         }),
         discovery: Some(Discovery { name: "web".into() }),
         ..web(ContainerKind::Docker)
@@ -168,5 +170,37 @@ fn addresses_are_read_from_a_status_and_a_cut_one_has_none() {
     while let Some((_, shorter)) = status.verbatim.split_last() {
         status.verbatim = shorter.into();
         assert_eq!(ip_addresses(&status), [""; 0]);
+    }
+}
+
+#[test]
+fn the_default_user_is_only_for_tasks_without_user_and_image() {
+    let users = |default: DefaultUser, mut spec: TaskSpec| {
+        default.apply(&mut spec);
+        let instead = spec.command.user_instead_of_root().map(String::from);
+        (spec.command.user, instead)
+    };
+    let (name, plain) = (|| String::from("web"), TaskSpec::default);
+    let (named, instead) = (DefaultUser::Named, DefaultUser::InsteadOfRoot);
+    assert_eq!(users(named(name()), plain()), (Some(name()), None));
+    assert_eq!(users(instead(name()), plain()), (None, Some(name())));
+    let mut as_root = plain();
+    as_root.command.user = Some("root".into());
+    assert_eq!(users(instead(name()), as_root), (Some("root".into()), None));
+    assert_eq!(
+        users(named(name()), web(ContainerKind::Docker)),
+        (None, None)
+    );
+}
+
+#[test]
+fn the_path_of_a_uri_decides_whether_it_is_extracted() {
+    for (uri, extract) in [
+        ("https://h/a.tar.gz?token=x", true),
+        ("https://h/a.zip#part", true),
+        ("https://h/a.jar?v=1", false),
+        ("/srv/a?b.tgz", true),
+    ] {
+        assert_eq!(Fetch::of_uri(uri).extract, extract, "{uri}");
     }
 }

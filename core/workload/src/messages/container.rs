@@ -1,7 +1,7 @@
 //! The container of a task, with its networks.
 
 use super::{labels, pairs, text, volume};
-use crate::{Container, ContainerKind, Network, Port, Protocol, TaskSpec, VolumeSource};
+use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem::take;
@@ -14,9 +14,10 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         kind: ContainerKind::Mesos,
         ..Container::default()
     };
+    let linux = linux(&spec.linux);
     let container = match &spec.container {
         Some(container) => container,
-        None if spec.network == Network::Host => return None,
+        None if spec.network == Network::Host && !spec.tty && linux.is_none() => return None,
         None => &plain,
     };
     let mut mappings = match spec.network {
@@ -30,6 +31,8 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
     } else {
         out.r#type = Some(Type::Mesos);
         out.mesos = image(container);
+        out.linux_info = linux;
+        out.tty_info = spec.tty.then(v1::TtyInfo::default);
     }
     let mut join = |name: &str, own| {
         out.network_infos.push(v1::NetworkInfo {
@@ -86,6 +89,25 @@ fn docker(container: &Container, network: &Network, ports: Vec<PortMapping>) -> 
         force_pull_image: Some(container.force_pull),
         volume_driver: None,
     })
+}
+
+fn linux(own: &LinuxInfo) -> Option<Box<v1::LinuxInfo>> {
+    if *own == LinuxInfo::default() {
+        return None;
+    }
+    let seccomp = v1::SeccompInfo {
+        profile_name: own.seccomp_profile.clone(),
+        unconfined: own.unconfined.then_some(true),
+    };
+    Some(Box::new(v1::LinuxInfo {
+        seccomp: (own.unconfined || own.seccomp_profile.is_some()).then_some(seccomp),
+        ipc_mode: own.shares_ipc.map(|shares| match shares {
+            true => v1::linux_info::IpcMode::ShareParent,
+            false => v1::linux_info::IpcMode::Private,
+        }),
+        shm_size: own.shm_mib,
+        ..Default::default()
+    }))
 }
 
 fn image(container: &Container) -> Option<Box<MesosInfo>> {

@@ -106,6 +106,7 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
         ..Default::default()
     });
     let number = |port: &CheckPort| Some(checked_port(*port, spec, host_ports).into());
+    let protocol = check.ipv6.then_some(v1::network_info::Protocol::Ipv6);
     out.r#type = Some(match &check.probe {
         Probe::Command(line) => {
             let probe = CommandInfo {
@@ -120,12 +121,14 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
                 scheme: text(if *https { "https" } else { "http" }),
                 port: number(port),
                 path: text(path),
+                protocol,
                 ..Default::default()
             });
             health_check::Type::Http
         }
         Probe::Tcp(port) => {
-            out.tcp.insert(Default::default()).port = number(port);
+            let port = number(port);
+            out.tcp = Some(health_check::TcpCheckInfo { protocol, port });
             health_check::Type::Tcp
         }
     });

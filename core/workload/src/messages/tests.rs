@@ -66,9 +66,12 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
             named,
             port(0, Some(0), Protocol::Udp),
         ],
+        linux: crate::LinuxInfo::default(),
+        tty: false,
         health_check: Some(HealthCheck {
             consecutive_failures: if kind == ContainerKind::Docker { 4 } else { 0 },
             probe,
+            ipv6: false,
             delay: Duration::from_secs(2),
             grace_period: Duration::from_secs(3),
             interval: Duration::from_millis(1_500),

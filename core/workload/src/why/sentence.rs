@@ -7,6 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use tepui_core::placement::{Amounts, Capacity, Dimension};
 use tepui_core::resources::Scalar;
+use tepui_core::words::counted;
 
 /// What the last offers of the agents lack.
 pub(crate) struct Findings<'a> {
@@ -73,8 +74,9 @@ impl<'a> Findings<'a> {
         }
         if self.offering == 0 {
             return String::from(
-                "No offers come: there are no agents, or they are full, or other frameworks hold \
-                 their resources, or a quota or a reservation keeps them from this role.",
+                "No offers come: there are no agents, or they are full, drained or short of disk \
+                 space, or other frameworks hold their resources, or a quota or a reservation \
+                 keeps them from this role.",
             );
         }
         if self.suitable > 0 {
@@ -145,5 +147,5 @@ impl<'a> Findings<'a> {
 }
 
 fn agents(count: usize) -> String {
-    format!("{count} agent{}", if count == 1 { "" } else { "s" })
+    counted(&count, "agent")
 }

@@ -57,7 +57,7 @@ mod visit;
 mod witness;
 mod written;
 
-pub use container::{Container, Resources, Rules, SANDBOX, Task};
+pub use container::{Container, Resources, Rules, SANDBOX, Task, obstacles};
 pub use end::End;
 pub use engine::{Engine, Timeouts};
 pub use error::Error;

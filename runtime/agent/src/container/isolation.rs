@@ -225,8 +225,9 @@ impl Isolation {
         let user = User::named(name)?;
         if user.is_root() && !self.options.root_tasks {
             return Err(String::from(
-                "tasks cannot run as root on this agent: name another user (--user=NAME), or start \
-                 the agent with --task_users=root",
+                "tasks cannot run as root on this agent: name another user (an app's 'user', a \
+                 job's 'runAsUser', or --user of 'tepui run' and 'tepui execute'), or start the \
+                 agent with --task_users=root",
             ));
         }
         Ok(user)

@@ -56,7 +56,10 @@ impl Containers {
                 }
                 user => user?,
             },
-            _ => self.owner(has_image, Some(&launch.user))?,
+            _ => {
+                let name = self.user_name(&launch.executor.command, &launch.user);
+                self.owner(has_image, Some(name))?
+            }
         };
         let sandbox = settings
             .work_dir

@@ -174,8 +174,8 @@ impl Containers {
         let history = self.settings().history.lock();
         let framework = history.frameworks.get(&executor.framework_id)?;
         let running = framework.executors.get(&executor.executor_id)?;
-        let of_framework = || Some(framework.info.as_ref()?.user.clone());
-        let user = running.info.command.user.clone().or_else(of_framework);
+        let of_framework = framework.info.as_ref().map_or("", |info| &info.user);
+        let user = self.user_name(&running.info.command, of_framework);
         let mut living = running
             .tasks
             .values()
@@ -183,7 +183,7 @@ impl Containers {
         Some(RunningExecutor {
             container_id: running.container_id.clone(),
             is_custom: running.kind != Some(Type::Default),
-            user: user.unwrap_or_default(),
+            user: user.to_owned(),
             needed: needs(running),
             invalid: living.find_map(|task| task.share().as_ref().err().cloned()),
         })

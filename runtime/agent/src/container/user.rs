@@ -1,8 +1,10 @@
 //! The user that a program runs as.
 
+use super::Containers;
 use nix::unistd::{Gid, Uid, chown, fchown, geteuid};
 use std::fs::File;
 use std::path::Path;
+use tepui_core::model::CommandInfo;
 use tepui_isolation::spec::{self, Ids};
 
 /// An account of the host; by default this process's own.
@@ -92,5 +94,15 @@ impl User {
         };
         fchown(file, Some(uid), Some(gid))
             .map_err(|error| format!("cannot give a file to its user: {error}"))
+    }
+}
+
+impl Containers {
+    /// The name of the account that runs `command` on the host's files.
+    #[must_use]
+    pub fn user_name<'a>(&self, command: &'a CommandInfo, of_framework: &'a str) -> &'a str {
+        let is_refused = of_framework == "root" && !self.settings().isolation.trusts_tasks();
+        let instead = command.user_instead_of_root().filter(|_| is_refused);
+        command.user.as_deref().or(instead).unwrap_or(of_framework)
     }
 }

@@ -173,15 +173,15 @@ fn parent(agent: &AgentHttp, name: &[String]) -> Option<(PathBuf, String)> {
             .sandbox(name)
             .map(|sandbox| (sandbox, String::new()));
     };
-    let own = executor.info.command.user.clone();
-    let user = own.or_else(|| framework.info.as_ref().map(|info| info.user.clone()));
+    let of_framework = framework.info.as_ref().map_or("", |info| &info.user);
+    let user = (agent.executors).user_name(&executor.info.command, of_framework);
     let root = agent.work_dir.root();
     let sandbox = model::directory(root, history.agent_id.as_ref(), framework_id, executor);
     match name.len() {
-        1 => Some((PathBuf::from(sandbox), user.unwrap_or_default())),
+        1 => Some((PathBuf::from(sandbox), user.to_owned())),
         // The parent was started through this API, or it is the container of one of the executor's
         // tasks.
-        _ => Some((agent.nested.sandbox(name)?, user.unwrap_or_default())),
+        _ => Some((agent.nested.sandbox(name)?, user.to_owned())),
     }
 }
 

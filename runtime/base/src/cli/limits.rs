@@ -23,7 +23,7 @@ pub struct Limits {
     pub bodies_bytes: usize,
     /// The largest size of a request's first line and headers together, in bytes.
     #[arg(long = "max_request_head_bytes", env = "TEPUI_MAX_REQUEST_HEAD_BYTES",
-          default_value_t = 256 << 10,
+          default_value_t = tepui_http::server::HEAD_BYTES_MAX,
           value_parser = head_bytes)]
     pub head_bytes: usize,
     /// The largest record in a stream that a client sends, in bytes.

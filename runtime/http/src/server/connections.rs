@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
@@ -88,8 +89,10 @@ impl Connections {
             now: Mutex::new(Now::Silent {
                 silent_as,
                 head_since: None,
+                head_bytes: 0,
             }),
             head_began: Notify::new(),
+            head_is_too_large: AtomicBool::new(false),
         })))
     }
 }
@@ -113,6 +116,7 @@ struct State {
     hangup: Hangup,
     now: Mutex<Now>,
     head_began: Notify,
+    head_is_too_large: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -121,6 +125,7 @@ enum Now {
     Silent {
         silent_as: u64,
         head_since: Option<Instant>,
+        head_bytes: usize,
     },
     /// A request is being answered.
     Busy,
@@ -143,13 +148,33 @@ impl Connection {
     }
 
     /// Called when bytes arrive.
-    fn stirred(&self) {
-        if let Now::Silent { head_since, .. } = &mut *self.0.now.lock()
-            && head_since.is_none()
+    fn stirred(&self, bytes: usize) {
+        if let Now::Silent {
+            head_since,
+            head_bytes,
+            ..
+        } = &mut *self.0.now.lock()
         {
-            *head_since = Some(Instant::now());
-            self.0.head_began.notify_one();
+            *head_bytes += bytes;
+            if head_since.is_none() {
+                *head_since = Some(Instant::now());
+                self.0.head_began.notify_one();
+            }
         }
+    }
+
+    /// How many more bytes may be read now.
+    fn room(&self, head_bytes_max: usize) -> usize {
+        match *self.0.now.lock() {
+            Now::Silent { head_bytes, .. } => head_bytes_max.saturating_sub(head_bytes),
+            Now::Busy => usize::MAX,
+        }
+    }
+
+    /// Whether reading has failed because a head was incomplete at its limit.
+    #[must_use]
+    pub fn head_is_too_large(&self) -> bool {
+        self.0.head_is_too_large.load(Ordering::Relaxed)
     }
 
     /// Resolves when a head has begun but has not arrived completely within `timeout`.
@@ -194,6 +219,7 @@ impl Drop for Answering {
             *now = Now::Silent {
                 silent_as,
                 head_since: None,
+                head_bytes: 0,
             };
         }
     }
@@ -237,18 +263,23 @@ impl HttpBody for AnswerBody {
     }
 }
 
-/// A stream that notifies its connection when bytes arrive.
+/// A stream that notifies its connection when bytes arrive, and limits the size of heads.
 #[derive(Debug)]
 pub struct Watched<S> {
     stream: S,
     connection: Connection,
+    head_bytes_max: usize,
 }
 
 impl<S> Watched<S> {
     /// Wraps the stream of `connection`.
     #[must_use]
-    pub fn new(stream: S, connection: Connection) -> Watched<S> {
-        Watched { stream, connection }
+    pub fn new(stream: S, connection: Connection, head_bytes_max: usize) -> Watched<S> {
+        Watched {
+            stream,
+            connection,
+            head_bytes_max,
+        }
     }
 }
 
@@ -258,12 +289,26 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = into.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(context, into);
-        if into.filled().len() > before {
-            self.connection.stirred();
+        let (before, room) = (
+            into.filled().len(),
+            self.connection.room(self.head_bytes_max),
+        );
+        if room == 0 {
+            (self.connection.0.head_is_too_large).store(true, Ordering::Relaxed);
+            return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
         }
-        polled
+        if room < into.remaining() {
+            let mut part = ReadBuf::new(into.initialize_unfilled_to(room));
+            ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
+            let bytes = part.filled().len();
+            into.advance(bytes);
+        } else {
+            ready!(Pin::new(&mut self.stream).poll_read(context, into))?;
+        }
+        if into.filled().len() > before {
+            self.connection.stirred(into.filled().len() - before);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

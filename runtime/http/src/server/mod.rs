@@ -25,7 +25,14 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use std::convert::Infallible;
 use std::time::Duration;
+use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
+
+/// The usual limit for a request's first line and headers together.
+pub const HEAD_BYTES_MAX: usize = 512 << 10;
+
+/// How long a client may go on sending a head that was refused.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a client may take to send a request's head, once it began.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,7 +63,7 @@ pub fn serve(stream: TcpStream, served: Served) -> impl Future<Output = ()> {
     }
 }
 
-async fn converse(stream: TcpStream, served: Served, connection: Connection, hangup: Hangup) {
+async fn converse(mut stream: TcpStream, served: Served, connection: Connection, hangup: Hangup) {
     let Served {
         router,
         guard,
@@ -95,16 +102,17 @@ async fn converse(stream: TcpStream, served: Served, connection: Connection, han
             Ok::<_, Infallible>(answer.map(|body| AnswerBody::new(body, answering)))
         }
     });
-    let stream = Watched::new(stream, connection.clone());
+    let watched = Watched::new(&mut stream, connection.clone(), head_bytes_max);
     let serving = hyper::server::conn::http1::Builder::new()
         // hyper's own timeout would also close idle connections between requests. `head_is_late`
         // below does not.
         .header_read_timeout(None)
-        .max_buf_size(head_bytes_max)
+        // `Watched` has the exact limit. This one is for bytes that arrive with an earlier request.
+        .max_buf_size(head_bytes_max.saturating_add(1))
         // Do not set `pipeline_flush`: it buffers the answers to pipelined requests without a
         // bound.
         .title_case_headers(true)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(watched), service);
     tokio::select! {
         served = serving => {
             if let Err(error) = served {
@@ -116,6 +124,24 @@ async fn converse(stream: TcpStream, served: Served, connection: Connection, han
         }
         () = hangup.wanted() => tracing::debug!("hung up an HTTP connection"),
     }
+    if connection.head_is_too_large() {
+        // An error means that the client is gone.
+        let _ = tokio::time::timeout(REFUSAL_TIMEOUT, refuse_head(stream, head_bytes_max)).await;
+    }
+}
+
+/// hyper's own answer has no text.
+async fn refuse_head(mut stream: TcpStream, bytes_max: usize) -> std::io::Result<u64> {
+    let why = format!("a request's first line and headers may have at most {bytes_max} bytes\n");
+    let answer = format!(
+        "HTTP/1.1 431 Request Header Fields Too Large\r\nConnection: close\r\n\
+         Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{why}",
+        why.len()
+    );
+    stream.write_all(answer.as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread bytes resets the connection, and the client could lose the answer.
+    copy(&mut stream, &mut sink()).await
 }
 
 /// The answer while the node is shutting down.

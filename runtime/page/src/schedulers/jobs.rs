@@ -308,9 +308,17 @@ pub(crate) fn jobs(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
 }
 
 /// `None` if there is no such job.
-pub(super) fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
-    let path = format!("/scheduler/status/{}?next=5", encoded(name));
-    let [reply] = to.ask([Call::get(path)])?;
+fn find(to: &mut Connection<'_>, name: &str) -> Result<Option<JobDetail>, Stop> {
+    let [reply] = to.ask([status_of(name)])?;
+    found(to, reply)
+}
+
+pub(super) fn status_of(name: &str) -> Call {
+    Call::get(format!("/scheduler/status/{}?next=5", encoded(name)))
+}
+
+/// Reads the reply to [`status_of`].
+pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<JobDetail>, Stop> {
     if reply.status == 404 {
         return Ok(None);
     }

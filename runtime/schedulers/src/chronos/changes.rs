@@ -4,6 +4,7 @@ use crate::chronos::error::{Refusal, aside};
 use crate::chronos::read::{self, Fields};
 use crate::chronos::route::Change;
 use crate::chronos::{Api, write};
+use crate::hints::Hints;
 use crate::instance::Parameters;
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -30,10 +31,15 @@ pub async fn answer(
     parameters: &Parameters,
     body: Bytes,
 ) -> Result<Response, Refusal> {
+    let hints = Hints::default();
     let request = match &change {
-        Change::PostScheduled => post(api, false, body).await?,
-        Change::PostDependent => post(api, true, body).await?,
-        Change::PostMany => post_many(api, body).await?,
+        Change::PostScheduled => post(false, one(api, body, &hints).await?)?,
+        Change::PostDependent => post(true, one(api, body, &hints).await?)?,
+        Change::PostMany => post_many(api, body, hints.clone()).await?,
+        Change::Check => {
+            one(api, body, &hints).await?.job.validate()?;
+            return Ok(write::json(&json!({ "hints": hints.list() })));
+        }
         Change::Delete(name) => Request::Delete {
             name: JobName::new(name)?,
             orphans: match read::switch(parameters, "force")? {
@@ -61,7 +67,7 @@ pub async fn answer(
             elements: number(body, "numAdditionalElementsProcessed").await?,
         },
     };
-    Ok(match (change, api.instance.ask(request).await??) {
+    let mut answer = match (change, api.instance.ask(request).await??) {
         (Change::OpenRun(_), Done::Queued { run, due }) => {
             let run = json!({ "id": run, "due": format_utc(due) });
             (StatusCode::CREATED, write::json(&run)).into_response()
@@ -74,17 +80,23 @@ pub async fn answer(
         }
         // chronos-python takes an empty body with any other status for an error.
         _ => StatusCode::NO_CONTENT.into_response(),
-    })
+    };
+    hints.log();
+    hints.add_to(&mut answer);
+    Ok(answer)
 }
 
 fn parse(body: &[u8]) -> Result<Value, String> {
-    serde_json::from_slice(body).map_err(|error| format!("the body is not valid JSON: {error}"))
+    tepui_base::json_file::parse(body)
+        .map_err(|error| format!("the body is not valid JSON: {error}"))
 }
 
 /// For [`aside`]: a short body takes long to read if its constraints have patterns.
 fn effort(body: &[u8]) -> usize {
     const SEARCHED_MAX: usize = 1 << 20;
-    match body.len() > SEARCHED_MAX || body.windows(4).any(|word| word == b"LIKE") {
+    // A zero byte shows a wider encoding, in which the word would not be found.
+    let may_be_like = |word: &[u8]| word.eq_ignore_ascii_case(b"LIKE") || word[0] == 0;
+    match body.len() > SEARCHED_MAX || body.windows(4).any(may_be_like) {
         true => usize::MAX,
         false => body.len(),
     }
@@ -106,11 +118,18 @@ async fn number<T: TryFrom<i64> + Send + 'static>(
     .await
 }
 
-async fn post(api: &Api, needs_parents: bool, body: Bytes) -> Result<Request, Refusal> {
-    let settings = Arc::clone(&api.settings);
-    let bytes = effort(&body);
-    let read = move || Ok(read::post(&parse(&body)?, &settings.defaults, now())?);
-    let post: Post = aside(bytes, read).await?;
+async fn one(api: &Api, body: Bytes, hints: &Hints) -> Result<Post, Refusal> {
+    let (settings, hints) = (Arc::clone(&api.settings), hints.clone());
+    aside(effort(&body), move || {
+        let job = parse(&body)?;
+        let post = read::post(&job, &settings.defaults, now())?;
+        read::add_hints(&job, &post.job, &hints);
+        Ok(post)
+    })
+    .await
+}
+
+fn post(needs_parents: bool, post: Post) -> Result<Request, Refusal> {
     let name = &post.job.name;
     match (needs_parents, &post.job.trigger) {
         (false, Trigger::Parents(_)) => Err(format!(
@@ -123,7 +142,7 @@ async fn post(api: &Api, needs_parents: bool, body: Bytes) -> Result<Request, Re
     }
 }
 
-async fn post_many(api: &Api, body: Bytes) -> Result<Request, Refusal> {
+async fn post_many(api: &Api, body: Bytes, hints: Hints) -> Result<Request, Refusal> {
     let settings = Arc::clone(&api.settings);
     aside(effort(&body), move || {
         let list = parse(&body)?;
@@ -134,6 +153,7 @@ async fn post_many(api: &Api, body: Bytes) -> Result<Request, Refusal> {
         let now = now();
         let read = |(index, job)| {
             let post = read::post(job, &settings.defaults, now);
+            let post = post.inspect(|post| read::add_hints(job, &post.job, &hints));
             post.map_err(|why| format!("entry {index} of the list: {why}"))
         };
         let posts: Result<_, String> = list.iter().enumerate().map(read).collect();

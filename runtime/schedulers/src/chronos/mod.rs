@@ -43,7 +43,7 @@ pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
 pub struct Settings {
     /// The values of fields that a posted job leaves out.
     pub defaults: Defaults,
-    /// The framework's user, which is shown for jobs that name no other.
+    /// The user that is shown for jobs that name no other. Empty if it depends on the agent.
     pub user: String,
     /// How many tasks `/job/stat` lists.
     pub history_limit: usize,
@@ -55,7 +55,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             defaults: Defaults::default(),
-            user: String::from("root"),
+            user: String::new(),
             history_limit: 5,
             receivers: Vec::new(),
         }

@@ -17,6 +17,8 @@ pub enum Change {
     PostScheduled,
     PostDependent,
     PostMany,
+    /// Reads a job as a post does, and stores nothing.
+    Check,
     Delete(String),
     Run(String),
     /// Like `Run`, but the answer identifies the run.
@@ -87,6 +89,7 @@ fn find(method: &str, parts: &[&str]) -> Option<Route> {
         ("POST" | "PUT", ["iso8601"]) => Change::PostScheduled,
         ("POST" | "PUT", ["dependency"]) => Change::PostDependent,
         ("POST", ["jobs"]) => Change::PostMany,
+        ("POST", ["check"]) => Change::Check,
         ("DELETE", ["job", name]) => Change::Delete(unescaped(name)),
         ("PUT", ["job", name]) => Change::Run(unescaped(name)),
         ("POST", ["job", name, "runs"]) => Change::OpenRun(unescaped(name)),

@@ -106,7 +106,7 @@ async fn bodies_are_read_loosely() {
     let keys = ["cpus", "mem", "disk", "retries", "disabled", "epsilon"];
     assert_eq!(
         json!(keys.map(|key| &shown[key])),
-        json!([0.5, 128.0, 256.0, 1, true, "PT300S"])
+        json!([0.5, 128.0, 256.0, 1, true, "PT5M"])
     );
 }
 
@@ -129,7 +129,7 @@ async fn an_invalid_job_is_rejected_with_the_reason_and_changes_nothing() {
         ("maxCompletionTime", json!(1e300), "'maxCompletionTime'"),
         ("schedule", json!("R/now/PT1S"), "not a time"),
         ("scheduleTimeZone", json!("Mars/Base"), "time zone"),
-        ("parents", json!(["a"]), "only one of"),
+        ("manual", json!(true), "only one of"),
         ("catchUp", json!("some"), "one of none, one, all"),
         ("constraints", json!(vec![[""; 2]; 65]), "at most 64"),
         (
@@ -280,4 +280,60 @@ fn a_job_without_a_schedule_must_have_a_known_zone() {
     let job = |zone: &str| json!({ "name": "a", "command": "true", "scheduleTimeZone": zone });
     assert_eq!(check(&job("Asia/Tokyo")), Ok(()));
     assert!(check(&job("Mars/Base")).unwrap_err().contains("time zone"));
+}
+
+#[tokio::test]
+async fn what_chronos_reads_is_accepted_and_shown_as_it_was_given() {
+    let client = Client::new();
+    let job = json!({
+        "name": "a", "command": "x", "schedule": "R/2999-1-2T3:4:5Z/P1D", "retryDelay": "P1D",
+        "fetch": [{ "uri": "/a.tgz" }], "disabled": 1, "container": {},
+    });
+    let marked = format!("\u{feff}{job}");
+    assert_eq!(client.send("POST /scheduler/iso8601", &marked).await.0, 204);
+    let shown = client.get("job/a").await;
+    assert_eq!(shown["fetch"][0]["extract"], true);
+    assert_eq!(
+        (&shown["retryDelay"], &shown["disabled"]),
+        (&json!("P1D"), &json!(true))
+    );
+    assert_eq!(shown.get("container"), None);
+}
+
+#[tokio::test]
+async fn a_setting_without_its_effect_gets_a_hint() {
+    let client = Client::new();
+    let (pid, volume) = (
+        json!({ "key": "pid", "value": "host" }),
+        json!({ "containerPath": "/d" }),
+    );
+    for (key, value, expected) in [
+        ("parents", json!(["b"]), "schedule is ignored"),
+        (
+            "fetch",
+            json!([{ "uri": "/a", "output_file": "/b" }]),
+            "output_file",
+        ),
+        ("container", json!({ "type": "DOCKER" }), "no image"),
+        (
+            "container",
+            json!({ "image": "i", "parameters": [pid] }),
+            "'pid=host'",
+        ),
+        (
+            "container",
+            json!({ "image": "i", "volumes": [volume] }),
+            "hostPath",
+        ),
+        (
+            "container",
+            json!({ "image": "i", "network": "BRIDGE", "networkName": "n" }),
+            "USER",
+        ),
+    ] {
+        let job = json!({ "name": "a", "command": "x", "schedule": LATER, key: value });
+        let (status, body) = client.send("POST /scheduler/check", &job.to_string()).await;
+        assert!(status == 200 && body.contains(expected), "{job}: {body}");
+    }
+    assert_eq!(client.get("jobs").await, json!([]));
 }

@@ -11,16 +11,13 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::time::Duration;
-use tepui_base::cli::Failure;
+use tepui_base::cli::{Failure, exposure};
 use tepui_base::http::browser::{Guard, Names};
 use tepui_base::http::connections::Connections;
 use tepui_base::http::{self, Served};
 use tepui_base::net::listener::{self, EXHAUSTED_PAUSE};
 use tepui_base::net::socket::Patience;
 use tepui_core::invariant::{self, Cost};
-
-/// The largest size of a request's first line and headers together.
-const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The largest number of HTTP connections. One more replaces the one that was idle for longest.
 const CONNECTIONS_MAX: u64 = 16_384;
@@ -33,6 +30,9 @@ const PLACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Opens the API's port.
 pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, Failure> {
+    if flags.http_credentials.is_none() {
+        exposure::warn(flags.ip(), "Set --http_credentials, or use a firewall");
+    }
     if flags.listen_on_stdin {
         let socket = io::stdin().as_fd().try_clone_to_owned();
         let failed = |error| Failure::run(format!("--listen_on_stdin: {error}"));
@@ -84,7 +84,7 @@ pub(super) fn served<L: Hosted>(
         router: router.with_state(()),
         guard: Guard::new(names, false),
         connections: Connections::new(connections_max()),
-        head_bytes_max: HEAD_BYTES_MAX,
+        head_bytes_max: tepui_http::server::HEAD_BYTES_MAX,
     }
 }
 

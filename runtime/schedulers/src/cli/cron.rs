@@ -99,6 +99,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         retry_delay: Duration::from_millis(flags.failure_retry.into()),
         disable_after_failures: flags.disable_after_failures,
         history: flags.job_results_max,
+        user: flags.instance.default_user()?,
         ..Config::default()
     };
     let settings = Settings {
@@ -108,7 +109,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             disk: flags.task_disk,
             epsilon: Duration::from_secs(flags.task_epsilon.into()),
         },
-        user: flags.instance.user()?,
+        user: config.user.name().unwrap_or_default().to_owned(),
         history_limit: flags.job_history_limit,
         receivers: flags.receivers()?,
     };

@@ -5,12 +5,13 @@ use clap::Args;
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
 use tepui_base::cli::flags::{EndWithParent, Logging, allowed_host};
-use tepui_base::cli::{Failure, process};
+use tepui_base::cli::{Failure, exposure, process};
 use tepui_base::http::browser::Authority;
 use tepui_base::net::address;
 use tepui_base::net::find::Masters;
 use tepui_core::model::FrameworkInfo;
 use tepui_mesos::convert::framework;
+use tepui_workload::DefaultUser;
 
 /// What distinguishes the two schedulers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +66,8 @@ pub struct InstanceFlags {
     /// The role whose offers are used.
     #[arg(long, env = "TEPUI_MESOS_ROLE", default_value = "*")]
     pub(super) mesos_role: String,
-    /// The user that runs tasks which name no other [default: the user of this process].
+    /// The user that runs tasks which have no image and name no other [default: the user of this
+    /// process; instead of root, `nobody` on agents that refuse root].
     #[arg(long, env = "TEPUI_MESOS_USER", alias = "user")]
     mesos_user: Option<String>,
     /// For how many seconds the masters keep the tasks while no instance runs.
@@ -136,7 +138,17 @@ impl InstanceFlags {
         self.framework_name.as_deref().unwrap_or(kind.api)
     }
 
-    /// The user that runs tasks by default.
+    /// Each task names its user, because the masters keep that of the framework for ever.
+    pub(super) fn default_user(&self) -> Result<DefaultUser, Failure> {
+        Ok(match self.user()? {
+            user if user == "root" && self.mesos_user.is_none() => {
+                DefaultUser::InsteadOfRoot(String::from("nobody"))
+            }
+            user => DefaultUser::Named(user),
+        })
+    }
+
+    /// The framework's user.
     pub(super) fn user(&self) -> Result<String, Failure> {
         let user = self.mesos_user.clone().or_else(process::user_name);
         user.ok_or_else(|| Failure::usage("this user has no name here: add --mesos_user=NAME"))
@@ -151,7 +163,7 @@ impl InstanceFlags {
             "RESERVATION_REFINEMENT",
             "TASK_KILLING_STATE",
         ];
-        let info = json!({
+        let mut info = json!({
             "name": self.name(kind),
             "user": self.user()?,
             "roles": [self.mesos_role],
@@ -161,6 +173,9 @@ impl InstanceFlags {
             "webui_url": format!("http://{address}"),
             "capabilities": capabilities.map(|name| json!({ "type": name })),
         });
+        if self.http_credentials.is_none() && exposure::is_beyond_loopback(self.ip()) {
+            info["labels"] = json!({ "labels": [{ "key": exposure::LABEL, "value": "true" }] });
+        }
         let invalid = |why: String| {
             Failure::usage(format!(
                 "--framework_name, --mesos_role or --mesos_user: {why}"

@@ -94,6 +94,7 @@ impl Flags {
             reservation_timeout: Duration::from_millis(self.task_reservation_timeout.into()),
             versions_max: self.max_versions as usize,
             deployments_max: self.max_running_deployments as usize,
+            user: self.instance.default_user()?,
             ..Config::default()
         })
     }

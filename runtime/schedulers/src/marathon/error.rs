@@ -47,8 +47,8 @@ impl Error {
     }
 
     /// The body is not JSON.
-    pub fn malformed(error: &serde_json::Error) -> Error {
-        let problem = Problem::new("/", error.to_string());
+    pub fn malformed(error: String) -> Error {
+        let problem = Problem::new("/", error);
         Error::with_details(StatusCode::BAD_REQUEST, "Invalid JSON", vec![problem])
     }
 

@@ -6,6 +6,8 @@
 //!   succeeds and its output has the same words, because a reader who looks too early looks again.
 //! - Numbers, times and ids differ from run to run, so words with digits are not compared.
 
+mod messages;
+
 use crate::support::needs::available;
 use crate::support::{Folder, Running, free_stretch, tepui, until};
 use std::collections::BTreeSet;

@@ -2,6 +2,7 @@
 
 mod access;
 mod chronos;
+mod definitions;
 mod discovery;
 mod failover;
 mod jepsen;

@@ -5,7 +5,7 @@ use crate::support::{tepui, until};
 use serde_json::{Value, json};
 
 /// The exit code, standard output, and standard error.
-fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
+pub(super) fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
     let mut command = tepui();
     command.arg(words[0]).arg(site.master_flag());
     let ran = command.args(&words[1..]).output().unwrap();
@@ -18,13 +18,13 @@ fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
 }
 
 #[track_caller]
-fn says(site: &Cluster, words: &[&str]) -> String {
+pub(super) fn says(site: &Cluster, words: &[&str]) -> String {
     let (code, out, errors) = run(site, words);
     assert_eq!(code, 0, "{words:?}: {out}{errors}");
     out
 }
 
-fn file(site: &Cluster, definition: &Value) -> String {
+pub(super) fn file(site: &Cluster, definition: &Value) -> String {
     let path = site.path("definition.json");
     std::fs::write(&path, definition.to_string()).unwrap();
     path.to_str().unwrap().to_owned()

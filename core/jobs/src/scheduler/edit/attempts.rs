@@ -64,7 +64,8 @@ impl Edit<'_> {
         run.agent_limit = job.time_limit.filter(|_| job.executor.is_empty());
         run.counted_agent = job.counts_agents().then(|| Agent::clone(&placement.agent));
         self.metrics.launches += 1;
-        let spec = spec::of(job, run, &task_id, &placement.agent.hostname);
+        let mut spec = spec::of(job, run, &task_id, &placement.agent.hostname);
+        self.around.config.user.apply(&mut spec);
         Some(spec.into_task(task_id, placement))
     }
 

@@ -40,6 +40,9 @@ impl Rules<'_> {
         self.require(has_time, &path("timeoutSeconds"), "must be above 0");
         let is_path = check.path.as_deref().is_none_or(is_http_path);
         self.require(is_path, &path("path"), PATH_MESSAGE);
+        let message = "IPv6 needs the protocol MESOS_HTTP, MESOS_HTTPS or MESOS_TCP";
+        let is_possible = !check.ipv6 || check.protocol.is_by_agent();
+        self.require(is_possible, &path("ipProtocol"), message);
         if check.protocol == HealthProtocol::Command {
             let command = check.command.as_deref().unwrap_or_default();
             let message = "A COMMAND health check must have a command.";

@@ -8,7 +8,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::resources::Role;
 use tepui_workload::{
-    Container, ContainerKind, DiskKind, Network, PersistentVolume, Port, Volume, VolumeSource,
+    Container, ContainerKind, DiskKind, LinuxInfo, Network, PersistentVolume, Port, Volume,
+    VolumeSource,
 };
 
 const VOLUMES_MAX: usize = 100;
@@ -34,6 +35,10 @@ impl Rules<'_> {
         if is_docker {
             let message = "GPUs need a container of type MESOS";
             self.require(self.app.gpus == 0, "/gpus", message);
+            let message = "is only supported if the container's type is MESOS";
+            let is_usual = self.app.linux == LinuxInfo::default();
+            self.require(is_usual, "/container/linuxInfo", message);
+            self.require(!self.app.tty, "/tty", message);
         } else {
             let message = "is only supported if the type is DOCKER";
             let path = "/container/docker/parameters";

@@ -2,6 +2,7 @@
 
 mod checks;
 mod container;
+mod launch;
 mod network;
 
 use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
@@ -42,6 +43,7 @@ impl App {
         }
         rules.identity();
         rules.command();
+        rules.launch(before);
         rules.resources();
         rules.constraints(before);
         rules.policies();
@@ -100,11 +102,6 @@ impl Rules<'_> {
         if let Some(other) = app.role.as_ref().filter(|other| *other != role) {
             let message = format!("got {other}, expected the scheduler's role {role}");
             self.problems.push(Problem::new("/role", message));
-        }
-        let accepted = &app.accepted_roles;
-        if !accepted.is_empty() && !accepted.iter().any(|one| one.is_any() || one.covers(role)) {
-            let message = format!("must contain * or the scheduler's role, which is {role}");
-            (self.problems).push(Problem::new("/acceptedResourceRoles", message));
         }
     }
 

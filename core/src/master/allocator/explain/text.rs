@@ -3,6 +3,7 @@
 use super::{Cause, Explanation, Finding, Holder, Remedy, Rival, Unmet};
 use crate::resources::{Quantities, Scalar};
 use crate::time::Wall;
+use crate::words::{by_number, counted};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -20,14 +21,17 @@ impl Explanation {
 
     fn uncapitalized(&self, finding: &Finding, now: Wall) -> String {
         let agents = self.counted(finding);
+        let form = |one, many| by_number(&finding.agents, one, many);
+        let have = form("has", "have");
         match &finding.cause {
             Cause::Recovering {
                 agents,
                 needed,
                 until,
             } => format!(
-                "A new leader makes no offers before {needed} agents are back, because quotas are \
-                 set. {agents} are back. It stops waiting in {}.",
+                "A new leader makes no offers before it has {}, because quotas are set. It has \
+                 {agents}, and stops waiting in {}.",
+                counted(needed, "agent"),
                 between(now, *until)
             ),
             Cause::NoAgents => "The cluster has no agents.".into(),
@@ -45,13 +49,13 @@ impl Explanation {
                 ];
                 let parts = parts.iter().filter(|(count, _)| *count > 0);
                 let parts = joined(parts.map(|(count, what)| format!("{count} {what}")));
-                format!("{agents} make no offers: {parts}.")
+                format!("{agents} {} no offers: {parts}.", form("makes", "make"))
             }
             Cause::Guaranteed { free, roles } => {
                 let roles = joined(roles.iter().map(unmet));
-                format!("{} are free, but kept for {roles}.", amounts(free))
+                format!("What is free ({}) is kept for {roles}.", amounts(free))
             }
-            Cause::InUse => format!("{agents} are full."),
+            Cause::InUse => format!("{agents} {} full.", form("is", "are")),
             Cause::Reserved { roles } => {
                 let part = |(role, free): &_| format!("{} for role {role}", amounts(free));
                 let parts = joined(roles.iter().map(part));
@@ -72,35 +76,37 @@ impl Explanation {
                     format!(" Agent {id} lacks {missing}, and nothing else is in the way there.")
                 });
                 let near = near.unwrap_or_default();
-                format!("{agents} have too little free for the task.{near}")
+                format!("{agents} {have} too little free for the task.{near}")
             }
             Cause::InPieces { free, most } => format!(
-                "{} are free, but on one agent at most {}.",
+                "The cluster has {} free, but on one agent at most {}.",
                 amounts(free),
                 amounts(most)
             ),
             Cause::Ports => format!("The ports are missing or taken on {agents}."),
-            Cause::GpuModel => format!("{agents} have no GPU of an accepted model."),
-            cause => of_framework(cause, &agents, now),
+            Cause::GpuModel => format!("{agents} {have} no GPU of an accepted model."),
+            _ => of_framework(finding, &agents, now),
         }
     }
 
     /// Such as "all 12 agents" or "3 of 12 agents".
     fn counted(&self, finding: &Finding) -> String {
         match (finding.agents, self.agents) {
+            (1, 1) => "the only agent".into(),
+            (2, 2) => "both agents".into(),
             (found, all) if found == all && all > 1 => format!("all {all} agents"),
-            (found, all) => format!("{found} of {all} agents"),
+            (found, all) => format!("{found} of {}", counted(&all, "agent")),
         }
     }
 }
 
 /// Causes that concern the framework and its role.
-fn of_framework(cause: &Cause, agents: &str, now: Wall) -> String {
+fn of_framework(finding: &Finding, agents: &str, now: Wall) -> String {
     let since = |since: &Option<Wall>| {
         let since = since.map(|since| format!(" for {}", between(since, now)));
         since.unwrap_or_default()
     };
-    match cause {
+    match &finding.cause {
         Cause::Disconnected { since: at, ends_at } => {
             let ends = ends_at.map(|at| format!(" Its tasks end in {}.", between(now, at)));
             let ends = ends.unwrap_or_default();
@@ -125,7 +131,8 @@ fn of_framework(cause: &Cause, agents: &str, now: Wall) -> String {
             since: at,
             offers,
         } => format!(
-            "The framework has {offers} offers that it has not answered{}. They contain {}.",
+            "The framework has {} that it has not answered{}, with {}.",
+            counted(offers, "offer"),
             since(at),
             amounts(content)
         ),
@@ -134,9 +141,6 @@ fn of_framework(cause: &Cause, agents: &str, now: Wall) -> String {
              first filter ends in {}.",
             between(now, *first_ends_at)
         ),
-        Cause::LaunchesFail { times, message } => {
-            format!("The last {times} tasks that the framework launched were rejected: {message}")
-        }
         Cause::OthersFirst {
             share,
             ahead,
@@ -147,8 +151,9 @@ fn of_framework(cause: &Cause, agents: &str, now: Wall) -> String {
                 format!("{id} (role {role}, {})", percent(rival.share))
             };
             format!(
-                "{ahead} frameworks with a smaller share are served first: {}. The framework's own \
-                 role has {}.",
+                "{} with a smaller share {} served first: {}. The framework's own role has {}.",
+                counted(ahead, "framework"),
+                by_number(ahead, "is", "are"),
                 joined(first.iter().map(rival)),
                 percent(*share)
             )
@@ -162,27 +167,35 @@ fn of_framework(cause: &Cause, agents: &str, now: Wall) -> String {
             format!("Other frameworks have not answered their offers: {holders}.")
         }
         Cause::Nothing => "Nothing is in the way: the next offer is the framework's.".into(),
-        cause => of_description(cause, agents),
+        _ => of_description(finding, agents),
     }
 }
 
-/// Causes in the framework's description or its role's quota.
-fn of_description(cause: &Cause, agents: &str) -> String {
-    match cause {
+/// Causes in the framework's description, its tasks or its role's quota.
+fn of_description(finding: &Finding, agents: &str) -> String {
+    let have = by_number(&finding.agents, "has", "have");
+    let are = by_number(&finding.agents, "is", "are");
+    match &finding.cause {
         Cause::NeedsGpuCapability => format!(
-            "{agents} have GPUs, and the framework does not declare that it accepts such agents."
+            "{agents} {have} GPUs, and the framework does not declare that it accepts such agents."
         ),
         Cause::NeedsRegionCapability => format!(
-            "{agents} are in another region, and the framework does not declare that it accepts \
-             such agents."
+            "{agents} {are} in another region, and the framework does not declare that it \
+             accepts such agents."
         ),
         Cause::NeedsCapabilities { names } => format!(
             "What is free on {agents} is offered only to frameworks with {}.",
             joined(names.iter().map(ToString::to_string))
         ),
+        Cause::LaunchesFail { times: 1, message } => {
+            format!("The last task that the framework launched was rejected: {message}")
+        }
+        Cause::LaunchesFail { times, message } => {
+            format!("The last {times} tasks that the framework launched were rejected: {message}")
+        }
         Cause::Excluded => format!("The framework's offer constraints exclude {agents}."),
         Cause::OwnMinimum { least } => format!(
-            "The framework accepts only offers of at least {}, and {agents} have less.",
+            "The framework accepts only offers of at least {}, and {agents} {have} less.",
             any_of(least)
         ),
         Cause::AtLimit {

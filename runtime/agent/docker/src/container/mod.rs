@@ -150,6 +150,14 @@ impl Container {
     }
 }
 
+/// Why no agent starts a container with this image and these parameters, whatever its flags.
+#[must_use]
+pub fn obstacles(image: &str, parameters: &[(String, String)], maps_ports: bool) -> Vec<String> {
+    let name = image::full_name(image).err().into_iter();
+    name.chain(parameters::refused(parameters, maps_ports))
+        .collect()
+}
+
 /// Takes from the container's root what would give it power outside of the container.
 fn confine(host: &mut HostConfig) {
     let dropped = host.cap_drop.get_or_insert_default();

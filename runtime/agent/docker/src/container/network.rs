@@ -9,8 +9,26 @@ use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 /// The parameters that choose a network.
 pub(super) const PARAMETERS: [&str; 2] = ["net", "network"];
 
+pub(super) const ONE_NETWORK: &str = "Only a single network can be defined in Docker run";
+
+/// Checks the name of a container's network.
+pub(super) fn check(name: &str, maps_ports: bool) -> Result<(), String> {
+    // Such as `container:NAME`, which enters the network of another container.
+    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    if name.is_empty() || !name.chars().all(valid) {
+        return Err(format!("Unsupported Network mode: {}", name.escape_debug()));
+    }
+    if maps_ports && (name == "host" || name == "none") {
+        return Err(String::from(
+            "Port mappings are only supported for bridge and user-defined networks",
+        ));
+    }
+    Ok(())
+}
+
 pub(super) fn apply(task: &Task<'_>, docker: &DockerInfo, draft: &mut Draft) -> Result<(), String> {
     let network = network(task, docker)?;
+    check(&network, !docker.port_mappings.is_empty())?;
     if let Some(hostname) = &task.container.hostname {
         if network == "host" {
             return Err(String::from(
@@ -20,11 +38,6 @@ pub(super) fn apply(task: &Task<'_>, docker: &DockerInfo, draft: &mut Draft) -> 
         draft.body.hostname = Some(hostname.clone());
     }
     if !docker.port_mappings.is_empty() {
-        if network == "host" || network == "none" {
-            return Err(String::from(
-                "Port mappings are only supported for bridge and user-defined networks",
-            ));
-        }
         map_ports(task, &docker.port_mappings, draft)?;
     }
     draft.host.network_mode = Some(network);
@@ -36,7 +49,7 @@ fn network(task: &Task<'_>, docker: &DockerInfo) -> Result<String, String> {
         let key = parameter.key.as_deref().unwrap_or_default();
         PARAMETERS.contains(&key)
     });
-    let name = match (chosen, docker.network.unwrap_or(Network::Host)) {
+    Ok(match (chosen, docker.network.unwrap_or(Network::Host)) {
         (Some(parameter), _) => parameter.value.clone().unwrap_or_default(),
         (None, Network::Host) => String::from("host"),
         (None, Network::Bridge) => String::from("bridge"),
@@ -47,19 +60,9 @@ fn network(task: &Task<'_>, docker: &DockerInfo) -> Result<String, String> {
                 .name
                 .clone()
                 .ok_or("No network name found in network info")?,
-            _ => {
-                return Err(String::from(
-                    "Only a single network can be defined in Docker run",
-                ));
-            }
+            _ => return Err(String::from(ONE_NETWORK)),
         },
-    };
-    // Such as `container:NAME`, which enters the network of another container.
-    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    match !name.is_empty() && name.chars().all(valid) {
-        true => Ok(name),
-        false => Err(format!("Unsupported Network mode: {}", name.escape_debug())),
-    }
+    })
 }
 
 fn map_ports(task: &Task<'_>, mappings: &[PortMapping], draft: &mut Draft) -> Result<(), String> {

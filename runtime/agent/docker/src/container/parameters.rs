@@ -3,15 +3,16 @@
 //! Mesos passes them all on, so that any framework can become root on the host. Here, those that
 //! are safe have their effect, and all others are refused.
 
+use super::Draft;
+use super::network::{self, ONE_NETWORK};
 use super::resources::log_config;
-use super::{Draft, network};
 use bollard::models::ResourcesUlimits;
 use tepui_mesos::v1::Parameter;
 
 type Apply = fn(&mut Draft, &str) -> Result<(), String>;
 
 /// The safe parameters.
-const SAFE: [(&str, Apply); 30] = [
+const SAFE: [(&str, Apply); 37] = [
     ("add-host", |draft, value| {
         push(&mut draft.host.extra_hosts, value)
     }),
@@ -28,11 +29,16 @@ const SAFE: [(&str, Apply); 30] = [
     ("dns-search", |draft, value| {
         push(&mut draft.host.dns_search, value)
     }),
+    ("domainname", |draft, value| {
+        set(&mut draft.body.domainname, Ok(value.to_owned()))
+    }),
     ("entrypoint", |draft, value| {
         draft.body.entrypoint = Some(vec![value.to_owned()]);
         Ok(())
     }),
     ("env", environment),
+    // An exposed port is only a description: it is not published.
+    ("expose", |_, _| Ok(())),
     // This gives no more than `user`, which can name any group.
     ("group-add", |draft, value| {
         push(&mut draft.host.group_add, value)
@@ -43,20 +49,37 @@ const SAFE: [(&str, Apply); 30] = [
     ("init", |draft, value| {
         set(&mut draft.host.init, boolean(value))
     }),
+    ("interactive", |draft, value| {
+        set(&mut draft.body.open_stdin, boolean(value))
+    }),
+    ("ipc", |draft, value| match value {
+        "none" | "private" => set(&mut draft.host.ipc_mode, Ok(value.to_owned())),
+        _ => Err(String::from("it may only be 'none' or 'private'")),
+    }),
     ("label", label),
     ("log-driver", log_driver),
     ("log-opt", log_option),
     ("memory-swappiness", |draft, value| {
         set(&mut draft.host.memory_swappiness, number(value, 0, 100))
     }),
+    // As in Mesos, the name stays `mesos-<id>`: two tasks could not have the same one.
+    ("name", |_, _| Ok(())),
     ("net", |_, _| Ok(())),
     ("network", |_, _| Ok(())),
     ("pids-limit", |draft, value| {
         let most = draft.processes_max.unwrap_or(u32::MAX);
         set(&mut draft.host.pids_limit, number(value, 1, most.into()))
     }),
+    ("privileged", |_, value| match boolean(value)? {
+        true => Err(String::from("use 'privileged' of the Docker info")),
+        false => Ok(()),
+    }),
     ("read-only", |draft, value| {
         set(&mut draft.host.readonly_rootfs, boolean(value))
+    }),
+    ("restart", |_, value| match value {
+        "no" => Ok(()),
+        _ => Err(String::from("the scheduler replaces a task that ends")),
     }),
     // Containers are always removed.
     ("rm", |_, value| boolean(value).map(|_| ())),
@@ -100,8 +123,8 @@ const REFUSED: [(&[&str], &str); 4] = [
         &["volume", "v", "mount", "volume-driver"],
         "use the container's 'volumes'",
     ),
-    (&["publish", "p", "expose"], "use 'port_mappings'"),
-    (&["privileged"], "use 'privileged' of the Docker info"),
+    (&["publish", "p"], "use the container's port mappings"),
+    (&["env-file"], "set the variables in the task's environment"),
 ];
 
 /// Limits whose increase can delay other containers.
@@ -119,21 +142,43 @@ pub(super) fn apply(parameters: &[Parameter], draft: &mut Draft) -> Result<(), S
         let value = parameter.value.as_deref().unwrap_or_default();
         networks += usize::from(network::PARAMETERS.contains(&key));
         if networks > 1 {
-            return Err(String::from(
-                "Only a single network can be defined in Docker run",
-            ));
+            return Err(String::from(ONE_NETWORK));
         }
-        let safe = SAFE.iter().find(|(name, _)| *name == key);
-        let applied = match safe {
-            Some((_, apply)) => apply(draft, value),
-            None => Err(refusal(key).to_owned()),
-        };
-        applied.map_err(|reason| {
-            let (key, value) = (key.escape_debug(), value.escape_debug());
-            format!("the Docker parameter '{key}={value}' is not allowed: {reason}")
-        })?;
+        apply_one(key, value, draft)?;
     }
     Ok(())
+}
+
+/// Why no agent starts a container with these parameters: one text for each that is refused.
+pub fn refused(parameters: &[(String, String)], maps_ports: bool) -> Vec<String> {
+    let is_network = |key: &str| network::PARAMETERS.contains(&key);
+    let reason = |(key, value): &(String, String)| {
+        if is_network(key)
+            && let Err(why) = network::check(value, maps_ports)
+        {
+            return Some(not_allowed(key, value, &why));
+        }
+        apply_one(key, value, &mut Draft::default()).err()
+    };
+    let has_several = parameters.iter().filter(|(key, _)| is_network(key)).count() > 1;
+    let several = has_several.then(|| String::from(ONE_NETWORK));
+    several
+        .into_iter()
+        .chain(parameters.iter().filter_map(reason))
+        .collect()
+}
+
+fn apply_one(key: &str, value: &str, draft: &mut Draft) -> Result<(), String> {
+    let applied = match SAFE.iter().find(|(name, _)| *name == key) {
+        Some((_, apply)) => apply(draft, value),
+        None => Err(refusal(key).to_owned()),
+    };
+    applied.map_err(|reason| not_allowed(key, value, &reason))
+}
+
+fn not_allowed(key: &str, value: &str, reason: &str) -> String {
+    let (key, value) = (key.escape_debug(), value.escape_debug());
+    format!("the Docker parameter '{key}={value}' is not allowed: {reason}")
 }
 
 fn refusal(key: &str) -> &'static str {
@@ -155,9 +200,11 @@ fn set<T>(field: &mut Option<T>, value: Result<T, String>) -> Result<(), String>
 }
 
 fn boolean(value: &str) -> Result<bool, String> {
-    value
-        .parse()
-        .map_err(|_| String::from("it must be 'true' or 'false'"))
+    match value {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
+        _ => Err(String::from("it must be 'true' or 'false'")),
+    }
 }
 
 fn number(value: &str, least: i64, most: i64) -> Result<i64, String> {

@@ -370,6 +370,10 @@ fn safe_parameters_have_their_effect() {
         ("memory-swappiness", "0"),
         ("stop-timeout", "9"),
         ("tty", "false"),
+        ("name", "web"),
+        ("expose", "80"),
+        ("restart", "no"),
+        ("privileged", "False"),
     ];
     let parameters = parameters.map(|(key, value)| json!({"key": key, "value": value}));
     let body = accepted(json!({"parameters": parameters}), json!({}));
@@ -449,7 +453,11 @@ fn unsafe_parameters_are_refused_by_name() {
         ("stop-timeout", "-1", "0 to 600"),
         ("tty", "true", "tty_info"),
         ("init", "maybe", "'true' or 'false'"),
+        ("ipc", "host", "'private'"),
+        ("restart", "always", "scheduler"),
     ] {
+        let foreseen = obstacles("i", &[(key.into(), value.into())], false);
+        assert!(foreseen[0].contains(reason), "{key}: {foreseen:?}");
         let refused = refused(
             json!({"parameters": [{"key": key, "value": value}]}),
             json!({}),

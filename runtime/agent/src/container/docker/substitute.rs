@@ -2,6 +2,7 @@
 
 use crate::container::claims::{Ability, Missing};
 use crate::container::kind::Kind;
+use tepui_core::model::CommandInfo;
 use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 use tepui_mesos::v1::container_info::{self, DockerInfo, MesosInfo};
 use tepui_mesos::v1::{self, image, network_info};
@@ -64,6 +65,7 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
         _ => Vec::new(),
     };
     Ok(Kind {
+        run: with_parameters(kind.run.clone(), &docker)?,
         container: Some(v1::ContainerInfo {
             r#type: Some(container_info::Type::Mesos),
             docker: None,
@@ -76,6 +78,33 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
     })
 }
 
+/// Applies the parameters that need no engine. Those that only describe a container have no effect.
+fn with_parameters(
+    mut run: Option<CommandInfo>,
+    docker: &DockerInfo,
+) -> Result<Option<CommandInfo>, String> {
+    for parameter in &docker.parameters {
+        let key = parameter.key.as_deref().unwrap_or_default();
+        let value = parameter.value.as_deref().unwrap_or_default();
+        match (key, value.split_once('='), &mut run) {
+            ("name" | "label" | "expose" | "rm", ..) => {}
+            ("restart", ..) if value == "no" => {}
+            ("user", _, Some(run)) => run.user = Some(value.to_owned()),
+            ("env" | "e", Some((name, value)), Some(run)) => {
+                run.environment.retain(|(other, _)| other != name);
+                run.environment.push((name.to_owned(), value.to_owned()));
+            }
+            _ => {
+                return Err(format!(
+                    "container.docker.parameters: this host has no Docker Engine, which '{}' needs",
+                    key.escape_debug()
+                ));
+            }
+        }
+    }
+    Ok(run)
+}
+
 /// The field that asks for more than an image.
 fn needs_engine(docker: &DockerInfo) -> Option<&'static str> {
     let is_on_host = matches!(docker.network, None | Some(Network::Host));
@@ -86,7 +115,6 @@ fn needs_engine(docker: &DockerInfo) -> Option<&'static str> {
             is_on_host && !docker.port_mappings.is_empty(),
         ),
         ("privileged", docker.privileged == Some(true)),
-        ("parameters", !docker.parameters.is_empty()),
         ("volume_driver", docker.volume_driver.is_some()),
     ]
     .iter()
@@ -101,18 +129,30 @@ mod tests {
     use tepui_mesos::json;
 
     fn substitute(docker: &str) -> Result<v1::ContainerInfo, String> {
+        with_own_image(&kind(docker)).map(|kind| kind.container.unwrap())
+    }
+
+    fn kind(docker: &str) -> Kind {
         let text = format!(r#"{{"type":"DOCKER","docker":{{"image":"a:1"{docker}}}}}"#);
-        let kind = Kind {
+        Kind {
             program: Program::Command,
             uris: Vec::new(),
             container: Some(json::decode(text.as_bytes()).unwrap()),
             command: None,
-            run: None,
+            run: Some(CommandInfo::shell("x")),
             limits: Default::default(),
             unreadable: None,
             as_docker: false,
-        };
-        with_own_image(&kind).map(|kind| kind.container.unwrap())
+        }
+    }
+
+    #[test]
+    fn common_parameters_need_no_engine() {
+        let parameters = r#","parameters":[{"key":"name","value":"n"},{"key":"user","value":"7"},
+            {"key":"label","value":"a=b"},{"key":"env","value":"A=b=c"}]"#;
+        let run = with_own_image(&kind(parameters)).unwrap().run.unwrap();
+        assert_eq!(run.user.as_deref(), Some("7"));
+        assert_eq!(run.environment, [("A".into(), "b=c".into())]);
     }
 
     #[test]

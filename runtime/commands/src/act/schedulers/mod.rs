@@ -190,7 +190,7 @@ fn make(
         of,
         json!({ "force": force, "dry_run": true }),
     )?;
-    if let Some(warning) = &planned.warning {
+    for warning in planned.warning.iter().chain(&planned.hints) {
         session.hint(format_args!("{}", session.shown(warning)));
     }
     let preview = &planned.preview;

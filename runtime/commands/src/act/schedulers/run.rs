@@ -37,6 +37,10 @@ pub struct Flags {
     /// Memory for the command, in MiB.
     #[arg(long, default_value_t = 128.0, conflicts_with_all = ["file", "job"])]
     mem: f64,
+    /// The user that runs the command, or all apps or the job of the file [default: the file's own,
+    /// else --mesos_user of the scheduler].
+    #[arg(long, value_name = "NAME", conflicts_with = "job")]
+    user: Option<String>,
     #[command(flatten)]
     patience: Patience,
     #[command(flatten)]
@@ -45,9 +49,38 @@ pub struct Flags {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     match (&flags.file, &flags.job) {
-        (Some(file), _) => deploy(session, &read(file)?, &flags.common, flags.patience),
+        (Some(file), _) => {
+            let change = with_user(read(file)?, flags);
+            deploy(session, &change, &flags.common, flags.patience)
+        }
         (None, Some(job)) => run_job(session, job, &flags.common, flags.patience),
         (None, None) => once(session, flags),
+    }
+}
+
+fn with_user(mut change: Change, flags: &Flags) -> Change {
+    let Some(user) = &flags.user else {
+        return change;
+    };
+    match &mut change {
+        Change::PutJob { definition } => definition["runAsUser"] = json!(user),
+        Change::PutApp { definition } => definition["user"] = json!(user),
+        Change::PutGroup { definition } => set_user_of_apps(definition, user),
+        _ => unreachable!("only a definition has a user"),
+    }
+    change
+}
+
+/// Values of other types are left for the scheduler, which names them.
+fn set_user_of_apps(group: &mut Value, user: &str) {
+    for key in ["apps", "groups"] {
+        let members = group.get_mut(key).and_then(Value::as_array_mut);
+        for member in members.into_iter().flatten().filter(|one| one.is_object()) {
+            match key {
+                "apps" => member["user"] = json!(user),
+                _ => set_user_of_apps(member, user),
+            }
+        }
     }
 }
 
@@ -61,8 +94,7 @@ fn read(file: &Path) -> Result<Change, Failure> {
             "it has 1 MiB or more; post it to the scheduler's API".into(),
         ));
     }
-    let definition: Value =
-        serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+    let definition = tepui_base::json_file::parse(&bytes).map_err(invalid)?;
     match (definition.get("id"), definition.get("name")) {
         (Some(_), _) => Ok(Change::put_app_or_group(definition)),
         (None, Some(_)) => Ok(Change::PutJob { definition }),
@@ -85,8 +117,8 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
         "name": job, "command": command, "manual": true, "retries": 0,
         "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",
     });
-    let (create, of) = (Change::PutJob { definition }, &flags.common.of);
-    let consent = flags.common.consent;
+    let create = with_user(Change::PutJob { definition }, flags);
+    let (of, consent) = (&flags.common.of, flags.common.consent);
     if consent.dry_run {
         return make(session, &create, &flags.common, false).map(drop);
     }

@@ -99,8 +99,8 @@ fn check(
     };
     change.allowed(context)?;
     let mut planned = change.plan(to, true)?.planned;
-    if let Some(warning) = planned.warning.take() {
-        planned.preview.effects.insert(0, warning);
-    }
+    let hints = std::mem::take(&mut planned.hints);
+    let warnings = planned.warning.take().into_iter().chain(hints);
+    planned.preview.effects.splice(0..0, warnings);
     Ok((change, planned))
 }

@@ -45,7 +45,10 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let [current, running, forced] = to.ask([
         Call::get(current),
         Call::get("/v2/deployments".to_string()),
-        with("true", "true"),
+        Call {
+            path: with_query(&with("true", "true").path, &[("embed", "tepui")]),
+            ..call.clone()
+        },
     ])?;
     let current = match change {
         Change::PutGroup { .. } => current.is_success().then(|| current.parse()).transpose()?,
@@ -59,6 +62,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
     let mut plan = describe(change, &id, current.as_ref(), call);
+    plan.warn(&forced.parse::<Value>()?["tepui"]["hints"]);
     if is_locked {
         plan.say("A deployment is under way. It ends where it is, and this one takes over.");
     }
@@ -211,11 +215,11 @@ fn limits([old, new]: [&Value; 2], instances: u64) -> Option<String> {
         let [old, new] = [old, new].map(|app| app[key].as_f64().unwrap_or(0.0));
         ((old.max(new) * most as f64).clamp(0.0, 1e12) * 1e3).round() as i64
     };
-    let (cpus, mem) = (h::cpus(peak("cpus")).0, h::mib(peak("mem")).0);
+    let (cpus, mem) = (h::of_cpus(peak("cpus")).0, h::mib(peak("mem")).0);
     let mem = mem.replace('\u{a0}', " ");
     Some(format!(
-        " Meanwhile at least {least} will serve, and up to {most} run at once, with up to {cpus} \
-         CPUs and {mem}."
+        " Meanwhile at least {least} will serve, and up to {most} will run at once, with up to \
+         {cpus} and {mem}."
     ))
 }
 

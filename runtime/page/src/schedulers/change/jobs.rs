@@ -3,7 +3,7 @@
 use super::{Change, Plan, REPLACES};
 use crate::answer::Refusal;
 use crate::html::link::encoded;
-use crate::schedulers::jobs::{due, find, job};
+use crate::schedulers::jobs::{due, found, job, status_of};
 use crate::schedulers::{Call, Connection, Stop, counted};
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Sto
         return define(to, name, definition);
     }
     let current = job(to, name)?;
-    let open = counted(current.runs.len() as u64, "open run");
+    let open = counted(current.runs.len(), "open run");
     let own = format!("/scheduler/job/{}", encoded(name));
     let mut plan;
     match change {
@@ -87,7 +87,18 @@ fn settings(definition: &Value) -> Vec<String> {
 }
 
 fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Plan, Stop> {
-    let current = find(to, name)?.map(|job| job.definition);
+    let mut calls = vec![status_of(name)];
+    // The scheduler has hints only about these settings.
+    let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
+    if has("container") || has("fetch") || has("parents") && has("schedule") {
+        calls.push(Call::new(
+            "POST",
+            "/scheduler/check".to_string(),
+            Some(definition),
+        ));
+    }
+    let replies = to.ask_all(calls)?;
+    let current = found(to, replies[0])?.map(|job| job.definition);
     let words = match current {
         Some(_) => ["Change", "Changed"],
         None => ["Create", "Created"],
@@ -96,6 +107,9 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     if let Some(current) = &current {
         plan.say(REPLACES);
         plan.say_differences(current, definition);
+    }
+    if let Some(checked) = replies.get(1) {
+        plan.warn(&checked.parse::<Value>().unwrap_or_default()["hints"]);
     }
     let text = |key: &str| definition[key].as_str().unwrap_or_default();
     let parents = definition["parents"].as_array().into_iter().flatten();

@@ -112,6 +112,9 @@ pub struct Planned {
     /// Names the keys of a definition that the scheduler will ignore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// The scheduler's sentences about settings that are valid, but probably not meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
 }
 
 /// A change that the scheduler has accepted.
@@ -249,6 +252,13 @@ impl Plan {
             call,
             apps: Vec::new(),
         }
+    }
+
+    /// `hints` is the scheduler's list of texts. A former release sends none.
+    fn warn(&mut self, hints: &Value) {
+        let hints = hints.as_array().into_iter().flatten();
+        let hints = hints.filter_map(Value::as_str).take(2 * NAMED);
+        self.planned.hints = hints.map(|hint| start(hint, 1000).to_string()).collect();
     }
 
     fn say(&mut self, effect: impl Into<String>) {

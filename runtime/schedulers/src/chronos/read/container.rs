@@ -3,7 +3,7 @@
 use super::Fields;
 use crate::chronos::write::{KINDS, MODES};
 use std::collections::BTreeMap;
-use tepui_workload::{Container, NamedNetwork, Network, Volume, VolumeSource};
+use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
 
 /// Reads the field `container` of `job`.
 pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
@@ -17,22 +17,30 @@ pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
         force_pull: fields.flag("forcePullImage", false)?,
         privileged: fields.flag("privileged", false)?,
         parameters: fields.pairs("parameters", "key")?,
-        volumes: fields.objects("volumes", volume)?,
+        volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
-    Ok((Some(container), network(fields)?))
+    let kind = container.kind;
+    // Chronos ignores such a container, and its forms send one for every job.
+    if kind == ContainerKind::Docker && container.image.is_none() {
+        return Ok((None, Network::Host));
+    }
+    Ok((Some(container), network(fields, kind)?))
 }
 
-fn volume(fields: Fields) -> Result<Volume, String> {
+/// `None` for a volume that would end with its container.
+fn volume(fields: Fields) -> Result<Option<Volume>, String> {
     fields.unsupported("external", "mount a 'hostPath'")?;
     fields.unsupported("persistent", "mount a 'hostPath'")?;
-    Ok(Volume {
-        container_path: fields.required_text("containerPath")?,
-        read_only: fields.choice("mode", &MODES)?,
-        source: VolumeSource::Host(fields.required_text("hostPath")?),
-    })
+    let container_path = fields.required_text("containerPath")?;
+    let read_only = fields.choice("mode", &MODES)?;
+    Ok(fields.optional_text("hostPath")?.map(|path| Volume {
+        container_path,
+        read_only,
+        source: VolumeSource::Host(path),
+    }))
 }
 
-fn network(fields: Fields) -> Result<Network, String> {
+fn network(fields: Fields, kind: ContainerKind) -> Result<Network, String> {
     const NO_PORTS: &str = "jobs have no ports";
     fields.unsupported("portMappings", NO_PORTS)?;
     let mut named = fields.objects("networkInfos", |info| {
@@ -48,14 +56,15 @@ fn network(fields: Fields) -> Result<Network, String> {
         let labels = BTreeMap::new();
         named.insert(0, NamedNetwork { name, labels });
     }
+    let is_docker = kind == ContainerKind::Docker;
     let modes = ["HOST", "BRIDGE", "USER", "NONE"].map(|mode| (mode, mode));
     match (fields.choice("network", &modes)?, named.is_empty()) {
         ("HOST", true) => Ok(Network::Host),
-        ("BRIDGE", true) => Ok(Network::Bridge),
-        ("NONE", true) => Ok(Network::None),
+        // Mesos gives the mode to Docker Engine, and the names to its own containers.
+        ("BRIDGE", is_unnamed) if is_unnamed || is_docker => Ok(Network::Bridge),
+        ("NONE", is_unnamed) if is_unnamed || is_docker => Ok(Network::None),
         (_, true) => Err("the network USER needs a 'networkName'".into()),
         // Chronos shows its default, HOST, also for a container that joins named networks.
-        ("HOST" | "USER", false) => Ok(Network::Named(named)),
-        (mode, false) => Err(format!("the network {mode} has no name: use USER")),
+        (_, false) => Ok(Network::Named(named)),
     }
 }

@@ -76,7 +76,10 @@ impl<'a> Fields<'a> {
     }
 
     pub fn flag(self, key: &str, default: bool) -> Result<bool, String> {
-        let read = |value: &Value| text_of(value)?.to_lowercase().parse().ok();
+        let read = |value: &Value| match value.as_i64() {
+            Some(number) => Some(number != 0),
+            None => text_of(value)?.trim().to_lowercase().parse().ok(),
+        };
         Ok(self.read(key, "true or false", read)?.unwrap_or(default))
     }
 

@@ -2,7 +2,7 @@
 
 use super::container;
 use super::fields::{Fields, text_of};
-use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST};
+use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, iso};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,6 +86,8 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         owner: fields.text("owner")?,
         owner_name: fields.text("ownerName")?,
         description: fields.text("description")?,
+        epsilon_text: iso_text(fields, "epsilon"),
+        retry_delay_text: iso_text(fields, "retryDelay"),
     })
 }
 
@@ -101,7 +103,8 @@ fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
     let schedule = fields.optional_text("schedule")?;
     match (schedule, parents.is_empty(), fields.flag("manual", false)?) {
         (Some(text), true, false) => scheduled(&text, &fields.text("scheduleTimeZone")?),
-        (None, false, false) => Ok(Trigger::Parents(parents)),
+        // In Chronos, too, parents take precedence over a schedule.
+        (_, false, false) => Ok(Trigger::Parents(parents)),
         (None, true, true) => Ok(Trigger::Manual),
         // The time is written out: a schedule with the same text as before would not run again.
         (None, true, false) => {
@@ -128,10 +131,17 @@ fn duration(fields: Fields, key: &str) -> Result<Option<Duration>, String> {
     }
 }
 
+/// Tools compare what they read with what they have posted, so `PT15M` must not become `PT900S`.
+fn iso_text(fields: Fields, key: &str) -> Option<String> {
+    let text = fields.get(key)?.as_str()?.trim();
+    // The usual form is not stored: posting a job as it was read must leave it equal.
+    (text != iso(parse_duration(text).ok()?)).then(|| text.to_owned())
+}
+
 fn fetch(fields: Fields) -> Result<Fetch, String> {
     Ok(Fetch {
         uri: fields.required_text("uri")?,
-        extract: fields.flag("extract", false)?,
+        extract: fields.flag("extract", true)?,
         executable: fields.flag("executable", false)?,
         cache: fields.flag("cache", false)?,
         output_file: fields.optional_text("output_file")?,

@@ -2,9 +2,11 @@
 
 mod container;
 mod fields;
+mod hints;
 mod job;
 
 pub use fields::Fields;
+pub use hints::add_hints;
 pub use job::{Defaults, post};
 
 use crate::instance::Parameters;

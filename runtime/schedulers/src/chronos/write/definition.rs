@@ -46,7 +46,10 @@ pub fn job(status: &JobStatus, default_user: &str) -> Value {
         ("description", json!(job.description)),
         ("owner", json!(job.owner)),
         ("ownerName", json!(job.owner_name)),
-        ("epsilon", json!(iso(job.epsilon))),
+        (
+            "epsilon",
+            as_posted(job.epsilon_text.as_deref(), job.epsilon),
+        ),
         ("retries", json!(job.retries)),
         ("maxCompletionTime", seconds(limit)),
         ("catchUp", json!(name_of(&CATCH_UP, &job.catch_up))),
@@ -70,7 +73,7 @@ pub fn job(status: &JobStatus, default_user: &str) -> Value {
         shown[key] = value;
     }
     if let Some(delay) = job.retry_delay {
-        shown["retryDelay"] = json!(iso(delay));
+        shown["retryDelay"] = as_posted(job.retry_delay_text.as_deref(), delay);
     }
     // chronos-python does not send a job that has both the keys `schedule` and `parents`.
     match &job.trigger {
@@ -90,6 +93,9 @@ pub fn job(status: &JobStatus, default_user: &str) -> Value {
 
 /// The fields that describe the task of a run.
 fn task(job: &Job, default_user: &str) -> Value {
+    // An image has its own default. Posting another one back would replace it.
+    let has_image = (job.container.as_ref()).is_some_and(|own| own.image.is_some());
+    let default_user = if has_image { "" } else { default_user };
     let mut shown = json!({
         "command": job.command,
         "shell": job.shell,
@@ -120,8 +126,12 @@ fn seconds(duration: Duration) -> Value {
     }
 }
 
-fn iso(duration: Duration) -> String {
+pub fn iso(duration: Duration) -> String {
     format!("PT{}S", seconds(duration))
+}
+
+fn as_posted(text: Option<&str>, duration: Duration) -> Value {
+    json!(text.map_or_else(|| iso(duration), str::to_owned))
 }
 
 fn pairs<'a>(name_key: &str, pairs: impl Iterator<Item = (&'a String, &'a String)>) -> Value {

@@ -7,7 +7,7 @@ pub mod metrics;
 pub mod statistics;
 pub mod status;
 
-pub use definition::{AFTER, CATCH_UP, KINDS, MODES, ON_LOST, job};
+pub use definition::{AFTER, CATCH_UP, KINDS, MODES, ON_LOST, iso, job};
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

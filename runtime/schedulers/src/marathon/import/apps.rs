@@ -1,5 +1,5 @@
 //! Imports applications and groups. The API here reads the forms of Marathon 0.13 to 1.9, so
-//! definitions are passed on as they are, except for `taskLostBehavior`.
+//! definitions are passed on as they are.
 
 use super::Flags;
 use super::definitions::{Definitions, service_ports};
@@ -176,7 +176,7 @@ impl<'a> Import<'a> {
                 false => String::from("empty"),
             };
             rows.push(match self.target.change(Method::PUT, &path, &body).await? {
-                Ok(()) => Row::new("group", id, Verdict::Created, note),
+                Ok(_) => Row::new("group", id, Verdict::Created, note),
                 Err(reason) => Row::new("group", id, Verdict::Refused, reason),
             });
         }
@@ -198,11 +198,6 @@ impl<'a> Import<'a> {
         if self.flags.suspended {
             app["instances"] = json!(0);
             note = format!("suspended; {note} in Marathon");
-        }
-        // The API refuses this value, because a task with volumes can only run on their agent.
-        if app["residency"]["taskLostBehavior"] == "RELAUNCH_AFTER_TIMEOUT" {
-            app["residency"]["taskLostBehavior"] = json!("WAIT_FOREVER");
-            note.push_str("; taskLostBehavior is WAIT_FOREVER here, not RELAUNCH_AFTER_TIMEOUT");
         }
         // The whole definition is sent again: it may have changed since the first import.
         if here.is_some() {
@@ -226,7 +221,7 @@ impl<'a> Import<'a> {
         dry_run: bool,
         rows: &mut Vec<Row>,
     ) -> Result<Vec<Change>, String> {
-        let path = format!("/v2/apps?partialUpdate=false&dryRun={dry_run}");
+        let path = format!("/v2/apps?partialUpdate=false&dryRun={dry_run}&embed=tepui");
         let (mut accepted, mut lists) = (Vec::new(), vec![changes]);
         while let Some(mut list) = lists.pop().filter(|list| !list.is_empty()) {
             let body = list.iter().map(|(app, _)| app.clone()).collect();
@@ -234,7 +229,16 @@ impl<'a> Import<'a> {
                 self.target.change(Method::PUT, &path, &body).await?,
                 &list[..],
             ) {
-                (Ok(()), _) => accepted.append(&mut list),
+                (Ok(hints), _) => {
+                    // The request after the dry run has the same hints.
+                    for (_, row) in list.iter_mut().filter(|_| dry_run == self.flags.dry_run) {
+                        let start = format!("{}: ", row.name);
+                        for hint in hints.iter().filter_map(|hint| hint.strip_prefix(&start)) {
+                            row.note = format!("{}; {}", row.note, hint.trim_end_matches('.'));
+                        }
+                    }
+                    accepted.append(&mut list);
+                }
                 (Err(reason), [(_, row)]) => {
                     rows.push(Row::new("app", &row.name, Verdict::Refused, reason));
                 }

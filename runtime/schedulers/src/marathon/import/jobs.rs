@@ -78,7 +78,8 @@ impl<'a> Import<'a> {
             Some(_) => "/scheduler/dependency",
             None => "/scheduler/iso8601",
         };
-        self.target.change(Method::POST, path, &job).await
+        let answer = self.target.change(Method::POST, path, &job).await?;
+        Ok(answer.map(drop))
     }
 
     fn note(&self, name: &str, job: &Value, verdict: Verdict) -> String {

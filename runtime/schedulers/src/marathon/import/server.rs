@@ -33,7 +33,7 @@ impl Source {
                 let bytes = std::fs::read(path).map_err(|error| {
                     format!("cannot read the file {name}: {error}. A URL begins with http://")
                 })?;
-                serde_json::from_slice(&bytes)
+                tepui_base::json_file::parse(&bytes)
                     .map_err(|error| format!("the file {name} is not JSON: {error}"))
             }
         }
@@ -81,16 +81,21 @@ impl Server {
         Err(self.failed(&format!("{}. Check the address.", problems.join("; "))))
     }
 
-    /// Sends a change. The outer error means that the import cannot continue.
+    /// Sends a change, and returns the hints in its answer. The outer error means that the import
+    /// cannot continue.
     pub async fn change(
         &self,
         method: Method,
         path: &str,
         body: &Value,
-    ) -> Result<Result<(), Refusal>, String> {
+    ) -> Result<Result<Vec<String>, Refusal>, String> {
         let (status, body) = self.send(method, path, body.to_string().into()).await?;
         match status {
-            _ if status.is_success() => Ok(Ok(())),
+            _ if status.is_success() => {
+                let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let hints = serde_json::from_value(answer["tepui"]["hints"].clone());
+                Ok(Ok(hints.unwrap_or_default()))
+            }
             _ if status.is_client_error() => Ok(Err(reason(status, &body))),
             _ => Err(self.failed(&format!(
                 "{}. Run the command again to import the rest.",

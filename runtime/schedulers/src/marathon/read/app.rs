@@ -1,6 +1,6 @@
 //! Reads an app.
 
-use super::{Field, checks, container, either, lists, network, unsupported};
+use super::{Field, checks, container, either, ignored, lists, network, unsupported};
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
@@ -31,8 +31,9 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
     if let Some(given) = json.at("container").object() {
         // The old web interface removes a container by sending an empty one.
         app.container = (!given.is_empty()).then(|| container::read(given));
+        app.linux = container::linux(&given.at("linuxInfo"));
     }
-    network::apply(json, app, around.current);
+    app.tty = json.at("tty").flag().unwrap_or(app.tty);
     replace(
         &mut app.health_checks,
         &json.at("healthChecks"),
@@ -43,6 +44,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         &json.at("readinessChecks"),
         checks::readiness,
     );
+    network::apply(json, app, around.current);
     replace(&mut app.constraints, &json.at("constraints"), constraint);
     let id = app.id.clone();
     replace(&mut app.dependencies, &json.at("dependencies"), |item| {
@@ -53,7 +55,8 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         (app.upgrade, app.unreachable) = (UpgradeStrategy::RESIDENT, UnreachableStrategy::Disabled);
     }
     policies(json, app);
-    refuse_the_rest(json, app);
+    refuse_the_rest(json);
+    ignored::drop_from(json, app);
 }
 
 /// Replaces `list` if the field is given.
@@ -158,6 +161,10 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         Ok(None) => {}
         Err(()) => uris.invalid("You cannot specify both uris and fetch fields"),
     }
+    // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
+    let stored: Vec<Fetch> = old(&json.at("storeUrls"));
+    let known: BTreeSet<String> = app.fetch.iter().map(|file| file.uri.clone()).collect();
+    (app.fetch).extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
 }
 
 fn constraint(item: &Field<'_>) -> Option<Constraint> {
@@ -252,33 +259,16 @@ fn policies(json: &Field<'_>, app: &mut App) {
     }
 }
 
-fn refuse_the_rest(json: &Field<'_>, app: &App) {
+fn refuse_the_rest(json: &Field<'_>) {
     if !json.at("secrets").is_empty() {
         json.at("secrets").invalid(NO_SECRETS);
     }
-    unsupported(&json.at("storeUrls"), "use fetch");
     unsupported(
         &json.at("check"),
         "use healthChecks with maxConsecutiveFailures 0",
     );
     unsupported(
-        &json.at("tty"),
-        "`tepui exec` opens a terminal in a running task",
-    );
-    unsupported(
-        &json.at("executorResources"),
-        "add them to cpus, mem and disk",
-    );
-    unsupported(
         &json.at("resourceLimits"),
         "cpus and mem are also the limits",
     );
-    let residency = json.at("residency");
-    if residency.object().is_some() && !app.is_resident() {
-        residency.invalid("AppDefinition must contain persistent volumes and define residency");
-    }
-    // A task with volumes can only run on their agent, so RELAUNCH_AFTER_TIMEOUT is refused too.
-    residency
-        .at("taskLostBehavior")
-        .choice(&[("WAIT_FOREVER", ())]);
 }

@@ -2,6 +2,7 @@
 
 use super::app::{self, Surroundings};
 use super::{Field, Problems, unsupported};
+use crate::hints::Hints;
 use crate::marathon::error::Error;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -10,8 +11,8 @@ use tepui_core::ids::TaskId;
 use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, Patch, PathId, Version};
 
 /// The body of `POST /v2/apps`.
-pub fn new_app(body: &Value) -> Result<(PathId, AppChange), Error> {
-    let problems = Problems::default();
+pub fn new_app(body: &Value, hints: &Hints) -> Result<(PathId, AppChange), Error> {
+    let problems = Problems::with(hints);
     let json = problems.root(body).required();
     let mut app = App::new(PathId::root());
     if json.object().is_some() {
@@ -39,8 +40,9 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     // they are checked within the scheduler's step.
     json.check_types(|json| app::apply(json, &mut App::new(id.clone()), Surroundings::default()));
     let (body, new) = (json.value().clone(), App::new(id.clone()));
+    let hints = json.hints();
     let patch = Patch::new(move |current| {
-        let problems = Problems::default();
+        let problems = Problems::with(&hints);
         let mut app = current.filter(|_| is_partial).unwrap_or(&new).clone();
         let listed = None;
         app::apply(
@@ -59,8 +61,13 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
 }
 
 /// The body of a request for the group at `path`.
-pub fn group_change(body: &Value, path: &PathId, mode: Mode) -> Result<Change, Error> {
-    let problems = Problems::default();
+pub fn group_change(
+    body: &Value,
+    path: &PathId,
+    mode: Mode,
+    hints: &Hints,
+) -> Result<Change, Error> {
+    let problems = Problems::with(hints);
     let json = problems.root(body).required();
     json.object();
     // `POST` names the parent in the URL. `PUT /v2/groups` with an id must not empty the root.

@@ -18,7 +18,7 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
     let default = HealthCheck::default();
     let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
     let (command, failures) = (json.at("command"), json.at("maxConsecutiveFailures"));
-    json.at("ipProtocol").choice(&[("IPv4", ())]);
+    let versions = [("IPv4", false), ("IPv6", true)];
     Some(HealthCheck {
         protocol: json
             .at("protocol")
@@ -36,6 +36,7 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
         max_consecutive_failures: failures.count().unwrap_or(default.max_consecutive_failures),
         delay: seconds("delaySeconds", default.delay),
         ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
+        ipv6: json.at("ipProtocol").choice(&versions).unwrap_or(false),
     })
 }
 

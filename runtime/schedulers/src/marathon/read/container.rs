@@ -2,7 +2,9 @@
 
 use super::app::NO_SECRETS;
 use super::{Field, unsupported};
-use tepui_workload::{Container, ContainerKind, DiskKind, PersistentVolume, Volume, VolumeSource};
+use tepui_workload::{
+    Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Volume, VolumeSource,
+};
 
 pub const DISK_KINDS: [(&str, DiskKind); 3] = [
     ("root", DiskKind::Root),
@@ -27,10 +29,6 @@ pub fn read(json: &Field<'_>) -> Container {
     unsupported(&docker.at("credential"), login);
     unsupported(&docker.at("pullConfig"), login);
     unsupported(&json.at("appc"), "use a Docker image");
-    unsupported(
-        &json.at("linuxInfo"),
-        "agents apply their own seccomp profile",
-    );
     let parameter = |item: Field<'_>| {
         let text = |key| item.at(key).required().string();
         text("key").zip(text("value"))
@@ -51,6 +49,27 @@ pub fn read(json: &Field<'_>) -> Container {
             .filter_map(|item| volume(&item))
             .collect(),
     }
+}
+
+pub fn linux(json: &Field<'_>) -> LinuxInfo {
+    let (seccomp, ipc) = (json.at("seccomp"), json.at("ipcInfo"));
+    for part in [json, &seccomp, &ipc] {
+        part.object();
+    }
+    let modes = [("PRIVATE", false), ("SHARE_PARENT", true)];
+    let linux = LinuxInfo {
+        seccomp_profile: seccomp.at("profileName").name(),
+        unconfined: seccomp.at("unconfined").flag().unwrap_or(false),
+        shares_ipc: ipc.at("mode").choice(&modes),
+        shm_mib: ipc.at("shmSize").count(),
+    };
+    if linux.unconfined && linux.seccomp_profile.is_some() {
+        seccomp.invalid("must not have a profileName if unconfined is true");
+    }
+    if linux.shm_mib.is_some() && linux.shares_ipc != Some(false) {
+        ipc.at("shmSize").invalid("needs the mode PRIVATE");
+    }
+    linux
 }
 
 fn volume(json: &Field<'_>) -> Option<Volume> {

@@ -3,12 +3,13 @@
 //! Reading continues after a problem, with a default in place of the value, so that one answer
 //! reports all problems. `null` counts as missing. Unknown keys are ignored, as in Marathon.
 
+use crate::hints::Hints;
 use crate::marathon::error::{Error, PROBLEMS_MAX};
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_services::{Problem, Ratio};
+use tepui_services::{PathId, Problem, Ratio};
 
 /// About 30 years.
 const SECONDS_MAX: f64 = 1e9;
@@ -18,9 +19,18 @@ const SECONDS_MAX: f64 = 1e9;
 pub struct Problems {
     wrong_shape: RefCell<Vec<Problem>>,
     invalid: RefCell<Vec<Problem>>,
+    hints: RefCell<Hints>,
 }
 
 impl Problems {
+    /// Reading adds to `hints`.
+    pub fn with(hints: &Hints) -> Problems {
+        Problems {
+            hints: RefCell::new(hints.clone()),
+            ..Problems::default()
+        }
+    }
+
     /// The whole document.
     pub fn root<'a>(&'a self, value: &'a Value) -> Field<'a> {
         Field {
@@ -60,8 +70,19 @@ impl<'a> Field<'a> {
     /// Runs `read`, and records only the values that have the wrong type.
     pub fn check_types(&self, read: impl FnOnce(&Field<'a>)) {
         let earlier = self.problems.invalid.take();
+        let hints = self.problems.hints.take();
         read(self);
         self.problems.invalid.replace(earlier);
+        self.problems.hints.replace(hints);
+    }
+
+    pub fn hints(&self) -> Hints {
+        self.problems.hints.borrow().clone()
+    }
+
+    /// Records that a valid setting of `app` does not have the effect that it seems to have.
+    pub fn hint(&self, app: &PathId, text: &str) {
+        self.hints().add(&format!("{app}: {text}."));
     }
 
     pub fn value(&self) -> &'a Value {
@@ -164,10 +185,12 @@ impl<'a> Field<'a> {
         self.whole(u32::from(u16::MAX))
     }
 
-    /// The meaning of a text that must be one of `choices`.
+    /// The meaning of a text that must be one of `choices`, in any case.
     pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Option<T> {
         let text = self.text()?;
-        let found = choices.iter().find(|(name, _)| *name == text);
+        let found = choices
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(text));
         if found.is_none() {
             let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
             let (text, names) = (tepui_http::excerpt(text), names.join(", "));

@@ -7,6 +7,7 @@ mod change;
 mod checks;
 mod container;
 mod field;
+mod ignored;
 mod network;
 
 pub use change::{app_change, group_change, new_app, task_ids};

@@ -7,7 +7,7 @@
 //! | `ports` | `portDefinitions` |
 
 use super::{Field, either, lists, unsupported};
-use tepui_services::App;
+use tepui_services::{App, HealthCheck, HealthProtocol};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,8 @@ enum Mode {
     None,
 }
 
-/// Replaces the network and the ports of `app`, as far as the object has them.
+/// Replaces the network and the ports of `app`, as far as the object has them. The health checks
+/// must be read already.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let was_host = app.network == Network::Host;
     let given = (old_network(json), new_network(&json.at("networks")));
@@ -30,15 +31,16 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
             json.at("networks").invalid(error);
         }
     }
+    hint_at_settings_of_named_networks(json, app);
     app.require_ports = json.at("requirePorts").flag().unwrap_or(app.require_ports);
     let mappings = mappings(json, app, current);
     if app.network == Network::Host {
         // Mappings that are unchanged are left over from the answer that the client has edited.
         let is_left_over = |ports: &Vec<Port>| current.is_some_and(|own| own.ports == *ports);
         if mappings.is_some_and(|ports| !ports.is_empty() && !is_left_over(&ports)) {
-            let error = "are not allowed with host networking: use the network mode \
-                         container/bridge, or portDefinitions";
-            json.at("container").at("portMappings").invalid(error);
+            let text = "portMappings is ignored, because the app is on the host's network: use \
+                        the network mode container/bridge, or portDefinitions";
+            json.hint(&app.id, text);
         }
         match definitions(json, current) {
             Some(ports) => app.ports = ports,
@@ -65,7 +67,38 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         kind: ContainerKind::Mesos,
         ..Container::default()
     });
-    refuse_definitions(json, app, current);
+    drop_definitions(json, app, current);
+    // Marathon has a default mapping. Here only an app that needs it gets it.
+    let needs_port =
+        |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
+    if app.ports.is_empty()
+        && app.network != Network::None
+        && app.health_checks.iter().any(needs_port)
+    {
+        app.ports.push(unnumbered(app));
+    }
+}
+
+/// A mapping whose numbers are chosen at the launch.
+fn unnumbered(app: &App) -> Port {
+    Port {
+        host_port: (app.network == Network::Bridge).then_some(0),
+        ..Port::default()
+    }
+}
+
+fn hint_at_settings_of_named_networks(json: &Field<'_>, app: &App) {
+    let address = json.at("ipAddress");
+    let has_labels = |network: Field<'_>| !network.at("labels").is_empty();
+    if !matches!(app.network, Network::Named(_))
+        && (!address.at("networkName").is_empty()
+            || has_labels(address)
+            || json.at("networks").objects().any(has_labels))
+    {
+        let text = "the name and the labels of its network are ignored: they need the network \
+                    mode container (USER)";
+        json.hint(&app.id, text);
+    }
 }
 
 fn old_network(json: &Field<'_>) -> Option<Network> {
@@ -81,12 +114,7 @@ fn old_network(json: &Field<'_>) -> Option<Network> {
         .at("network")
         .choice(&modes);
     let address = json.at("ipAddress");
-    unsupported(&address.at("groups"), "use the labels of the network");
     Some(match mode.or(address.object().map(|_| Mode::Named))? {
-        Mode::Host | Mode::Bridge if !address.is_empty() => {
-            address.invalid("is only allowed with the network USER");
-            return None;
-        }
         Mode::Host => Network::Host,
         Mode::Bridge => Network::Bridge,
         Mode::None => Network::None,
@@ -119,11 +147,10 @@ fn new_network(list: &Field<'_>) -> Option<Network> {
         _ if modes.iter().all(|mode| *mode == Mode::Named) => {
             return Some(Network::Named(networks));
         }
-        [_] if networks[0] != NamedNetwork::default() => {
-            "networks of mode 'host' or 'container/bridge' may not have a name or labels"
-        }
-        [Mode::Host] => return Some(Network::Host),
-        [_] => return Some(Network::Bridge),
+        [Mode::Host] if networks[0] == NamedNetwork::default() => return Some(Network::Host),
+        [Mode::Host] => "a network of mode 'host' may not have a name or labels",
+        [_] if networks[0].name.is_empty() => return Some(Network::Bridge),
+        [_] => "a network of mode 'container/bridge' may not have a name",
         _ => {
             "May specify a single host network, single bridge network, or 1-to-n container networks"
         }
@@ -226,23 +253,26 @@ fn definitions(json: &Field<'_>, current: Option<&App>) -> Option<Vec<Port>> {
     })
 }
 
-/// Answers repeat the service ports of mappings in `ports` and `portDefinitions`, as Marathon 1.4
-/// does. Any other value would be ignored, so it is refused.
-fn refuse_definitions(json: &Field<'_>, app: &App, current: Option<&App>) {
-    let are_repeated = |ports: &[Port]| {
-        let mut known = current.into_iter().chain([app]);
-        ports.iter().all(|port| port.service_port != 0)
-            && known.any(|known| same_numbers(ports, &known.ports))
-    };
-    let error = "are only allowed with host networking: use container.portMappings";
+/// Off the host's network, Marathon keeps only the number of `ports` or `portDefinitions`: the app
+/// gets at least as many mappings.
+fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let (old, new) = (json.at("ports"), json.at("portDefinitions"));
+    let (old, new) = lists((&old, numbers), (&new, port_definitions));
+    // Answers repeat the service ports of mappings in both, as Marathon 1.4 does.
+    let are_news = |ports: &Vec<Port>| {
+        let mut known = current.into_iter().chain([&*app]);
+        !ports.is_empty() && !known.any(|known| same_numbers(ports, &known.ports))
+    };
+    let Some(ports) = new.filter(are_news).or(old.filter(are_news)) else {
+        return;
+    };
     // Marathon 0.13 shows `[0]` until it has assigned the ports.
-    let ports = numbers(&old);
-    if ports.iter().any(|port| port.service_port != 0) && !are_repeated(&ports) {
-        old.invalid(error);
+    if ports.iter().any(|port| *port != Port::default()) {
+        let text = "the values in ports and portDefinitions are ignored, because the app is not \
+                    on the host's network: use container.portMappings";
+        json.hint(&app.id, text);
     }
-    let ports = port_definitions(&new);
-    if !ports.is_empty() && !are_repeated(&ports) {
-        new.invalid(error);
+    if app.network != Network::None && app.ports.len() < ports.len() {
+        app.ports.resize(ports.len(), unnumbered(app));
     }
 }

@@ -4,6 +4,7 @@ use super::call::{Answer, Call, aside, existing, json, set_header, valid};
 use crate::marathon::error::Error;
 use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
+use crate::marathon::write::hints::Advice;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
@@ -47,23 +48,27 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let status = status.map(str::to_owned);
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
+    // A list by status is read by those who look for what needs an operator.
+    let advises = status.is_some() && group.is_root();
     let read = call.read(move |services, now| {
+        let root = advises.then(|| services.group(&group)).flatten();
         let apps = services.apps(&group);
         if apps.is_empty() && services.group(&group).is_none() {
             return Err(Error::unknown("Group", &group));
         }
-        Ok((Context::read(services, now, embed, &apps), apps))
+        Ok((Context::read(services, now, embed, &apps), apps, root))
     });
-    let (context, mut apps) = read.await??;
+    let (context, mut apps, root) = read.await??;
     aside(context.size(&apps), move || {
+        let advice = root.map(|root| Advice::of(&root, &apps, &context));
         apps.retain(|view| filter.matches(&view.definition.app));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         if embed.tepui {
             apps.retain(|view| {
                 let own = context.status(view);
                 *counts.entry(own).or_default() += 1;
-                // There are five statuses. The bound limits the work for a very long parameter.
-                let has = |words: &String| words.split(',').take(5).any(|word| word == own);
+                // There are six statuses. The bound limits the work for a very long parameter.
+                let has = |words: &String| words.split(',').take(6).any(|word| word == own);
                 status.as_ref().is_none_or(has)
             });
         }
@@ -71,7 +76,12 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
         let body = write::object(|json| {
             json.objects(key, page, |json, view| context.app(json, view));
             if embed.tepui {
-                json.object("tepui", |json| json.put("counts", &counts));
+                json.object("tepui", |json| {
+                    json.put("counts", &counts);
+                    if let Some(advice) = &advice {
+                        advice.write(json);
+                    }
+                });
             }
         });
         let mut response = json(body);
@@ -99,10 +109,11 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 }
 
 pub async fn create(call: &Call) -> Answer {
-    let (id, app) = call.body(read::new_app).await?;
+    let hints = call.hints.clone();
+    let (id, app) = call.body(move |body| read::new_app(body, &hints)).await?;
     let (apps, mode) = (vec![(id.clone(), app)], Mode::Create);
     let changed = call.change(Change::Apps { apps, mode }).await?;
-    let body = write::object(|json| {
+    let body = |json: &mut write::Object<'_>, changed: &tepui_services::Changed| {
         changed
             .apps
             .iter()
@@ -119,15 +130,15 @@ pub async fn create(call: &Call) -> Answer {
             json.put("id", id.as_str());
         });
         json.empty_list("tasks");
-    });
+    };
     call.deployed(&changed, Some(format!("/v2/apps{id}")), Some(body))
 }
 
 pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let (id, is_partial) = (valid(id)?, is_partial(call, mode)?);
     let location = format!("/v2/apps{id}");
+    let problems = Problems::with(&call.hints);
     let app = call.body(move |body| {
-        let problems = Problems::default();
         problems.or(read::app_change(
             &problems.root(body).required(),
             Some(id),
@@ -141,8 +152,8 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
 
 pub async fn update_all(call: &Call, mode: Mode) -> Answer {
     let is_partial = is_partial(call, mode)?;
+    let problems = Problems::with(&call.hints);
     let apps = call.body(move |body| {
-        let problems = Problems::default();
         let list = problems.root(body).required();
         problems.or(list
             .objects()

@@ -1,9 +1,10 @@
 //! One request, and the steps that its handlers share.
 
 use super::Api;
+use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
-use crate::marathon::write::{self, Timestamp, deployment};
+use crate::marathon::write::{self, Object, Timestamp, deployment};
 use axum::body::Bytes;
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
@@ -21,6 +22,7 @@ pub struct Call {
     pub api: Arc<Api>,
     pub query: Query,
     pub head: Parts,
+    pub hints: Hints,
     body: Bytes,
 }
 
@@ -30,6 +32,7 @@ impl Call {
             api,
             query: Query::of(head.uri.query()),
             head,
+            hints: Hints::default(),
             body,
         }
     }
@@ -61,8 +64,7 @@ impl Call {
         read: impl FnOnce(&Value) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let body = self.body.clone();
-        let read =
-            move || read(&serde_json::from_slice(&body).map_err(|error| Error::malformed(&error))?);
+        let read = move || read(&tepui_base::json_file::parse(&body).map_err(Error::malformed)?);
         aside(self.body.len(), read).await?
     }
 
@@ -110,6 +112,10 @@ impl Call {
         else {
             unreachable!("the answer to a change is Reply::Changed");
         };
+        changed.hints.iter().for_each(|hint| self.hints.add(hint));
+        if !dry_run {
+            self.hints.log();
+        }
         // A change of labels restarts no task, so it causes no status event. Send `api_post_event`
         // for groups and rollbacks too, or marathon-lb would miss the change.
         let others = changed
@@ -144,14 +150,23 @@ impl Call {
         &self,
         changed: &Changed,
         created: Option<String>,
-        body: Option<Vec<u8>>,
+        body: Option<fn(&mut Object<'_>, &Changed)>,
     ) -> Answer {
-        let plan = &*changed.deployment;
-        if self.is_dry_run()? {
-            return Ok(json(write::object(|json| deployment::steps(json, plan))));
+        let (plan, is_dry_run) = (&*changed.deployment, self.is_dry_run()?);
+        let mut response = json(write::object(|json| {
+            match body {
+                _ if is_dry_run => deployment::steps(json, plan),
+                Some(body) => body(json, changed),
+                None => deployment::started(json, plan),
+            }
+            if self.embeds("tepui") {
+                json.object("tepui", |json| json.put("hints", self.hints.list()));
+            }
+        }));
+        self.hints.add_to(&mut response);
+        if is_dry_run {
+            return Ok(response);
         }
-        let started = || write::object(|json| deployment::started(json, plan));
-        let mut response = json(body.unwrap_or_else(started));
         set_header(&mut response, "marathon-deployment-id", plan.id.as_str());
         if let Some(path) = created {
             *response.status_mut() = StatusCode::CREATED;

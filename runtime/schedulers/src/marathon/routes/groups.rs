@@ -38,9 +38,9 @@ pub async fn show(call: &Call, id: &str) -> Answer {
 }
 
 pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
-    let path = valid(id)?;
+    let (path, hints) = (valid(id)?, call.hints.clone());
     let change = call
-        .body(move |body| read::group_change(body, &path, mode))
+        .body(move |body| read::group_change(body, &path, mode, &hints))
         .await?;
     let created = match &change {
         Change::Group { group, .. } if mode == Mode::Create => {

@@ -56,6 +56,9 @@ fn samples() -> Vec<Value> {
             "networkName": "n", "discovery": { "ports": [{ "number": 80, "name": "www" }] } } }),
         json!({ "id": "two", "cmd": "x", "networks": [{ "name": "m" }, { "name": "n" }] }),
         json!({ "id": "none", "container": { "docker": { "image": "i", "network": "NONE" } } }),
+        json!({ "id": "linux", "cmd": "x", "tty": true, "container": { "linuxInfo": {
+            "seccomp": { "profileName": "p.json" }, "ipcInfo": { "mode": "PRIVATE", "shmSize": 8 },
+        }}, "healthChecks": [{ "protocol": "MESOS_TCP", "ipProtocol": "IPv6" }] }),
         json!({ "id": "resident", "cmd": "x", "ports": [], "container": { "volumes": [
             { "containerPath": "d", "persistent": { "type": "mount", "size": 5, "maxSize": 9 } },
             { "containerPath": "/etc", "hostPath": "/srv", "mode": "RO" },
@@ -64,7 +67,7 @@ fn samples() -> Vec<Value> {
 }
 
 /// Whether every value of `part` is in `whole`, at the same place.
-fn contains(whole: &Value, part: &Value) -> bool {
+pub(super) fn contains(whole: &Value, part: &Value) -> bool {
     match part {
         Value::Object(keys) => keys.iter().all(|(key, part)| contains(&whole[key], part)),
         Value::Array(items) => (0..)
@@ -118,11 +121,9 @@ async fn defaults_are_marathons() {
     assert_eq!(resident["upgradeStrategy"]["minimumHealthCapacity"], 0.5);
     assert_eq!(resident["unreachableStrategy"], "disabled");
     let put = format!("PUT /v2/apps{}", resident["id"].as_str().unwrap());
-    for behavior in ["BAD", "RELAUNCH_AFTER_TIMEOUT"] {
-        let change = json!({ "residency": { "taskLostBehavior": behavior } });
-        let error = api.expect(422, &put, change).await;
-        assert_eq!(error["details"][0]["path"], "/residency/taskLostBehavior");
-    }
+    let change = json!({ "residency": { "taskLostBehavior": "BAD" } });
+    let error = api.expect(422, &put, change).await;
+    assert_eq!(error["details"][0]["path"], "/residency/taskLostBehavior");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! The API over a real scheduler that has no cluster: deployments start, and tasks wait for offers.
 
 mod definitions;
+mod hints;
 mod readers;
 mod refusals;
 mod requests;

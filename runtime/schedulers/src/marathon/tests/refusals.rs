@@ -25,8 +25,8 @@ const INVALID: &str = r#"
 /ports                   {"ports": [80], "portDefinitions": [{"port": 81}]}
 /portDefinitions         {"portDefinitions": [{"name": "a"}, {"name": "a"}]}
 /portDefinitions(0)/protocol {"portDefinitions": [{"protocol": "sctp"}]}
-/portDefinitions         {"portDefinitions": [{}], "networks": [{"mode": "container/bridge"}]}
-/container/portMappings  {"container": {"portMappings": [{"containerPort": 80}]}}
+/networks                {"networks": [{"mode": "container/bridge", "name": "n"}]}
+/container/linuxInfo/ipcInfo/shmSize {"container": {"linuxInfo": {"ipcInfo": {"shmSize": 1}}}}
 /networks                {"networks": [{"mode": "host"}, {"mode": "container/bridge"}]}
 /networks                {"networks": [{"mode": "host", "name": "n"}]}
 /networks                {"networks": [{"mode": "container"}]}
@@ -35,7 +35,7 @@ const INVALID: &str = r#"
 /uris                    {"uris": ["/a"], "fetch": [{"uri": "/b"}]}
 /fetch(0)/uri            {"fetch": [{"uri": "not a uri"}]}
 /healthChecks(0)/portIndex {"healthChecks": [{"portIndex": 1}]}
-/healthChecks(0)         {"healthChecks": [{}], "ports": [0, 0]}
+/healthChecks(0)         {"healthChecks": [{}], "ports": []}
 /healthChecks(0)/command {"healthChecks": [{"protocol": "COMMAND"}]}
 /healthChecks(0)/protocol {"healthChecks": [{"protocol": "UDP"}]}
 /healthChecks            {"healthChecks": [{"protocol": "MESOS_TCP"}, {"protocol": "MESOS_HTTP"}]}
@@ -58,7 +58,7 @@ const INVALID: &str = r#"
 /container/volumes(0)    {"container": {"volumes": [{"containerPath": "d", "external": {}}]}}
 /labels/TEPUI_EVERY_AGENT {"labels": {"TEPUI_EVERY_AGENT": "yes"}}
 /check                   {"check": {"tcp": {}}}
-/tty                     {"tty": true}
+/healthChecks(0)/ipProtocol {"healthChecks": [{"ipProtocol": "IPv6"}]}
 /role                    {"role": "other"}
 "#;
 

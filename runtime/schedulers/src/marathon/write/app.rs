@@ -30,6 +30,7 @@ pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     json.put("disk", Number(app.disk.to_f64()));
     json.put("gpus", app.gpus);
     json.put("executor", &app.executor);
+    json.put_some("tty", app.tty.then_some(true));
     json.values("constraints", app.constraints.iter().map(Constraint::parts));
     json.values("uris", app.fetch.iter().map(|file| &file.uri));
     json.objects("fetch", &app.fetch, |json, file| {
@@ -116,6 +117,7 @@ pub fn health_check(json: &mut Object<'_>, check: &HealthCheck) {
     }
     json.put_some("portIndex", check.port_index);
     json.put_some("port", check.port);
+    json.put_some("ipProtocol", check.ipv6.then_some("IPv6"));
     json.put("gracePeriodSeconds", Number::seconds(check.grace_period));
     json.put("intervalSeconds", Number::seconds(check.interval));
     json.put("timeoutSeconds", Number::seconds(check.timeout));

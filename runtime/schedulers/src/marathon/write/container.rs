@@ -3,7 +3,7 @@
 use super::Object;
 use crate::marathon::read::DISK_KINDS;
 use tepui_services::App;
-use tepui_workload::{Container, ContainerKind, Network, Port, Volume, VolumeSource};
+use tepui_workload::{Container, ContainerKind, LinuxInfo, Network, Port, Volume, VolumeSource};
 
 pub fn container_and_ports(json: &mut Object<'_>, app: &App) {
     match &app.container {
@@ -50,6 +50,9 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
     if has_mappings {
         json.objects("portMappings", &app.ports, mapping);
     }
+    if app.linux != LinuxInfo::default() {
+        json.object("linuxInfo", |json| linux(json, &app.linux));
+    }
     let Some(image) = &container.image else {
         return;
     };
@@ -72,6 +75,21 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
         });
         json.put("forcePullImage", container.force_pull);
     });
+}
+
+fn linux(json: &mut Object<'_>, linux: &LinuxInfo) {
+    if linux.unconfined || linux.seccomp_profile.is_some() {
+        json.object("seccomp", |json| {
+            json.put_some("profileName", linux.seccomp_profile.as_ref());
+            json.put("unconfined", linux.unconfined);
+        });
+    }
+    if let Some(shares) = linux.shares_ipc {
+        json.object("ipcInfo", |json| {
+            json.put("mode", if shares { "SHARE_PARENT" } else { "PRIVATE" });
+            json.put_some("shmSize", linux.shm_mib);
+        });
+    }
 }
 
 fn mapping(json: &mut Object<'_>, port: &Port) {

@@ -235,8 +235,8 @@ fn a_refused_resume_starts_the_definition_here() {
     create("secret", 10501);
     let (code, rows) = with("--suspended", 32);
     assert_eq!(code, Some(0), "{rows:#?}");
-    let rewritten = "app /db created suspended; 1 instance in Marathon; \
-                     taskLostBehavior is WAIT_FOREVER here";
+    let rewritten = "app /db created suspended; 1 instance in Marathon; its volumes start empty: \
+                     copy the data; taskLostBehavior is WAIT_FOREVER here";
     assert_rows(&rows, &[rewritten]);
     let counts = [("db", 1), ("port", 2), ("secret", 3), ("web", 1)];
     let before = counts.map(|(id, _)| settled(&service.api, id, 0));

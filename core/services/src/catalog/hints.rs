@@ -1,0 +1,102 @@
+//! What is valid in a request, but probably not meant.
+
+use super::Draft;
+use crate::definition::{App, PathId};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_core::resources::Role;
+use tepui_workload::Protocol;
+
+/// The most hints for one request.
+const HINTS_MAX: usize = 100;
+
+/// The apps of a blue-green deployment have the same value, and share their ports on purpose.
+const DEPLOYMENT_GROUP_LABEL: &str = "HAPROXY_DEPLOYMENT_GROUP";
+
+impl Draft<'_> {
+    /// As Marathon 1.9 does: the app could never start with these roles.
+    pub(super) fn replace_foreign_roles(&mut self, app: &mut App, role: &Role) {
+        let is_foreign = |one: &Role| !one.is_any() && !one.covers(role);
+        let Some(first) = app.accepted_roles.first() else {
+            return;
+        };
+        if app.accepted_roles.iter().all(is_foreign) {
+            self.hints.push(format!(
+                "{}: acceptedResourceRoles is stored as [\"*\"], because the scheduler's role is \
+                 {role} and not {first}. The app can run on any agent: use constraints to choose \
+                 some.",
+                app.id
+            ));
+            app.accepted_roles = alloc::vec![Role::any()];
+        }
+    }
+
+    pub(super) fn take_hints(&mut self) -> Vec<String> {
+        let hints = core::mem::take(&mut self.hints).into_iter();
+        let hints = hints.chain(self.unknown_dependencies());
+        hints.chain(self.shared_ports()).take(HINTS_MAX).collect()
+    }
+
+    fn wanted(&self) -> impl Iterator<Item = &App> {
+        self.apps.values().flatten().map(|wanted| &wanted.app)
+    }
+
+    fn unknown_dependencies(&self) -> impl Iterator<Item = String> {
+        let apps = self.wanted().map(|app| (&app.id, &app.dependencies));
+        let groups = self.groups.iter();
+        let groups = groups.filter_map(|(id, needed)| Some((id, needed.as_ref()?)));
+        apps.chain(groups).flat_map(move |(id, needed)| {
+            let unknown = needed
+                .iter()
+                .filter(|one| !self.has_app(one) && !self.has_group(one));
+            unknown.map(move |one| {
+                format!("{id}: its dependency {one} does not exist, so it does not wait for that.")
+            })
+        })
+    }
+
+    fn shared_ports(&self) -> Vec<String> {
+        let catalog = self.catalog;
+        let is_contested = |app: &App| {
+            let before = catalog.app(&app.id).into_iter();
+            let own: BTreeSet<u16> = before.flat_map(|one| one.app.service_ports()).collect();
+            let mut ports = app.service_ports();
+            ports.any(|port| catalog.ports.users(port) > u32::from(own.contains(&port)))
+        };
+        // Most requests need not look at the other apps.
+        let others = self.wanted().any(is_contested);
+        let others = others.then(|| catalog.apps(&PathId::root())).into_iter();
+        let others = others.flatten().map(|definition| &*definition.app);
+        let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
+        for app in others.filter(|app| !self.apps.contains_key(&app.id)) {
+            owners.extend(listened(app).map(|port| (port, app)));
+        }
+        let mut hints = Vec::new();
+        for app in self.wanted() {
+            let mut shared = None;
+            for port in listened(app) {
+                let owner = *owners.entry(port).or_insert(app);
+                let [one, other] = [app, owner].map(|app| app.labels.get(DEPLOYMENT_GROUP_LABEL));
+                if owner.id != app.id && (one.is_none() || one != other) {
+                    shared.get_or_insert((port.0, &owner.id));
+                }
+            }
+            hints.extend(shared.map(|(port, owner)| {
+                format!(
+                    "{}: {owner} has the same service port {port}, and a load balancer serves \
+                     only one of the two there.",
+                    app.id
+                )
+            }));
+        }
+        hints
+    }
+}
+
+/// Each service port that is chosen already, and whether it is only for UDP.
+fn listened(app: &App) -> impl Iterator<Item = (u16, bool)> {
+    let chosen = app.ports.iter().filter(|port| port.service_port != 0);
+    chosen.map(|port| (port.service_port, port.protocol == Protocol::Udp))
+}

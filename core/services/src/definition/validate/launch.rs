@@ -1,0 +1,82 @@
+//! The limits of Linux on what a program is started with.
+
+use super::Rules;
+use crate::api::Problem;
+use crate::definition::{App, LABEL_BYTES_MAX};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_workload::ARGUMENT_BYTES_MAX;
+
+/// All arguments and variables together: a quarter of the usual limit for the stack.
+const ALL_BYTES_MAX: usize = 2 << 20;
+
+/// Linux also counts the pointer to each text, and the NUL at its end.
+const BYTES_BESIDE_EACH: usize = 9;
+
+impl Rules<'_> {
+    pub(super) fn launch(&mut self, before: Option<&App>) {
+        let mut problems = problems(self.app);
+        // An app that was stored with such a value can still be suspended, or changed step by step.
+        if let Some(before) = before.filter(|_| !problems.is_empty()) {
+            let stored = self::problems(before);
+            problems.retain(|problem| !stored.contains(problem));
+        }
+        self.problems.append(&mut problems);
+    }
+}
+
+fn problems(app: &App) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let mut limit = |bytes: usize, what: &str, path: &dyn Fn() -> String| {
+        if bytes > ARGUMENT_BYTES_MAX {
+            let message = format!(
+                "{what} {bytes} bytes, but Linux passes at most {ARGUMENT_BYTES_MAX} to a program \
+                 in one argument or variable: put the text into a file, and fetch that"
+            );
+            problems.push(Problem::new(path(), message));
+        }
+    };
+    let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    limit(length(&app.cmd), "has", &|| "/cmd".into());
+    if let Some(path) = app.custom_executor() {
+        let arguments: usize = app.args.iter().map(|one| one.len() + 1).sum();
+        let bytes = path.len() + length(&app.cmd) + arguments;
+        limit(bytes, "with cmd or args it has", &|| "/executor".into());
+    }
+    for (index, argument) in app.args.iter().enumerate() {
+        limit(argument.len(), "has", &|| format!("/args({index})"));
+    }
+    for (name, value) in &app.env {
+        let path = || format!("/env/{}", name.chars().take(64).collect::<String>());
+        limit(name.len() + 1 + value.len(), "NAME=VALUE has", &path);
+    }
+    for (index, check) in app.health_checks.iter().enumerate() {
+        let path = || format!("/healthChecks({index})/command");
+        limit(length(&check.command), "has", &path);
+    }
+    let passed = app.labels.iter();
+    let passed = passed.filter(|(key, value)| key.len().max(value.len()) < LABEL_BYTES_MAX);
+    let names: usize = passed.map(|(key, _)| key.chars().count() + 1).sum();
+    // The app's own variable of this name would replace the list.
+    if !app.env.contains_key("MARATHON_APP_LABELS") {
+        let what = "the list of their names in MARATHON_APP_LABELS has";
+        limit("MARATHON_APP_LABELS".len() + names, what, &|| {
+            "/labels".into()
+        });
+    }
+    let variables = app
+        .env
+        .iter()
+        .map(|(name, value)| name.len() + 1 + value.len());
+    let texts = app.args.iter().map(String::len).chain(variables);
+    let bytes: usize = texts.map(|bytes| bytes + BYTES_BESIDE_EACH).sum();
+    if bytes > ALL_BYTES_MAX {
+        let message = format!(
+            "need {bytes} bytes together with env, but Linux passes at most {ALL_BYTES_MAX} to a \
+             program: use fewer"
+        );
+        problems.push(Problem::new("/args", message));
+    }
+    problems
+}

@@ -1,0 +1,46 @@
+//! The user of tasks whose app or job names none.
+
+use super::TaskSpec;
+use alloc::string::String;
+use tepui_core::model::CommandInfo;
+
+/// Who runs a task that has neither a user nor an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum DefaultUser {
+    /// The framework's user. The masters keep the one of its first subscription.
+    #[default]
+    Framework,
+    /// The framework's user, or this one if that is root and the agent refuses root.
+    InsteadOfRoot(String),
+    /// This user.
+    Named(String),
+}
+
+impl DefaultUser {
+    /// The user, if it is the same on all agents and for all such tasks.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            DefaultUser::Named(name) => Some(name),
+            DefaultUser::Framework | DefaultUser::InsteadOfRoot(_) => None,
+        }
+    }
+
+    /// Adds the user to `spec`, unless that has one.
+    pub fn apply(&self, spec: &mut TaskSpec) {
+        // An image has its own users, and its own default.
+        let has_image = (spec.container.as_ref()).is_some_and(|own| own.image.is_some());
+        if has_image || spec.command.user.is_some() {
+            return;
+        }
+        match self {
+            DefaultUser::Framework => {}
+            DefaultUser::InsteadOfRoot(name) => {
+                let variable = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), name.clone());
+                // The definition's own variable comes later, and so it counts.
+                spec.command.environment.insert(0, variable);
+            }
+            DefaultUser::Named(name) => spec.command.user = Some(name.clone()),
+        }
+    }
+}

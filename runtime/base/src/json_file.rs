@@ -1,0 +1,125 @@
+//! Reads JSON that a person has written with an editor.
+//!
+//! As in Jackson, which Marathon and Chronos use, the text may be UTF-8, UTF-16 or UTF-32, with or
+//! without a byte order mark.
+
+use serde_json::Value;
+use std::borrow::Cow;
+
+/// Reads one JSON value.
+///
+/// # Errors
+/// The place of the mistake, and its probable cause.
+pub fn parse(bytes: &[u8]) -> Result<Value, String> {
+    let text = decode(bytes)?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    serde_json::from_str(text).map_err(|error| match cause(text, &error) {
+        Some(cause) => format!("{error}: {cause}"),
+        None => error.to_string(),
+    })
+}
+
+fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+    // JSON begins with an ASCII character, so its zero bytes show the encoding.
+    let (width, is_big_endian) = match bytes {
+        [0, 0, _, _, ..] => (4, true),
+        [0xff, 0xfe, 0, 0, ..] | [_, 0, 0, 0, ..] => (4, false),
+        [0xfe, 0xff, ..] | [0, _, ..] => (2, true),
+        [0xff, 0xfe, ..] | [_, 0, ..] => (2, false),
+        _ => {
+            return str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
+                let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n');
+                format!("line {} is not UTF-8: save the text as UTF-8", line.count())
+            });
+        }
+    };
+    let append = |number: u32, byte: &u8| number << 8 | u32::from(*byte);
+    let units = bytes.chunks(width).map(|unit| match is_big_endian {
+        true => unit.iter().fold(0, append),
+        false => unit.iter().rfold(0, append),
+    });
+    let text: Option<String> = match width {
+        2 => char::decode_utf16(units.map(|unit| unit as u16))
+            .map(Result::ok)
+            .collect(),
+        _ => units.map(char::from_u32).collect(),
+    };
+    let invalid = || format!("it is not valid UTF-{}: save the text as UTF-8", width * 8);
+    let text = text.filter(|_| bytes.len().is_multiple_of(width));
+    text.map(Cow::Owned).ok_or_else(invalid)
+}
+
+/// The usual mistakes for which the parser's own message does not help.
+fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
+    let mut lines = text.lines().map(str::trim);
+    let Some(first) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) else {
+        return Some("the text is empty");
+    };
+    let is_key = |(key, _): (&str, _)| key.chars().all(|c| c.is_alphanumeric() || c == '_');
+    if first.starts_with("---")
+        || first.starts_with("- ")
+        || first.split_once(':').is_some_and(is_key)
+    {
+        return Some("this looks like YAML, and only JSON is read: convert it");
+    }
+    // The column counts bytes from 1.
+    let line = text.split('\n').nth(error.line().checked_sub(1)?)?;
+    let (before, rest) = line.split_at_checked(error.column().checked_sub(1)?)?;
+    Some(match rest.chars().next()? {
+        _ if error.is_eof() => "a bracket or a quotation mark is not closed",
+        '/' | '#' => "JSON has no comments",
+        '\'' | '\u{201c}' | '\u{201d}' => "JSON needs straight double quotation marks",
+        '$' | '%' | '<' => "a placeholder of a template is not filled in",
+        '{' if before.ends_with('{') => "a placeholder of a template is not filled in",
+        '\u{a0}' => "this is a no-break space: replace it by a plain one",
+        '@' if before.is_empty() => "this looks like a file's name, not its content",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+    use serde_json::json;
+
+    #[test]
+    fn every_encoding_is_read_with_and_without_its_mark() {
+        for text in ["{\"a\": \"ü𝄞\"}", "\u{feff}{\"a\": \"ü𝄞\"}"] {
+            let wide = || text.chars().map(u32::from);
+            let encodings: [Vec<u8>; 5] = [
+                text.into(),
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                wide().flat_map(u32::to_le_bytes).collect(),
+                wide().flat_map(u32::to_be_bytes).collect(),
+            ];
+            for bytes in encodings {
+                assert_eq!(parse(&bytes), Ok(json!({ "a": "ü𝄞" })), "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_cause() {
+        let cases: [(&[u8], &str); 11] = [
+            (b" \n", "empty"),
+            (b"# web\nid: /web\ncmd: x\n", "YAML"),
+            (b"---\n{}", "YAML"),
+            (b"{\n  // all\n}", "line 2 column 3: JSON has no comments"),
+            (b"{'id': 1}", "double quotation marks"),
+            (
+                "{\u{201c}id\u{201d}: 1}".as_bytes(),
+                "double quotation marks",
+            ),
+            (b"{\"mem\": ${MEM}}", "template"),
+            (b"{\"mem\": {{mem}}}", "template"),
+            (b"{\"id\": [1", "not closed"),
+            (b"{\n\"id\": \"gr\xfcn\"}", "line 2 is not UTF-8"),
+            (b"\xff\xfe{\0}", "UTF-16"),
+        ];
+        for (bytes, cause) in cases {
+            let error = parse(bytes).unwrap_err();
+            assert!(error.contains(cause), "{cause}: {error}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Settings that Marathon 1.9 accepts without an effect. Each is dropped with a hint.
+
+use super::Field;
+use tepui_services::{App, HealthProtocol};
+use tepui_workload::{ContainerKind, Network};
+
+/// Call it when all other fields of `app` are read.
+pub fn drop_from(json: &Field<'_>, app: &mut App) {
+    let id = app.id.clone();
+    let say = |holds: bool, text: &str| {
+        if holds {
+            json.hint(&id, text);
+        }
+    };
+    say(
+        !json.at("executorResources").is_empty(),
+        "executorResources is ignored: add them to cpus, mem and disk",
+    );
+    say(
+        !json.at("ipAddress").at("groups").is_empty(),
+        "ipAddress.groups is ignored: use the labels of the network",
+    );
+    let residency = json.at("residency");
+    let behaviors = [("WAIT_FOREVER", false), ("RELAUNCH_AFTER_TIMEOUT", true)];
+    say(
+        residency.at("taskLostBehavior").choice(&behaviors) == Some(true) && app.is_resident(),
+        "taskLostBehavior is WAIT_FOREVER here: a task can only run where its volumes are",
+    );
+    say(
+        residency.object().is_some() && !app.is_resident(),
+        "residency is ignored, because the app has no persistent volume",
+    );
+    for check in &mut app.health_checks {
+        say(
+            check.port.is_some() && check.port_index.take().is_some(),
+            "the portIndex of a health check is ignored, because the check has a port",
+        );
+    }
+    // Mesos runs one check for each task. Marathon lets an app have more if they are commands.
+    let (count, mut has_one) = (app.health_checks.len(), false);
+    app.health_checks.retain(|check| {
+        let is_further = has_one && check.protocol == HealthProtocol::Command;
+        has_one |= check.protocol.is_by_agent();
+        !is_further
+    });
+    say(
+        app.health_checks.len() < count,
+        "a COMMAND health check is ignored, because agents run only one check for each task",
+    );
+    let Some(container) = &mut app.container else {
+        return;
+    };
+    match container.kind {
+        ContainerKind::Docker => say(
+            std::mem::take(&mut app.tty),
+            "tty is ignored, because the container's type is not MESOS",
+        ),
+        ContainerKind::Mesos => say(
+            std::mem::take(&mut container.privileged),
+            "privileged is ignored, because the container's type is not DOCKER",
+        ),
+    }
+    // A request that only scales the app need not repeat them.
+    if !json.at("container").is_missing() {
+        let mut mapped = app.ports.iter().filter(|port| port.host_port.is_some());
+        let maps_ports = app.network != Network::Host && mapped.next().is_some();
+        json.hints().add_of_container(&id, container, maps_ports);
+    }
+}

@@ -1,0 +1,88 @@
+//! What `tepui run` makes of a first definition: its user, and the hints about it.
+
+use super::pages::{file, run, says};
+use crate::support::cluster::Cluster;
+use crate::support::needs::is_root;
+use crate::support::until;
+use serde_json::json;
+
+fn find_schedulers(site: &Cluster) {
+    for path in ["/tepui/v1/apps", "/tepui/v1/jobs"] {
+        site.masters[0]
+            .api
+            .until(path, "the scheduler is found", |_| true);
+    }
+}
+
+/// The user of a new app's task.
+fn user_of_app(site: &Cluster, id: &str, flags: &[&str]) -> String {
+    let app = json!({ "id": id, "cmd": "id -un; sleep 600", "cpus": 0.1, "mem": 32 });
+    says(site, &[&["run", &file(site, &app)], flags].concat());
+    until("the app has printed its user", || {
+        let output = says(site, &["logs", id]);
+        output.split_whitespace().last().map(str::to_owned)
+    })
+}
+
+#[test]
+fn schedulers_that_are_root_run_plain_tasks_but_not_as_root() {
+    if !is_root() {
+        return;
+    }
+    let site = Cluster::pair(&[], &["--task_users=ordinary"]);
+    let first = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    assert_eq!(user_of_app(&site, "/one", &[]), "nobody");
+    assert_eq!(user_of_app(&site, "/two", &["--user=bin"]), "bin");
+    assert_eq!(says(&site, &["run", "--", "id -un"]), "nobody\n");
+    assert_eq!(says(&site, &["run", "--user=bin", "--", "id -un"]), "bin\n");
+    let (code, _, errors) = run(&site, &["run", "--user=root", "--", "id -un"]);
+    assert!(
+        code != 0 && errors.contains("cannot run as root"),
+        "{errors}"
+    );
+
+    // These commands post the job as they have read it.
+    let job = json!({ "name": "who", "command": "id -un", "manual": true, "retries": 0 });
+    says(&site, &["run", &file(&site, &job)]);
+    says(&site, &["disable", "who", "--yes"]);
+    says(&site, &["enable", "who", "--yes"]);
+    assert_eq!(says(&site, &["run", "--job=who"]), "nobody\n");
+
+    drop(first);
+    let flags = ["--mesos_user=daemon"];
+    let _second = [site.service(&flags), site.cron(&flags)];
+    find_schedulers(&site);
+    assert_eq!(user_of_app(&site, "/three", &[]), "daemon");
+    assert_eq!(says(&site, &["run", "--job=who"]), "daemon\n");
+}
+
+#[test]
+fn run_reads_a_file_from_windows_and_prints_the_hints() {
+    let site = Cluster::start(1, 0);
+    let _schedulers = [site.service(&[]), site.cron(&[])];
+    find_schedulers(&site);
+    let app = |id| json!({ "id": id, "cmd": "x", "ports": [80], "dependencies": ["/bd"] });
+    let group = json!({ "id": "g", "apps": [app("a"), app("b")], "dependences": [] });
+    let container = json!({ "image": "i", "parameters": [{ "key": "pid", "value": "host" }] });
+    let job = json!({ "name": "j", "schedule": "0 0 1 1 *", "container": container });
+    for (definition, hints) in [
+        (
+            group,
+            &[
+                "dependency /bd",
+                "service port 80",
+                "spelling of dependences",
+            ][..],
+        ),
+        (job, &["'pid=host' is not allowed"]),
+    ] {
+        let text = format!("\u{feff}{definition}");
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let path = site.path("wide.json");
+        std::fs::write(&path, bytes).unwrap();
+        let (code, _, errors) = run(&site, &["run", path.to_str().unwrap(), "--no-wait"]);
+        assert_eq!(code, 0, "{errors}");
+        assert!(hints.iter().all(|hint| errors.contains(hint)), "{errors}");
+    }
+}
