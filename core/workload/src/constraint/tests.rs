@@ -55,7 +55,7 @@ fn invalid_constraints_are_rejected_with_the_reason() {
     let cases: [(&[&str], &str); 10] = [
         (&["rack"], "2 or 3 fields"),
         (&["", "UNIQUE"], "must not be empty"),
-        (&["rack", "unique"], "but is 'unique'"),
+        (&["rack", "uniq"], "but is 'uniq'"),
         (&["rack", "UNIQUE", "1"], "takes no value"),
         (&["rack", "MAX_PER"], "needs a value"),
         (&["rack", "MAX_PER", "0"], "above 0"),

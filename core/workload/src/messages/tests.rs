@@ -66,7 +66,7 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
             named,
             port(0, Some(0), Protocol::Udp),
         ],
-        linux: crate::LinuxInfo::default(),
+        linux: LinuxInfo::default(),
         tty: false,
         health_check: Some(HealthCheck {
             consecutive_failures: if kind == ContainerKind::Docker { 4 } else { 0 },
