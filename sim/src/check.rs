@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+use tepui_core::words::counted;
 
 /// Runs a scenario once for each of these seeds, on all cores.
 ///
@@ -51,9 +52,9 @@ fn failures(plan: &Plan, seeds: RangeInclusive<u64>) -> String {
         let how = group.verdict.map_or("", print::word);
         let _ = write!(
             text,
-            "{how}, {} of {} seeds\n  {}: {}\n  timeline: {}\n",
+            "{how}, {} of {}\n  {}: {}\n  timeline: {}\n",
             group.count,
-            seeds.end() - seeds.start() + 1,
+            counted(&(seeds.end() - seeds.start() + 1), "seed"),
             group.invariant,
             group.found,
             group.repeat

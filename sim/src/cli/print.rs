@@ -4,6 +4,7 @@ use crate::observe::Timeline;
 use crate::run::{Outcome, Verdict};
 use crate::units::show_duration;
 use std::time::Duration;
+use tepui_core::words::counted;
 use tepui_show::say;
 
 /// The words for a verdict.
@@ -25,7 +26,7 @@ pub fn timeline(timeline: &Timeline) {
         say!("{line}");
     }
     if timeline.dropped() > 0 {
-        say!("  .. and {} more lines", timeline.dropped());
+        say!("  .. and {}", counted(&timeline.dropped(), "more line"));
     }
 }
 
@@ -47,11 +48,11 @@ pub fn outcome(outcome: &Outcome) {
         word(outcome.verdict)
     );
     say!(
-        "  {} simulated, {} events, {} messages, {} faults, trace {:032x}",
+        "  {} simulated, {}, {}, {}, trace {:032x}",
         show_duration(Duration::from_secs_f64(outcome.simulated_s)),
-        outcome.events,
-        outcome.messages,
-        outcome.faults,
+        counted(&outcome.events, "event"),
+        counted(&outcome.messages, "message"),
+        counted(&outcome.faults, "fault"),
         outcome.trace_hash
     );
     if outcome.verdict != Verdict::Passed {

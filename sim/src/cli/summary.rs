@@ -5,6 +5,7 @@ use super::print::word;
 use crate::run::{Outcome, Verdict};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::words::counted;
 use tepui_show::say;
 
 /// How many rows of counters are printed without `--verbose`.
@@ -58,14 +59,15 @@ impl Summary {
         self.print_causes();
         let passed = self.runs - self.failed;
         say!(
-            "{file}: {} seeds, {passed} passed, {} failed",
-            self.runs,
+            "{file}: {}, {passed} passed, {} failed",
+            counted(&self.runs, "seed"),
             self.failed
         );
         if self.runs < wanted {
             say!(
-                "  ended early: {} of {wanted} seeds did not run",
-                wanted - self.runs
+                "  ended early: {} of {} did not run",
+                wanted - self.runs,
+                counted(&wanted, "seed")
             );
         }
         let busy_s = busy.as_secs_f64().max(1e-9);
@@ -103,7 +105,7 @@ impl Summary {
     fn print_causes(&self) {
         for group in self.causes.groups() {
             let how = group.verdict.map_or("", word);
-            say!("{how}, {} seeds:", group.count);
+            say!("{how}, {}:", counted(&group.count, "seed"));
             say!("  {}: {}", group.invariant, group.found);
             let seeds: Vec<String> = group.seeds.iter().map(ToString::to_string).collect();
             say!(

@@ -10,6 +10,7 @@ use tepui_core::message::operator::{Answer, Refusal, Request, RequestId};
 use tepui_core::message::scheduler::{Event, ToScheduler};
 use tepui_core::model::{AgentMark, DrainState};
 use tepui_core::registry::Registry;
+use tepui_core::words::counted;
 use tepui_core::{agent, scheduler};
 
 const fn marked(mark: Option<AgentMark>) -> &'static str {
@@ -108,8 +109,8 @@ impl Observer {
                 self.occur(Occurrence::LeaderServes { node });
                 if self.timeline.enabled() {
                     let text = format!(
-                        "serves with ballot {ballot}, registry version {version}, waits for \
-                         {agents} agents"
+                        "serves with ballot {ballot}, registry version {version}, waits for {}",
+                        counted(&agents, "agent")
                     );
                     self.note(at, node, &text);
                 }

@@ -8,6 +8,7 @@ use crate::units::show_duration;
 use crate::world::NO_PROGRESS;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use tepui_core::words::counted;
 
 /// If a count is too high, this many events behind it are shown.
 const EVENTS_SHOWN: usize = 10;
@@ -285,7 +286,7 @@ fn judge_probes(run: &Run<'_>, judged: &mut Vec<Judged>) {
         judged.push(Judged {
             expectation: format!("probe: {probe}"),
             held: times.is_some(),
-            found: times.map_or("never".into(), |times| format!("{times} times")),
+            found: times.map_or("never".into(), |times| counted(&times, "time")),
             events: Vec::new(),
         });
     }

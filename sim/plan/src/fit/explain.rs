@@ -5,6 +5,7 @@ use super::release::{Found, place_all};
 use crate::cluster::{ModelNames, Obstacle, amount_alone, shape_in_words};
 use crate::input::{Ask, Wanted, read_master};
 use tepui_core::placement::{Amounts, Dimension};
+use tepui_core::words::{self, by_number};
 
 /// One sentence on whether all requested tasks fit. For a shape without a count, it says how many
 /// such tasks fit if no other shape without a count is added.
@@ -24,15 +25,16 @@ pub fn verdict(found: &[Found]) -> String {
     let missing = |found: &&Found| found.wanted.count.map_or(0, |count| count - found.fit);
     let wanted: i64 = counted.iter().filter_map(|found| found.wanted.count).sum();
     let missing: i64 = counted.iter().map(missing).sum();
+    let tasks = words::counted(&wanted, "task");
+    let have = by_number(&missing, "has", "have");
     let counted = match (counted.is_empty(), missing, wanted) {
         (true, ..) => None,
         (_, 0, 1) => Some("It fits.".to_owned()),
         (_, 0, _) => Some("All of it fits.".to_owned()),
         _ => Some(match counted.iter().find_map(|found| found.orders) {
-            None => format!("It does not fit: {missing} of {wanted} tasks have no place."),
+            None => format!("It does not fit: {missing} of {tasks} {have} no place."),
             Some(orders) => format!(
-                "No place was found for {missing} of {wanted} tasks, in {orders} orders that were \
-                 tried."
+                "No place was found for {missing} of {tasks}, in {orders} orders that were tried."
             ),
         }),
     };
@@ -77,12 +79,10 @@ pub fn headline(found: &Found) -> String {
 #[must_use]
 pub fn obstacles(found: &Found) -> Vec<String> {
     let why = &found.why;
+    let all = words::counted(&why.machines, "machine");
     let mut lines = vec![match why.would_take {
-        0 => format!("one more fits on none of {} machines:", why.machines),
-        take => format!(
-            "one more fits on {take} of {} machines; on the others:",
-            why.machines
-        ),
+        0 => format!("one more fits on none of {all}:"),
+        take => format!("one more fits on {take} of {all}; on the others:"),
     }];
     let reasons = why.obstacles.iter();
     lines.extend(reasons.map(|(obstacle, machines)| {
@@ -164,7 +164,8 @@ fn explained(found: &Found) -> Vec<String> {
                 let wanted = Amounts::of_shape(&found.wanted.shape)[*resource];
                 let [wanted, most] =
                     [wanted, wanted - short.least].map(|amount| amount_alone(*resource, amount));
-                format!("{resource}: {wanted} are needed, and no agent has more than {most} free")
+                let are = by_number(&wanted, "is", "are");
+                format!("{resource}: {wanted} {are} needed, and no agent has more than {most} free")
             }
         },
         other => reason(other, *machines, why),
@@ -186,18 +187,22 @@ fn reason(obstacle: &Obstacle, machines: usize, why: &WhyNot) -> String {
             )
         }
     };
+    let form = |one, many| format!("{machines} {}", by_number(&machines, one, many));
     match obstacle {
-        Obstacle::Closed => format!("{machines} take no more tasks"),
+        Obstacle::Closed => format!("{} no more tasks", form("takes", "take")),
         Obstacle::Short(resource) => {
             format!("{resource}: too little on {machines}{}", missing(resource))
         }
-        Obstacle::Model => format!("{machines} have no GPU of a model that will do"),
+        Obstacle::Model => format!("{} no GPU of a model that will do", form("has", "have")),
         Obstacle::Reserved(resource) => format!(
             "{resource}: on {machines} enough is free, but reserved for other roles{}",
             missing(resource)
         ),
         Obstacle::Constraint(constraint) => {
-            format!("{machines} are not allowed by the constraint {constraint}")
+            format!(
+                "{} not allowed by the constraint {constraint}",
+                form("is", "are")
+            )
         }
         Obstacle::Limit(role, resource) => {
             format!("the limit of role {role} on {resource} is reached, for {machines}")

@@ -205,7 +205,10 @@ impl Plan {
             .retain(|unit| !unit.amounts.is_empty() || unit.shape.ports > 0);
         let left_out = before - self.units.len();
         if left_out > 0 {
-            let note = format!("{left_out} tasks ask for nothing and are left out");
+            let note = match left_out {
+                1 => String::from("1 task asks for nothing and is left out"),
+                _ => format!("{left_out} tasks ask for nothing and are left out"),
+            };
             self.notes.push(note);
         }
     }

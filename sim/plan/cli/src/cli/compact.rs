@@ -264,9 +264,10 @@ fn too_few(
     let policies: Vec<String> = tried.short.iter().map(|(one, _)| one.to_string()).collect();
     let headline = Headline {
         verdict: format!(
-            "No machine can be switched off: {pending} of {} tasks have no place even on all \
-             {machines} machines.",
-            tried.tasks
+            "No machine can be switched off: {pending} of {} {} no place even on all {machines} \
+             machines.",
+            tepui_core::words::counted(&tried.tasks, "task"),
+            tepui_core::words::by_number(&pending, "has", "have")
         ),
         baseline: format!(
             "Tasks were placed by {}; {policy} leaves the fewest without a place.",

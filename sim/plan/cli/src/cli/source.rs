@@ -63,6 +63,10 @@ pub(super) struct Source {
     /// A column of --nodes that contains an attribute; may be given more than once.
     #[arg(long = "attribute-column", value_name = "NAME", requires = "nodes")]
     attributes: Vec<String>,
+    /// A word in a column of status that means that a machine accepts no tasks, or that a task has
+    /// ended; may be given more than once. The usual English ones are known.
+    #[arg(long, value_name = "WORD", requires = "nodes")]
+    out_of_use: Vec<String>,
     /// A cluster as YAML: machines, roles, running applications, arrivals.
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
@@ -146,6 +150,11 @@ impl Source {
         );
         let attributes = self.attributes.iter();
         flags.extend(attributes.map(|name| ("--attribute-column", name.clone())));
+        flags.extend(
+            self.out_of_use
+                .iter()
+                .map(|word| ("--out-of-use", word.clone())),
+        );
         flags.extend(one("--cluster", &self.cluster));
         flags.extend(self.from.iter().map(|masters| ("--from", masters.clone())));
         flags.extend(self.states.iter().map(|file| ("--state", path(file))));
@@ -221,6 +230,7 @@ impl Source {
             let mut mapping = Mapping {
                 columns: self.columns.clone(),
                 attributes: self.attributes.clone(),
+                out_of_use: self.out_of_use.clone(),
             };
             // An order has positions in the whole list.
             if needs == Needs::History || self.has_order() {
@@ -244,8 +254,8 @@ impl Source {
             None => saved(&self.states)?,
         };
         if given.lacks_tasks && needs != Needs::Room {
-            let text = "resources are in use, but these pages do not list the tasks, and the answer \
-                        depends on them: save the master's /state and add it with --state, or ask \
+            let text = "resources are in use, but these pages do not list the tasks, and the \
+                        answer depends on them: save the master's /state and add it with --state, or ask \
                         the master with --from";
             return Err(PlanError::Mismatch(text.to_owned()));
         }

@@ -134,9 +134,9 @@ impl Compacted<'_> {
         )];
         if let Some(best) = self.best() {
             summary.push(format!(
-                "{} machines are enough nine times of ten under {}: {} could be switched off, \
+                "{} enough nine times of ten under {}: {} could be switched off, \
                  {} % of all.",
-                count(best.p90),
+                counted(best.p90, "machine is", "machines are"),
                 best.policy,
                 count(self.machines - best.p90),
                 number(self.saved(best.p90), 1)

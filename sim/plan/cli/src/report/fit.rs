@@ -112,7 +112,7 @@ impl Headroom<'_> {
             .filter_map(|s| Some((s, s.wanted? - s.fit_more)));
         for (shape, missing) in short.filter(|(_, missing)| *missing > 0) {
             text.push(format!(
-                "{}: {} fit of {} that are wanted; {} do not.",
+                "{}: there is room for {} of {}, and none for {}.",
                 shape.shape,
                 number(shape.fit_more as f64, 0),
                 number(shape.wanted.unwrap_or(0) as f64, 0),

@@ -218,7 +218,8 @@ impl Compared<'_> {
         let best: Vec<String> = best.map(|(_, policy)| policy.to_string()).collect();
         if failed.len() == 1 {
             let left = number(least.0, 0);
-            return format!("{left} tasks find no place under {}.", least.1);
+            let tasks = tepui_core::words::by_number(&left, "task finds", "tasks find");
+            return format!("{left} {tasks} no place under {}.", least.1);
         }
         if best.len() == failed.len() {
             return format!(

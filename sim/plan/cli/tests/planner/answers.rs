@@ -96,7 +96,7 @@ fn a_workload_that_never_fits_is_an_answer() {
     let cluster = "
 machines: [ { name: a, count: 2, resources: 'cpus:4;mem:4096' } ]
 arrivals: [ { name: web, instances: 9, shape: 'cpus=1,mem=512' } ]";
-    let verdict = "No machine can be switched off: 1 of 9 tasks have no place even on all 2";
+    let verdict = "No machine can be switched off: 1 of 9 tasks has no place even on all 2";
     let files = [("c.yaml", cluster)];
     says("never", &files, "compact --cluster c.yaml", 2, &[verdict]);
     let drain = "compact --cluster c.yaml --drain --seed 3";
