@@ -1,5 +1,6 @@
 //! `tepui check`: the conditions that need an operator, for Nagios and its relatives.
 
+use crate::attention;
 use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::leader::{self, State};
@@ -8,28 +9,47 @@ use crate::status::{NO_LEADER, sentence};
 use crate::text::plain;
 use crate::world::Surroundings;
 use clap::Args;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use std::fmt::Write;
-use tepui_page::faults::{CONDITIONS, Fault, Severity};
+use std::time::Duration;
+use tepui_page::faults::notes::NOTES;
+use tepui_page::faults::{Fault, Severity, meanings, merge};
+
+/// How long the check waits for the list of a scheduler. Monitoring tools often wait for 10 s.
+const SCHEDULER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Flags of `tepui check`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// The conditions to check. Without any, all of them.
+    /// The conditions to check. Without any, all of them except the notes.
     #[arg(value_name = "CONDITION", value_parser = conditions())]
     conditions: Vec<String>,
     /// Conditions to leave out.
     #[arg(long, value_name = "CONDITION", value_parser = conditions(), value_delimiter = ',')]
     ignore: Vec<String>,
+    /// Notes that count as warnings. Other notes are shown, but do not change the exit code.
+    #[arg(long, value_name = "NOTE", value_parser = values(NOTES.iter().copied()),
+          value_delimiter = ',')]
+    also: Vec<String>,
     #[command(flatten)]
     pub to: To,
 }
 
 fn conditions() -> PossibleValuesParser {
-    let values = CONDITIONS
-        .iter()
-        .map(|condition| clap::builder::PossibleValue::new(condition.id).help(condition.meaning));
-    PossibleValuesParser::new(values)
+    values(meanings().chain(NOTES.iter().copied()))
+}
+
+fn values(all: impl Iterator<Item = (&'static str, &'static str)>) -> PossibleValuesParser {
+    PossibleValuesParser::new(all.map(|(id, meaning)| PossibleValue::new(id).help(meaning)))
+}
+
+impl Flags {
+    /// Whether a condition or a note counts for the exit code.
+    fn wants(&self, id: &str) -> bool {
+        let has = |ids: &[String]| ids.iter().any(|own| own == id);
+        let is_usual = self.conditions.is_empty() && NOTES.iter().all(|(note, _)| *note != id);
+        (is_usual || has(&self.conditions) || has(&self.also)) && !has(&self.ignore)
+    }
 }
 
 /// What monitoring tools read: the exit code and the word.
@@ -51,7 +71,7 @@ impl Level {
         }
     }
 
-    fn of(faults: &[&Fault]) -> Level {
+    fn of(faults: &[Fault]) -> Level {
         let levels = faults.iter().map(|fault| match fault.severity {
             Severity::Critical => Level::Critical,
             Severity::Warning => Level::Warning,
@@ -89,20 +109,21 @@ pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> u8 {
 }
 
 fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String), Failure> {
-    let State { view, absence, .. } = leader::overview(session)?;
-    let now = session.now();
-    let is_wanted = |id: &str| {
-        let is_named = flags.conditions.is_empty() || flags.conditions.iter().any(|c| c == id);
-        is_named && flags.ignore.iter().all(|ignored| ignored != id)
-    };
-    if let Some(absence) = absence.filter(|_| is_wanted(NO_LEADER)) {
+    let State {
+        mut view, absence, ..
+    } = leader::overview(session)?;
+    if let Some(absence) = absence.filter(|_| flags.wants(NO_LEADER)) {
         return Err(absence.failure);
     }
-    let faults: Vec<&Fault> = view
-        .faults
-        .iter()
-        .filter(|fault| is_wanted(&fault.id))
+    attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    let now = session.now();
+    let all = view.faults.iter().chain(&view.notes);
+    let mut faults: Vec<Fault> = all
+        .clone()
+        .filter(|one| flags.wants(&one.id))
+        .cloned()
         .collect();
+    merge(&mut faults);
     // A bar separates the text from the numbers.
     let text = |fault: &Fault| sentence(fault, now).replace('|', "/");
     let mut out = match &*faults {
@@ -111,13 +132,13 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
         [first, rest @ ..] => format!("{}; and {} more", text(first), rest.len()),
     };
     out += " |";
-    for condition in CONDITIONS
-        .iter()
-        .filter(|condition| is_wanted(condition.id))
+    for (id, _) in meanings()
+        .chain(NOTES.iter().copied())
+        .filter(|(id, _)| flags.wants(id))
     {
-        let same = faults.iter().filter(|fault| fault.id == condition.id);
+        let same = all.clone().filter(|fault| fault.id == id);
         let count: usize = same.map(|fault| fault.count).sum();
-        let _ = write!(out, " {}={count};;;0", condition.id);
+        let _ = write!(out, " {id}={count};;;0");
     }
     let resources = &view.resources;
     for (name, used, total) in [
@@ -137,6 +158,11 @@ fn check(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(Level, String)
     if faults.len() > 1 {
         for fault in &faults {
             let _ = write!(out, "\n{}", text(fault));
+        }
+    }
+    for note in view.notes.iter().filter(|_| flags.conditions.is_empty()) {
+        if !flags.wants(&note.id) && !flags.ignore.contains(&note.id) {
+            let _ = write!(out, "\nNote: {}", text(note));
         }
     }
     Ok((Level::of(&faults), plain_lines(&out)))

@@ -6,6 +6,7 @@ use crate::find::short;
 use crate::session::{API, Session, encoded};
 use crate::table::{Head, Table};
 use crate::text::{age, bytes, command, first_line, plain, plain_line};
+use crate::things::schedulers::task_of_job;
 use crate::things::tasks::{one, path};
 use crate::things::write_json;
 use crate::world::Request;
@@ -91,7 +92,12 @@ impl<'a> Place<'a> {
         let own = if text.starts_with("ct:") { 4 } else { 0 };
         let colon = text.match_indices(':').nth(own);
         let (task, file) = colon.map_or((text, ""), |(at, _)| (&text[..at], &text[at + 1..]));
-        let task = one(session, task, framework)?;
+        // As in `tepui logs`, a job stands for its last run.
+        let task = one(session, task, framework).or_else(|failure| {
+            let last = (failure.code == code::MISSING).then(|| task_of_job(session, task));
+            let last = last.flatten().ok_or(failure)?;
+            one(session, &last, framework)
+        })?;
         Ok(Place { task, file })
     }
 

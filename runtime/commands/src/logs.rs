@@ -5,6 +5,7 @@ use crate::failure::{Failure, code};
 use crate::files::explained;
 use crate::find::short;
 use crate::list::{Asked, first, term};
+use crate::recall;
 use crate::session::{Session, encoded};
 use crate::text::{Tone, command, plain, plain_line, toned, width};
 use crate::things::schedulers::{task_of_app, task_of_job};
@@ -345,11 +346,11 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
         None if flags.stderr => "stderr",
         None => "stdout",
     };
-    let Meant {
-        tasks,
-        is_app,
-        total,
-    } = meant(session, flags)?;
+    let mut all = meant(session, flags)?;
+    if all.is_app && recall::instances(session, &all.tasks[0], &flags.since) {
+        all = meant(session, flags)?;
+    }
+    let (tasks, is_app, total) = (all.tasks, all.is_app, all.total);
     if total > tasks.len() {
         let (shown, name) = (tasks.len(), plain(&flags.name).into_owned());
         session.hint(format_args!("{shown} of {total} tasks of {name}"));

@@ -1,21 +1,22 @@
 //! `tepui status`: what is wrong, who leads, what is used.
 
+use crate::attention;
 use crate::changes::{CLEAR, Changes};
 use crate::contexts::To;
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 use crate::find::short;
 use crate::leader::{self, State};
-use crate::list::{Asked, first, span};
+use crate::list::span;
 use crate::session::Session;
 use crate::text::{Tone, age, clock, command, counted, first_line, percent, plain, toned, width};
 use crate::things::write_json;
 use clap::Args;
+use serde_json::{Map, Value, json};
 use std::time::Duration;
-use tepui_page::faults::{CONDITIONS, Fault, Severity};
-use tepui_page::model::{AgentState, Family, TaskState};
-use tepui_page::schedulers::{App, Job, Rows, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+use tepui_page::faults::{Fault, Severity, meanings, merge};
+use tepui_page::model::{AgentState, TaskState};
 use tepui_page::time::Moment;
-use tepui_page::view::{Overview, TaskRow};
+use tepui_page::view::Overview;
 
 /// The fault of a cluster without a leader.
 pub const NO_LEADER: &str = "no_leader";
@@ -64,10 +65,17 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
 
 /// Writes an overview. Returns its position in the cluster's history.
 fn show(session: &mut Session<'_, '_>, state: &State, is_json: bool) -> Result<String, Failure> {
+    let mut view = state.view.clone();
+    attention::complete(session, &mut view, SCHEDULER_TIMEOUT)?;
+    merge(&mut view.faults);
     if is_json {
-        write_json(session, &state.body)?;
+        // The master may be of a later release, with more fields.
+        let mut json: Map<String, Value> = session.parsed(&state.body)?;
+        json.insert("faults".into(), json!(view.faults));
+        json.insert("notes".into(), json!(view.notes));
+        write_json(session, Value::Object(json).to_string().as_bytes())?;
     } else {
-        write_overview(session, &state.view)?;
+        write_overview(session, &view)?;
     }
     Ok(state.view.at.to_string())
 }
@@ -100,63 +108,24 @@ fn write_overview(session: &mut Session<'_, '_>, view: &Overview) -> Result<(), 
     }
     // Without a leader, the command ends with a failure that says more.
     let others = view.faults.iter().filter(|fault| fault.id != NO_LEADER);
-    let mut found: Vec<Fault> = others.cloned().collect();
-    found.extend(failed(session, view)?);
-    if has_leader {
-        found.extend(scheduled(session));
-    }
+    let sign = |fault: &Fault| match fault.severity {
+        Severity::Critical => ("x", Tone::Bad),
+        Severity::Warning => ("!", Tone::Warning),
+    };
+    let mut found: Vec<_> = others.map(|fault| (sign(fault), fault)).collect();
     if found.is_empty() && agents > 0 && has_leader {
-        let conditions = CONDITIONS.len();
+        let verdict = if view.notes.is_empty() {
+            "All is well"
+        } else {
+            "No faults"
+        };
+        let conditions = meanings().count();
         session.say(format_args!(
-            "All is well: {conditions} conditions were checked."
+            "{verdict}: {conditions} conditions were checked."
         ))?;
     }
+    found.extend(view.notes.iter().map(|note| (("i", Tone::Warning), note)));
     faults(session, &found, now)
-}
-
-/// The tasks that failed in the last hour, if there are any. Most need no operator, so that this is
-/// no condition of `tepui check`.
-fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault>, Failure> {
-    // The overview counts all that are still listed.
-    if view.tasks.keys().all(|state| state.family() != Family::Bad) {
-        return Ok(None);
-    }
-    let asked = Asked::first("state:bad since:1h", 1);
-    let (_, count) = first::<TaskRow>(session, "tasks", &asked)?;
-    let command = ["tasks", "--state", "bad", "--since", "1h"];
-    Ok((count > 0).then(|| Fault {
-        id: String::new(),
-        severity: Severity::Warning,
-        count,
-        since: None,
-        text: format!("{} failed in the last hour", counted(count, "tasks")),
-        page: String::new(),
-        command: command.map(str::to_string).to_vec(),
-    }))
-}
-
-/// The apps and jobs that need an operator. The rest of the status is shown without them if a
-/// scheduler is absent or slow.
-fn scheduled(session: &mut Session<'_, '_>) -> Vec<Fault> {
-    let usual = std::mem::replace(&mut session.timeout, SCHEDULER_TIMEOUT);
-    let path = |list: &str, status: &str| format!("{list}?status={status}&limit={TROUBLED_MAX}");
-    let apps = session.view::<Rows<App>>(&path("apps", TROUBLED_APPS));
-    let jobs = session.view::<Rows<Job>>(&path("jobs", TROUBLED_JOBS));
-    session.timeout = usual;
-    let mut faults = Vec::new();
-    let now = session.now();
-    let lists = [
-        ("apps", apps.map(|rows| rows.faults(now))),
-        ("jobs", jobs.map(|rows| rows.faults())),
-    ];
-    for (list, found) in lists {
-        match found {
-            Ok(found) => faults.extend(found),
-            Err(failure) if failure.code == code::MISSING => {}
-            Err(_) => session.hint(format_args!("The {list} are left out: see `tepui {list}`.")),
-        }
-    }
-    faults
 }
 
 /// How many agents belong to the cluster.
@@ -220,17 +189,21 @@ pub fn sentence(fault: &Fault, now: Moment) -> String {
 }
 
 /// Writes each fault with the command that shows more: beside it if there is room, else below.
-fn faults(session: &mut Session<'_, '_>, faults: &[Fault], now: Moment) -> Result<(), Failure> {
+fn faults(
+    session: &mut Session<'_, '_>,
+    faults: &[((&str, Tone), &Fault)],
+    now: Moment,
+) -> Result<(), Failure> {
     let columns = session
         .around
         .screen
         .map_or(usize::MAX, |screen| screen.columns);
-    let lines = faults.iter().map(|fault| {
+    let lines = faults.iter().map(|(sign, fault)| {
         let since = since(fault)
             .map(|since| age(now.since(since)))
             .unwrap_or_default();
         (
-            fault.severity,
+            *sign,
             since,
             session.shown(&first_line(&fault.text, SENTENCE_MAX)),
             command(&fault.command),
@@ -250,12 +223,8 @@ fn faults(session: &mut Session<'_, '_>, faults: &[Fault], now: Moment) -> Resul
     // Sign, time, and the spaces between.
     let is_beside = widest + commands + 10 <= columns;
     let has_colour = session.around.has_colour;
-    for (severity, since, text, command) in &lines {
-        let (sign, tone) = match severity {
-            Severity::Critical => ("x", Tone::Bad),
-            Severity::Warning => ("!", Tone::Warning),
-        };
-        let sign = toned(sign, tone, has_colour);
+    for ((sign, tone), since, text, command) in &lines {
+        let sign = toned(sign, *tone, has_colour);
         let command = toned(command, Tone::Quiet, has_colour);
         if is_beside {
             let gap = widest - width(text);

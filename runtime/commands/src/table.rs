@@ -1,6 +1,6 @@
 //! Tables for people: aligned columns that fit into the terminal.
 
-use crate::text::{Tone, cut, plain, toned, width};
+use crate::text::{Tone, cut, plain, toned, width, wrapped};
 use std::io::{self, Write};
 
 /// A narrower terminal breaks lines by itself. Tables would lose too much.
@@ -55,6 +55,8 @@ pub struct Table {
     screen: Option<usize>,
     has_colour: bool,
     has_begun: bool,
+    /// Whether a reason that does not fit into its column is written below its row.
+    keeps_reasons: bool,
 }
 
 impl Table {
@@ -65,15 +67,23 @@ impl Table {
             screen: screen.map(|columns| columns.max(COLUMNS_MIN)),
             has_colour,
             has_begun: false,
+            keeps_reasons: false,
         }
+    }
+
+    /// The end of a reason is often its useful part. A table that must fit the height of a screen
+    /// has no room for it.
+    pub fn keep_reasons(&mut self) {
+        let last = self.heads.last().map(|head| head.title);
+        self.keeps_reasons = matches!(last, Some("REASON" | "WHY"));
     }
 
     /// Writes rows, and the titles before the first ones.
     pub fn write(&mut self, out: &mut dyn Write, mut rows: Vec<Vec<Cell>>) -> io::Result<()> {
         for cell in rows.iter_mut().flatten() {
-            // On a terminal, a cell never needs more than the whole line.
+            // On a terminal, a cell never needs more than a few lines.
             if let Some(columns) = self.screen {
-                cell.text = cut(&cell.text, columns).into_owned();
+                cell.text = cut(&cell.text, 3 * columns).into_owned();
             }
             cell.text = plain(&cell.text).into_owned();
         }
@@ -87,7 +97,22 @@ impl Table {
             let titles: Vec<Cell> = titles.collect();
             self.row(out, &titles)?;
         }
-        rows.iter().try_for_each(|row| self.row(out, row))
+        for mut row in rows {
+            let last = row
+                .last_mut()
+                .zip(self.widths.last())
+                .filter(|_| self.keeps_reasons);
+            let below = last.zip(self.screen).and_then(|((cell, wide), columns)| {
+                (width(&cell.text) > *wide).then(|| (std::mem::take(&mut cell.text), columns - GAP))
+            });
+            self.row(out, &row)?;
+            if let Some((reason, columns)) = below {
+                for line in wrapped(&reason, columns) {
+                    writeln!(out, "{:GAP$}{}", "", cut(&line, columns))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     fn widen(&mut self, rows: &[Vec<Cell>]) {
@@ -107,6 +132,13 @@ impl Table {
         loop {
             let sum: usize = self.widths.iter().sum();
             let excess = (sum + gaps).saturating_sub(columns);
+            if let Some(last) = self.widths.last_mut().filter(|_| self.keeps_reasons)
+                && excess > 0
+                && *last > NARROW
+            {
+                *last -= 1;
+                continue;
+            }
             // Part of a number would be a wrong number.
             let texts = self.widths.iter_mut().zip(&self.heads);
             let texts = texts.filter(|(_, head)| !head.is_number);

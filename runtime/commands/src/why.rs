@@ -131,12 +131,11 @@ fn show(session: &mut Session<'_, '_>, why: &Why) -> Result<(), Failure> {
         ))?;
     }
     for (at, cause) in why.causes.iter().enumerate() {
-        let id = toned(&format!("({})", cause.id), Tone::Quiet, has_colour).into_owned();
         let text = session.shown(&cause.text);
         match (at, cause.stops) {
-            (0, _) => session.say(format_args!("{text} {id}"))?,
-            (_, Stops::All) => session.say(format_args!("Also in the way: {text} {id}"))?,
-            (_, Stops::Some) => session.say(format_args!("In the way in part: {text} {id}"))?,
+            (0, _) => session.say(format_args!("{text}"))?,
+            (_, Stops::All) => session.say(format_args!("Also in the way: {text}"))?,
+            (_, Stops::Some) => session.say(format_args!("In the way in part: {text}"))?,
         }
         for remedy in &cause.remedies {
             let text = session.shown(&remedy.text);

@@ -5,7 +5,7 @@ use crate::http::leader::Leader;
 use crate::http::masters::Masters;
 use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
-use crate::http::ui::Mirror;
+use crate::http::ui::{Mirror, Unexplained};
 use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -66,6 +66,8 @@ pub struct MasterPorts {
     pub events: Events,
     /// The copy of the leader's state for the web interface.
     pub mirror: Mirror,
+    /// Events on their way to the timeline.
+    pub unexplained: Unexplained,
     /// The metrics.
     pub counters: Counters,
     /// The last write to `journal` that was reported to the state machine as durable.
@@ -144,7 +146,10 @@ impl Ports<MasterNode> for MasterPorts {
                 self.counters.noticed(now, &notice);
                 self.events.noticed(&notice);
                 self.mirror.changes().noticed(&notice);
-                self.mirror.timeline().noticed(now.wall, &notice);
+                let event = self.mirror.timeline().event(now.wall, &notice);
+                if let Some(event) = event.and_then(|event| self.unexplained.add(event)) {
+                    self.mirror.timeline().add(event);
+                }
             }
             Effect::ToOperator { id, answer } => self.requests.answer(id, answer),
             Effect::MastersChange { token, state } => self.changes.answer(RequestId(token), state),
@@ -179,6 +184,9 @@ impl Ports<MasterNode> for MasterPorts {
                 .note(membership.epoch(), || Masters::list(machine));
         }
         self.events.observe(machine);
+        while let Some(event) = self.unexplained.take(machine) {
+            self.mirror.timeline().add(event);
+        }
     }
 
     fn persisted(&mut self) -> Result<Option<Input>, Ended> {

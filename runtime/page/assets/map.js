@@ -114,7 +114,8 @@ function point(map, canvas, by, { places, step }) {
       const agent = await answer.json();
       tip.hidden = false;
       tip.textContent = `${agent.hostname.slice(0, 80)}: ${agent.state.replace("_", " ")}, `
-        + `${agent.given.cpus} of ${agent.total.cpus} CPUs, ${agent.tasks} tasks`;
+        + `${agent.given.cpus} of ${agent.total.cpus} CPU${agent.total.cpus === 1 ? "" : "s"}, `
+      + `${agent.tasks} task${agent.tasks === 1 ? "" : "s"}`;
     }, 100);
   };
   canvas.onclick = async (event) => {

@@ -205,6 +205,7 @@ fn given(need: &Need) -> Given {
                 text,
             }))
         }
+        Need::Sandboxes(_) => Given::Recalled(0),
         Need::Why(question) => Given::Why(Ok(why(question))),
         Need::Fit(shape) => Given::Fit(Ok(Fit {
             shape: shape.shape.clone(),

@@ -42,7 +42,7 @@ pub mod time;
 pub mod view;
 
 pub use answer::{
-    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Text, answer,
+    Answer, Entry, Given, Need, POLICY, Part, Place, Request, Response, Sought, Text, answer,
 };
 pub use percent::encoded;
 

@@ -3,7 +3,9 @@
 
 use crate::answer::{Answer, Context, Refusal};
 use crate::pages::schedulers::{apps, change, define, jobs};
-use crate::pages::{act, agents, files, frameworks, map, others, overview, roles, tasks, why};
+use crate::pages::{
+    act, agents, files, frameworks, map, others, overview, roles, sandboxes, tasks, why,
+};
 use crate::rights::{Object, Verb};
 use percent_encoding::percent_decode_str;
 
@@ -89,6 +91,7 @@ pub const ROUTES: &[Route] = &[
         task,
         files::download,
     ),
+    get("sandboxes", Verb::AccessSandboxes, all, sandboxes::search),
     get("agents", Verb::ViewAgents, all, agents::list),
     get("agents/*", Verb::ViewAgents, agent, agents::one),
     get("map", Verb::ViewAgents, all, map::data),
@@ -186,6 +189,12 @@ fn parts(path: &str) -> Option<Vec<&str>> {
 
 /// The names that a path has where the route has `*`, decoded. `None` if they do not match.
 fn names(route: &Route, parts: &[&str]) -> Option<Vec<String>> {
+    // These names can have slashes, which people do not encode.
+    if let ("apps/*" | "roles/*", [list, name @ ..]) = (route.path, parts)
+        && name.len() > 1
+    {
+        return names(route, &[*list, name.join("/").as_str()]);
+    }
     let wanted = route.path.split('/');
     if wanted.clone().count() != parts.len() {
         return None;

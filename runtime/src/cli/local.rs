@@ -1,6 +1,7 @@
 //! `tepui local`: a whole cluster on this host, as separate processes of this same binary.
 
 mod cluster;
+mod exposure;
 mod folder;
 mod ports;
 
@@ -153,6 +154,7 @@ async fn live(flags: &Flags, ports: &Ports, folder: &Path, cluster: &mut Cluster
             "{command} answers at http://{host}:{port}{taken}"
         ));
     }
+    exposure::announce(flags.ip, port);
     let mut out = std::io::stdout();
     // An error does not matter: the reader of the output may have ended.
     let _ = writeln!(out, "ready http://{host}:{port}").and_then(|()| out.flush());

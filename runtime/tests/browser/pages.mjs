@@ -78,7 +78,8 @@ async function addresses() {
 }
 
 /** Data, the stream, and a second name of the overview. */
-const NO_PAGES = ["overview", "faults", "events", "map", "map/agent", "tasks/*/*/download", "act"];
+const NO_PAGES = ["overview", "faults", "events", "map", "map/agent", "tasks/*/*/download", "act",
+  "sandboxes"];
 
 async function examine(page, place) {
   const options = { runOnly: RULES, resultTypes: ["violations"], preload: false, iframes: false };

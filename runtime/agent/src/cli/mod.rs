@@ -44,6 +44,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
+use tepui_base::cli::exposure;
 use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_base::cli::limits::Limits;
 use tepui_base::cli::process::{self, Signals, WorkDirLock};
@@ -412,6 +413,7 @@ async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
     let _lock = WorkDirLock::take(&flags.work_dir)?;
     let listener = listen(flags.listen.ip, flags.port);
     let listener = listener.map_err(Failure::run)?;
+    exposure::warn(flags.listen.ip, exposure::FIREWALL);
     let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
     let given = flags.isolation.runtime_dir.as_deref();
     let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;

@@ -12,6 +12,7 @@ mod model;
 mod operator;
 pub mod paths;
 mod providers;
+mod sandboxes;
 mod state;
 
 use crate::container::Containers;
@@ -132,6 +133,7 @@ pub fn router(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
     }
     router
         .route("/version", get(tepui_base::http::version::answer))
+        .route("/sandboxes", get(sandboxes::find))
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))
         .route("/metrics/snapshot.json", get(metrics::snapshot))

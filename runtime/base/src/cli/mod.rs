@@ -1,6 +1,7 @@
 //! What all subcommands share. Flags have Mesos' names, with underscores. Each can also be set by
 //! an environment variable `TEPUI_<FLAG>` or `MESOS_<FLAG>`.
 
+pub mod exposure;
 pub mod flags;
 pub mod limits;
 mod log_lines;

@@ -1,6 +1,7 @@
 //! Version information in the format that Mesos' tools expect.
 
 use super::reply;
+use crate::cli::exposure;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
 use std::sync::OnceLock;
@@ -67,7 +68,8 @@ pub fn fields() -> [(&'static str, Value); 6] {
 /// The answer of `/version`.
 #[must_use]
 pub fn page() -> Value {
-    let fields = fields().into_iter();
+    let exposed = (exposure::VERSION_KEY, json!(exposure::is_exposed()));
+    let fields = fields().into_iter().chain([exposed]);
     Value::Object(
         fields
             .map(|(name, value)| (name.to_owned(), value))

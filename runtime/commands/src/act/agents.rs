@@ -4,12 +4,13 @@ use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
-use crate::find::{Found, exact, exactly_one, short};
+use crate::find::{Found, exact, exactly_one, several, short};
 use crate::list::{Asked, first, span, term};
 use crate::session::{Session, encoded};
 use crate::text::counted;
 use crate::things::agents::FINDER;
 use clap::Args;
+use std::net::IpAddr;
 use std::time::Duration;
 use tepui_page::act::Act;
 use tepui_page::model::AgentState;
@@ -21,7 +22,7 @@ const SAME_HOST: usize = 100;
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Agents {
-    /// Agents: whole ids or hosts, or host:port.
+    /// Agents: whole ids, hosts or IPs, or host:port.
     #[arg(required = true, value_name = "AGENT")]
     agents: Vec<String>,
     #[command(flatten)]
@@ -67,7 +68,41 @@ pub fn named(session: &mut Session<'_, '_>, name: &str) -> Result<AgentRow, Fail
     {
         return Ok(agent);
     }
+    if let Ok(ip) = name.parse::<IpAddr>()
+        && matches!(exact(session, FINDER, name, None)?, Found::Nothing)
+    {
+        let mut agents = at_ip(session, ip)?;
+        match agents.len() {
+            0 => {}
+            1 => return Ok(agents.remove(0)),
+            total => return Err(several(FINDER, name, (&agents, total), session.now())),
+        }
+    }
     exactly_one(session, FINDER, name)
+}
+
+/// The agents that are not gone, and have this IP as their host name or in their address. Lists
+/// show such a host name with the port.
+fn at_ip(session: &mut Session<'_, '_>, ip: IpAddr) -> Result<Vec<AgentRow>, Failure> {
+    let has_ip = |place: &str| {
+        let host = place.rsplit_once(':').map_or("", |(host, _)| host);
+        host.trim_matches(['[', ']']).parse::<IpAddr>() == Ok(ip)
+    };
+    let mut found: Vec<AgentRow> = Vec::new();
+    for field in ["agent", "address"] {
+        // Filters find parts: 10.0.0.3 is a part of 110.0.0.3.
+        let filter = format!("{} -state:gone", term(field, ':', &format!("{ip}:")));
+        let (agents, _) = first::<AgentRow>(session, "agents", &Asked::first(&filter, SAME_HOST))?;
+        for agent in agents {
+            let detail: AgentDetail =
+                session.view(&format!("agents/{}", encoded(&agent.agent_id)))?;
+            let is_new = found.iter().all(|other| other.agent_id != agent.agent_id);
+            if is_new && (has_ip(&agent.hostname) || has_ip(&detail.address)) {
+                found.push(agent);
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// The only agent that is not gone and has this port on this host, which is a name or an IP.

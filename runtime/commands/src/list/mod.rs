@@ -252,6 +252,7 @@ fn once<R: DeserializeOwned>(
         .limit
         .unwrap_or(if is_short { ROWS } else { usize::MAX });
     let mut writer = Writer::new(kind, format, session);
+    writer.table.keep_reasons();
     let (mut after, mut shown) = (None, 0);
     loop {
         let limit = left.min(LIMIT_MAX);

@@ -10,8 +10,7 @@ pub fn count(number: u64) -> String {
 
 /// Things with their number: `1 task`, `3 tasks`. `things` is the plural, which ends with an s.
 pub fn counted(number: usize, things: &str) -> String {
-    let thing = things.strip_suffix('s').filter(|_| number == 1);
-    format!("{} {}", count(number as u64), thing.unwrap_or(things))
+    text::counted(number, things.strip_suffix('s').unwrap_or(things))
 }
 
 /// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5G`.
@@ -36,12 +35,10 @@ fn short(size: &str) -> String {
 pub fn resources(amounts: &Amounts) -> String {
     let mut parts = Vec::new();
     if amounts.cpus != 0 {
-        let unit = if amounts.cpus == 1000 { "CPU" } else { "CPUs" };
-        parts.push(format!("{} {unit}", cpus(amounts.cpus)));
+        parts.push(text::counted(cpus(amounts.cpus), "CPU"));
     }
     if amounts.gpus != 0 {
-        let unit = if amounts.gpus == 1000 { "GPU" } else { "GPUs" };
-        parts.push(format!("{} {unit}", cpus(amounts.gpus)));
+        parts.push(text::counted(cpus(amounts.gpus), "GPU"));
     }
     if amounts.mem > 0 {
         parts.push(text::mib(amounts.mem));

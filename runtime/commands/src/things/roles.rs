@@ -68,9 +68,9 @@ pub fn sure(guarantee: &Amounts) -> String {
 pub fn most(limit: &Limit) -> String {
     let mut parts = Vec::new();
     // A limit of zero is a limit: it has to be shown.
-    let units = [(limit.cpus, "CPUs"), (limit.gpus, "GPUs")];
+    let units = [(limit.cpus, "CPU"), (limit.gpus, "GPU")];
     for (amount, unit) in units {
-        parts.extend(amount.map(|amount| format!("{} {unit}", cpus(milli(amount)))));
+        parts.extend(amount.map(|amount| tepui_page::text::counted(cpus(milli(amount)), unit)));
     }
     let sizes = [(limit.mem, "memory"), (limit.disk, "disk")];
     for (amount, unit) in sizes {

@@ -1,6 +1,7 @@
 //! `tepui apps` and `tepui jobs`: what the schedulers of services and jobs report.
 
 use super::{Facts, write_json};
+use crate::attention;
 use crate::contexts::To;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
@@ -50,7 +51,8 @@ pub struct Apps {
     /// An app's id shows everything about it. A part of an id lists the apps that have it.
     name: Option<String>,
     /// Only apps in this state.
-    #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "suspended"])]
+    #[arg(long, value_parser = ["running", "deploying", "waiting", "delayed", "degraded",
+                                "suspended"])]
     state: Option<String>,
     /// Only apps with these labels, as in team==shop.
     #[arg(long, value_name = "SELECTOR")]
@@ -140,6 +142,7 @@ fn show<R: Serialize + DeserializeOwned, D: DeserializeOwned>(
     });
     let screen = session.around.screen.map(|screen| screen.columns);
     let mut table = Table::new(heads.collect(), screen, session.around.has_colour);
+    table.keep_reasons();
     let (name, scheduler) = (encoded(asked.name), asked.of.query());
     let path = format!("{}?q={name}&{}&{scheduler}", asked.list, asked.filter);
     for offset in (0..ROWS_MAX).step_by(PAGE) {
@@ -211,7 +214,7 @@ pub fn task_of_job(session: &mut Session<'_, '_>, name: &str) -> Option<String> 
 fn state(word: &str) -> Cell {
     let tone = match word {
         "failed" | "delayed" => Tone::Bad,
-        "waiting" | "missed" => Tone::Warning,
+        "waiting" | "degraded" | "missed" => Tone::Warning,
         "deploying" | "queued" => Tone::Coming,
         "suspended" | "disabled" | "new" => Tone::Quiet,
         _ => Tone::Plain,
@@ -274,7 +277,10 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         facts.add(name, text);
     }
     let (cpus, mem) = (cpus(milli(app.cpus)), mib(milli(app.mem)));
-    facts.add("each", format!("{cpus} CPUs, {mem}"));
+    facts.add(
+        "each",
+        format!("{}, {mem}", tepui_page::text::counted(cpus, "CPU")),
+    );
     if let Some(one) = &view.deployment {
         let since = time(&one.version, now);
         facts.add("deployment", format!("{}, since {since}", one.title()));
@@ -351,7 +357,11 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
             app.progress.status,
             app.summary()
         );
-        sentences.extend([state].into_iter().chain(app.progress.why));
+        sentences.push(state);
+        if app.progress.status == "waiting" {
+            sentences.extend(attention::of_agents(session));
+        }
+        sentences.extend(app.progress.why);
         sentences.extend(last_failure.map(|last| {
             let at = day_clock(last.at, now);
             format!(
@@ -362,6 +372,9 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
     } else if let Some(view) = find::<JobDetail>(session, "jobs", name) {
         let job = view.row;
         sentences.push(format!("Job {}: {}.", job.name, job.word()));
+        if job.word() == "queued" {
+            sentences.extend(attention::of_agents(session));
+        }
         sentences.extend(job.waiting.iter().map(|one| one.text.clone()));
         sentences.extend(job.trouble());
     } else {

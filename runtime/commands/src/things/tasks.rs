@@ -1,8 +1,9 @@
 use super::{Facts, asks_for_one, named, words, write_json};
 use crate::contexts::To;
-use crate::failure::Failure;
+use crate::failure::{Failure, code};
 use crate::find::{Finder, Found, exact, find, find_among, nothing, only_similar, several, short};
 use crate::list::{Asked, Column, Kind, Listing, Terms, first, list, number, term, text, wide};
+use crate::recall;
 use crate::session::{Session, encoded};
 use crate::table::Cell;
 use crate::text::{Tone, age, command, cpus, day_clock, first_line, mib, resources, toned};
@@ -43,7 +44,7 @@ pub struct Flags {
 }
 
 /// The longest reason in a list, in columns.
-const REASON_MAX: usize = 80;
+const REASON_MAX: usize = 300;
 
 const COLUMNS: &[Column<TaskRow>] = &[
     text("STATE", |task, _| state(task.state)),
@@ -140,10 +141,19 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     let terms = flags.terms(&words);
     // With more than the name, the user asks for a list.
     let one = asks_for_one(&flags.words, &flags.listing);
-    if let Some(word) = one.filter(|word| terms.text() == *word)
-        && let Some(task) = named(session, FINDER, word)?
-    {
-        return show(session, &task, flags.listing.output.is_json());
+    if let Some(word) = one.filter(|word| terms.text() == *word) {
+        let mut task = named(session, FINDER, word);
+        let is_unknown = match &task {
+            // With its colons, the id of a job's task is taken for a term of a filter.
+            Ok(task) => task.is_none() && word.starts_with("ct:"),
+            Err(failure) => failure.code == code::MISSING,
+        };
+        if is_unknown && recall::tasks(session, word) {
+            task = named(session, FINDER, word);
+        }
+        if let Some(task) = task? {
+            return show(session, &task, flags.listing.output.is_json());
+        }
     }
     list(session, KIND, &flags.listing, &terms)
 }
@@ -163,13 +173,24 @@ pub fn one(
     name: &str,
     framework: Option<&str>,
 ) -> Result<TaskRow, Failure> {
-    let found = match framework {
-        None => find(session, FINDER, name)?,
+    let search = |session: &mut Session<'_, '_>| match framework {
+        None => find(session, FINDER, name),
         Some(framework) => {
             let test = |task: &TaskRow| is_of(task, framework);
-            find_among(session, FINDER, name, Some(&test))?
+            find_among(session, FINDER, name, Some(&test))
         }
     };
+    let mut found = search(session)?;
+    // `cart.10` must not stand in for a `cart.1` that only its agent still has.
+    let is_whole = |task: &TaskRow| (FINDER.names)(task).contains(&name);
+    let is_sure = match &found {
+        Found::Nothing => false,
+        Found::One(task) => is_whole(task),
+        Found::Several(tasks, _) => tasks.iter().any(is_whole),
+    };
+    if !is_sure && recall::tasks(session, name) {
+        found = search(session)?;
+    }
     let (rows, total) = match (found, framework) {
         (Found::One(task), _) => return Ok(task),
         (Found::Several(rows, total), _) => (rows, total),

@@ -171,8 +171,37 @@ fn monitoring_tools_read_standard_output() {
     place.fake.silent = 0;
     place.deny();
     assert_eq!(place.run(&["check"]).code, 3);
+    // The made-up schedulers have an app and a job in trouble.
     let ran = Place::new(Size::Well).run(&["check", "--ignore", "below_guarantee"]);
+    assert_eq!(ran.code, 1, "{}", ran.out);
+    let ran = Place::new(Size::Well).run(&["check", OTHERS]);
     assert_eq!(ran.code, 0, "{}", ran.out);
+}
+
+const OTHERS: &str = "--ignore=below_guarantee,app_short,job_failed";
+
+#[test]
+fn nodes_without_authentication_change_the_exit_code_only_on_request() {
+    let mut place = Place::new(Size::Well);
+    let text = "No authentication beyond loopback on 1 master";
+    assert!(!place.run(&["status"]).out.contains("No authentication"));
+    let address = place.fake.cluster.masters[0].address.clone();
+    let release = place.fake.cluster.releases.get_mut(&address);
+    release.expect("the sample has all releases").is_exposed = Some(true);
+    for (words, code) in [
+        (&["status"][..], 0),
+        (&["status", "--json"], 0),
+        (&["check", OTHERS], 0),
+        (&["check", OTHERS, "--also=unauthenticated"], 1),
+        (&["check", "unauthenticated"], 1),
+    ] {
+        let ran = place.run(words);
+        assert!(
+            ran.code == code && ran.out.contains(text),
+            "{words:?}: {}",
+            ran.out
+        );
+    }
 }
 
 /// A cluster in which no master leads, and two of three are silent.

@@ -111,3 +111,17 @@ fn a_scheduler_cannot_control_the_terminal() {
         assert!(!ran.out.contains(['\x1b', '\u{202e}']), "{words}");
     }
 }
+
+#[test]
+fn why_names_the_agent_whose_disk_is_full() {
+    let mut place = Place::new(Size::Small);
+    let mut agents = place.fake.cluster.agents().values();
+    let mut agent = agents.next().expect("the sample has agents").clone();
+    agent.state = tepui_page::model::AgentState::DiskFull;
+    let text = format!("without disk space for new tasks: {}", agent.hostname);
+    place.fake.cluster.put_agent(agent);
+    for words in [&["why", "/shop/search"][..], &["why", "poll"], &["status"]] {
+        let ran = place.run(words);
+        assert!(ran.out.contains(&text), "{words:?}: {}", ran.out);
+    }
+}

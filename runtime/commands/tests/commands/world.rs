@@ -133,6 +133,7 @@ impl Fake {
                 let replies = calls.calls.iter().map(|call| Ok((self.scheduler)(call)));
                 Given::Replies(replies.collect())
             }
+            Need::Sandboxes(sought) => Given::Recalled(sample::recall(&mut self.cluster, &sought)),
             Need::Why(question) => Given::Why(Ok(why(&question))),
             Need::Fit(_) => Given::Fit(Err("not in this test".to_string())),
             Need::Folder(_) | Need::Part { .. } if !self.has_files => {

@@ -76,8 +76,8 @@ impl Flags {
         let majority = members.len() / 2 + 1;
         if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority) {
             return Err(Failure::usage(format!(
-                "--quorum={quorum} does not fit {} masters: leave it out or say {majority}",
-                members.len()
+                "--quorum={quorum} does not fit {}: leave it out or say {majority}",
+                tepui_core::words::counted(&members.len(), "master")
             )));
         }
         self.check_port(me, port)?;

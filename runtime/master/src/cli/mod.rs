@@ -14,7 +14,7 @@ use crate::http::leader::Leader;
 use crate::http::operator::{Events, Requests};
 use crate::http::registry_size::RegistrySize;
 use crate::http::scheduler::{SchedulerHttp, Streams};
-use crate::http::ui::Mirror;
+use crate::http::ui::{Mirror, Unexplained};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::version_1::OldCallers;
 use clap::Args;
@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tepui_base::cli::exposure;
 use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_base::cli::limits::Limits;
 use tepui_base::cli::process::{self, Signals, WorkDirLock};
@@ -386,6 +387,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
 /// to the runtime of their listener.
 fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
     let _entered = serving.enter();
+    exposure::warn(flags.listen.ip, exposure::FIREWALL);
     listen(flags.listen.ip, flags.port).map_err(Failure::run)
 }
 
@@ -468,6 +470,7 @@ fn ports(
         saved_masters,
         events: Events::default(),
         mirror: Mirror::default(),
+        unexplained: Unexplained::default(),
         counters: Counters::default(),
         told_log: WriteSequence::default(),
         told_snapshot: WriteSequence::default(),

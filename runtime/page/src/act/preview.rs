@@ -1,9 +1,10 @@
 //! What a change will do, before it is done.
 
 use super::{Act, MachineName, TaskName};
-use crate::html::{cpus, link, mib};
+use crate::html::{link, mib, of_cpus};
 use crate::model::{Agent, Amounts, Cluster, Framework};
 use crate::query::start;
+use crate::text::counted;
 use crate::time::span;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -132,15 +133,6 @@ fn short(name: &str) -> &str {
     start(name, 80)
 }
 
-/// `1 offer`, `3 offers`.
-fn counted(count: usize, thing: &str) -> String {
-    if count == 1 {
-        format!("1 {thing}")
-    } else {
-        format!("{count} {thing}s")
-    }
-}
-
 /// A few names one by one, or how many there are.
 fn named(names: &[&str], things: &str) -> String {
     match names {
@@ -218,6 +210,22 @@ fn load(agents: &[&Agent], cluster: &Cluster) -> (usize, String, Amounts) {
     (tasks, of.collect::<Vec<_>>().join(", "), used)
 }
 
+/// The warning about tasks that cannot start elsewhere.
+fn bound(agents: &[&Agent], cluster: &Cluster) -> Option<String> {
+    let tasks = cluster.tasks().iter();
+    let tasks = tasks.filter(|task| task.has_volume && task.state.is_live());
+    let tasks = tasks.filter(|task| agents.iter().any(|agent| agent.id == task.agent_id));
+    let mut ids: Vec<&str> = tasks.map(|task| &*task.id).collect();
+    ids.sort_unstable();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "Warning: {} cannot move. A task with a persistent volume starts only on the agent \
+             that has the volume.",
+            named(&ids, "tasks")
+        )
+    })
+}
+
 fn drain(
     ids: &[String],
     grace: Option<u64>,
@@ -235,7 +243,13 @@ fn drain(
             format!("{tasks} tasks end")
         };
         let ends = format!("{end}: {of}. Their schedulers may start them elsewhere.");
-        [vec![ends], super::room::elsewhere(agents, used, cluster)].concat()
+        let bound = Vec::from_iter(bound(agents, cluster));
+        [
+            vec![ends],
+            bound,
+            super::room::elsewhere(agents, used, cluster),
+        ]
+        .concat()
     })?;
     preview
         .effects
@@ -272,9 +286,13 @@ fn mark_gone(ids: &[String], cluster: &Cluster) -> Result<Preview, String> {
         let (tasks, of, _) = load(agents, cluster);
         let mut effects = vec!["This cannot be taken back: it can never return.".to_string()];
         if tasks > 0 {
-            effects.push(format!("{} count as lost: {of}.", counted(tasks, "task")));
+            effects.push(format!(
+                "{} will count as lost: {of}.",
+                counted(tasks, "task")
+            ));
             effects.push("If its machine still runs, they may run twice. Turn it off.".to_string());
         }
+        effects.extend(bound(agents, cluster));
         effects
     })?;
     let agents = agents_of(ids, cluster)?;
@@ -340,8 +358,8 @@ fn of_role(act: &Act, role: &str, cluster: &Cluster) -> Preview {
             .map(|role| role.consumed)
             .unwrap_or_default();
         effects.push(format!(
-            "It has {} CPUs and {} now.",
-            cpus(has.cpus).0,
+            "It has {} and {} now.",
+            of_cpus(has.cpus).0,
             mib(has.mem).0
         ));
         if !guarantee.is_zero() {
@@ -417,6 +435,7 @@ fn maintenance(act: &Act, cluster: &Cluster) -> Preview {
             tasks => format!("{tasks} tasks end: {of}."),
         };
         effects.insert(0, text);
+        effects.extend(bound(&agents_on(machines, cluster), cluster));
     }
     Preview {
         ends,

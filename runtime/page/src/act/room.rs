@@ -1,6 +1,6 @@
 //! Whether other agents have room for the tasks of those that are drained.
 
-use crate::html::{cpus, mib};
+use crate::html::{mib, of_cpus};
 use crate::model::{Agent, AgentState, Amounts, Cluster};
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,10 +8,10 @@ use std::collections::{BTreeSet, HashMap};
 pub(super) fn elsewhere(drained: &[&Agent], used: Amounts, cluster: &Cluster) -> Vec<String> {
     let room = room(drained, cluster);
     let mut sentences = vec![format!(
-        "They use {} CPUs and {}. Free on other agents: {} CPUs and {}.",
-        cpus(used.cpus).0,
+        "They use {} and {}. Free on other agents: {} and {}.",
+        of_cpus(used.cpus).0,
         mib(used.mem).0,
-        cpus(room.cpus).0,
+        of_cpus(room.cpus).0,
         mib(room.mem).0
     )];
     if !used.without(&room).is_zero() {

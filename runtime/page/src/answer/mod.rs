@@ -6,7 +6,7 @@ mod parameters;
 mod response;
 
 pub use context::{Context, Refusal, html, json};
-pub use need::{Entry, Given, Need, Part, Place, Text};
+pub use need::{Entry, Given, Need, Part, Place, Sought, Text};
 pub use parameters::Parameters;
 pub use response::{POLICY, Response};
 

@@ -15,6 +15,8 @@ pub enum Need {
     Part { file: Place, part: Part },
     /// Send a whole file as a download. This is the whole answer: there is no second call.
     Download(Place),
+    /// Ask the agents for sandboxes, and add their tasks to the cluster: [`Given::Recalled`].
+    Sandboxes(Sought),
     /// Let the leader do this: [`Given::Acted`].
     Act(Act),
     /// Ask the leader's allocator why something waits: [`Given::Why`].
@@ -30,6 +32,8 @@ pub enum Need {
 pub enum Given {
     Folder(Result<Vec<Entry>, String>),
     Part(Result<Text, String>),
+    /// How many tasks were added.
+    Recalled(usize),
     /// What was done, in one sentence; or why not.
     Acted(Result<String, String>),
     Why(Result<Why, String>),
@@ -38,10 +42,20 @@ pub enum Given {
     Replies(Vec<Result<Reply, String>>),
 }
 
+/// Ended tasks that are searched on the agents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sought {
+    /// With a framework, a whole id. Without one, a part of an id, or a name.
+    pub name: String,
+    pub framework_id: Option<String>,
+}
+
 /// A file or folder in the sandbox of an executor's newest run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub agent_id: String,
+    /// The id that the agent had when it ran the task, if that was another one.
+    pub former_agent_id: Option<String>,
     pub framework_id: String,
     pub executor_id: String,
     /// Below the sandbox, without `..`; empty for the sandbox itself.

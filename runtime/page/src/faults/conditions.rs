@@ -2,8 +2,10 @@
 
 use super::{Condition, Finder, Severity};
 use crate::html::{self as h, link};
-use crate::model::{AgentState, Amounts, Cluster, FrameworkState};
+use crate::model::{Agent, AgentState, Amounts, Cluster, FrameworkState, app_of, job_of};
 use crate::query::start;
+use crate::schedulers::Api;
+use crate::text::{counted, shortened};
 use crate::time::{MINUTE, Moment, span};
 use askama::filters::Safe;
 
@@ -15,6 +17,9 @@ const FAILURES_MIN: usize = 3;
 
 /// At most this many faults of one condition are listed one by one.
 const LISTED: usize = 5;
+
+/// The most of a task's message in a fault.
+const MESSAGE_BYTES_MAX: usize = 200;
 
 const FSYNC_MAX_MS: f64 = 100.0;
 const DISK_MAX: f64 = 0.9;
@@ -57,7 +62,7 @@ pub(super) const ALL: &[Condition] = &[
         find: framework_away,
     },
     Condition {
-        id: "app_fails",
+        id: super::APP_FAILS,
         severity: Severity::Critical,
         meaning: "An application failed at least 3 times within 10 minutes.",
         find: app_fails,
@@ -94,17 +99,21 @@ pub(super) const ALL: &[Condition] = &[
     },
 ];
 
-/// `things` with their number: `1 agent`, `3 agents`.
-fn some(count: usize, thing: &str) -> String {
-    if count == 1 {
-        format!("1 {thing}")
-    } else {
-        format!("{} {thing}s", h::count(count).0)
-    }
-}
-
 fn path(path: Safe<String>) -> String {
     path.0
+}
+
+/// The hosts of the first few of `count` agents.
+fn hosts<'a>(agents: impl Iterator<Item = &'a Agent>, count: usize) -> String {
+    const NAMED: usize = 3;
+    let named: Vec<&str> = agents
+        .take(NAMED)
+        .map(|one| start(&one.hostname, 60))
+        .collect();
+    match count.saturating_sub(NAMED) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
 }
 
 fn no_leader(cluster: &Cluster, _: Moment, found: &mut Finder) {
@@ -128,7 +137,7 @@ fn no_spare_master(cluster: &Cluster, _: Moment, found: &mut Finder) {
     if silent > 0 && cluster.about.leader.is_some() && answering <= cluster.about.quorum as usize {
         let text = format!(
             "{} silent: if one more fails, no master can lead",
-            some(silent, "master")
+            counted(silent, "master")
         );
         found.add(
             silent,
@@ -170,12 +179,14 @@ fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
             .filter(|agent| agent.state == state);
         let since = away.clone().map(|agent| agent.since).min();
         let tasks: u32 = away
+            .clone()
             .map(|agent| cluster.tasks().tally_of_agent(&agent.id).live())
             .sum();
-        let mut text = format!("{} {what}", some(count, "agent"));
+        let mut text = format!("{} {what}", counted(count, "agent"));
         if tasks > 0 {
-            text += &format!(", with {}", some(tasks as usize, "task"));
+            text += &format!(", with {}", counted(tasks as usize, "task"));
         }
+        text += &format!(": {}", hosts(away, count));
         let filter = format!("state:{}", state.names()[0]);
         let command = ["agents", "--state", state.names()[0]];
         found.add(
@@ -193,7 +204,7 @@ fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let aside =
         cluster.count_agents(|state| matches!(state, Deactivated | Down | Drained | Draining));
     if aside > 0 && cluster.count_agents(|state| state == InUse) == 0 {
-        let agents = some(aside as usize, "agent");
+        let agents = counted(aside as usize, "agent");
         let text = format!("No task can start: {agents} drained, deactivated or down, none in use");
         let at = (path(link::to(&["agents"])), &["agents"] as &[&str]);
         found.add(aside as usize, None, text, at);
@@ -234,15 +245,38 @@ fn ends(tasks: usize) -> String {
 fn app_fails(cluster: &Cluster, now: Moment, found: &mut Finder) {
     let failing = cluster.tasks().failures().at_least(FAILURES_MIN, now);
     for app in failing.iter().take(LISTED) {
-        let mut text = format!("{} failed {} times in 10 min", app.app, app.count);
-        if let Some(status) = app.newest.filter(|status| !status.message.is_empty()) {
-            let line = status.message.lines().next().unwrap_or_default();
-            text += &format!(": {}", start(line, 200));
-        }
+        let message = app.newest.map_or("", |status| &status.message);
+        let text = |name: &str| {
+            let (name, message) = (start(name, 100), shortened(message, MESSAGE_BYTES_MAX));
+            let text = format!("{name} failed {} times in 10 min: {message}", app.count);
+            text.trim_end_matches([':', ' ']).to_string()
+        };
+        // Users named their apps and jobs, and not the tasks of these.
+        let scheduled = cluster.framework(app.framework_id).and_then(|framework| {
+            let (thing, name) = match framework.api? {
+                Api::Marathon => ("App", app_of(app.task_id)?),
+                Api::Chronos => ("Job", job_of(app.task_id)?.to_string()),
+            };
+            Some((framework.api?, &framework.name, thing, name))
+        });
+        let shown = scheduled
+            .as_ref()
+            .map(|(.., thing, name)| format!("{thing} {name}"));
         let filter = format!("state:bad since:10m {}", link::term("app", app.app));
         let command = crate::view::arguments("tasks", app.app, &["--state", "failed"]);
         let at = (path(link::list("tasks", &filter)), &command[..]);
-        found.add(app.count, Some(app.first), text, at);
+        found.add(
+            app.count,
+            Some(app.first),
+            text(shown.as_deref().unwrap_or(app.app)),
+            at,
+        );
+        if let Some((api, scheduler, _, name)) = scheduled {
+            let last = found.found.pop();
+            found
+                .found
+                .extend(last.map(|last| last.about(api, scheduler, &name)));
+        }
     }
 }
 
@@ -279,7 +313,7 @@ fn drain_late(cluster: &Cluster, now: Moment, found: &mut Finder) {
         let host = &agent.hostname;
         let text = format!(
             "{host} should be drained by now; {} left",
-            some(tasks, "task")
+            counted(tasks, "task")
         );
         let command = ["agents", &*agent.id];
         found.add(
@@ -309,7 +343,7 @@ fn offers_held(cluster: &Cluster, now: Moment, found: &mut Finder) {
         let verb = if count == 1 { "is" } else { "are" };
         let text = format!(
             "{} {verb} not answered, the oldest by {name}",
-            some(count, "offer")
+            counted(count, "offer")
         );
         let at = (path(link::to(&["offers"])), &["offers"] as &[&str]);
         found.add(count, Some(oldest.since), text, at);
@@ -322,7 +356,7 @@ fn updates_unacknowledged(cluster: &Cluster, now: Moment, found: &mut Finder) {
     if count > 0 {
         let text = format!(
             "{} not acknowledged by frameworks",
-            some(count, "status update")
+            counted(count, "status update")
         );
         let at = (
             path(link::list("tasks", "acknowledged:no")),
@@ -335,7 +369,13 @@ fn updates_unacknowledged(cluster: &Cluster, now: Moment, found: &mut Finder) {
 fn disk(cluster: &Cluster, _: Moment, found: &mut Finder) {
     let full = cluster.count_agents(|state| state == AgentState::DiskFull) as usize;
     if full > 0 {
-        let text = format!("{} without disk space for new tasks", some(full, "agent"));
+        let agents = cluster.agents().values();
+        let agents = agents.filter(|agent| agent.state == AgentState::DiskFull);
+        let text = format!(
+            "{} without disk space for new tasks: {}",
+            counted(full, "agent"),
+            hosts(agents, full)
+        );
         let page = path(link::list("agents", "state:disk-full"));
         found.add(
             full,

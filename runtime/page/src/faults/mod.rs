@@ -2,10 +2,48 @@
 //! and the alert rules all read this one table, so they cannot disagree.
 
 mod conditions;
+pub mod notes;
 
+use crate::html::link;
 use crate::model::Cluster;
+use crate::schedulers::{Api, with_query};
+use crate::text::shortened;
 use crate::time::Moment;
+use crate::view::arguments;
 use serde::{Deserialize, Serialize};
+
+/// The longest sentence of a fault, in bytes.
+const TEXT_BYTES_MAX: usize = 290;
+
+pub const APP_FAILS: &str = "app_fails";
+pub const APP_SHORT: &str = "app_short";
+pub const JOB_FAILED: &str = "job_failed";
+
+/// The id and the meaning of the conditions that only schedulers can report. The masters' metrics
+/// lack them.
+pub const SCHEDULED: [(&str, &str); 2] = [
+    (
+        APP_SHORT,
+        "An app has too few instances that serve, or its deployment takes over 2 minutes.",
+    ),
+    (
+        JOB_FAILED,
+        "The last run of a job has failed, or was missed.",
+    ),
+];
+
+/// The id and the meaning of every condition.
+pub fn meanings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let own = CONDITIONS.iter().map(|one| (one.id, one.meaning));
+    own.chain(SCHEDULED)
+}
+
+/// Leaves one fault for each app or job that both a master and its scheduler report.
+pub fn merge(faults: &mut Vec<Fault>) {
+    let failing = faults.iter().filter(|fault| fault.id == APP_FAILS);
+    let pages: Vec<String> = failing.map(|fault| fault.page.clone()).collect();
+    faults.retain(|fault| fault.id == APP_FAILS || !pages.contains(&fault.page));
+}
 
 /// How urgent a fault is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,6 +83,41 @@ pub struct Fault {
     pub command: Vec<String>,
 }
 
+impl Fault {
+    /// A warning about one thing. The first word of `command` is also the name of its page.
+    #[must_use]
+    pub fn warning(id: &str, text: &str, command: &[&str]) -> Fault {
+        Fault {
+            id: id.to_string(),
+            severity: Severity::Warning,
+            count: 1,
+            since: None,
+            // A name with a line break must not cut the sentence short.
+            text: shortened(&text.replace(['\n', '\r'], " "), TEXT_BYTES_MAX),
+            page: link::to(&command[..1]).0,
+            command: command.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// The same, with the page and the command of an app or a job of the named scheduler.
+    pub(crate) fn about(self, api: Api, scheduler: &str, name: &str) -> Fault {
+        let other = if scheduler == api.name() {
+            ""
+        } else {
+            scheduler
+        };
+        let flag = format!("--framework={other}");
+        let flags = Vec::from_iter((!other.is_empty()).then_some(flag.as_str()));
+        let page = link::to(&[api.things(), name.trim_start_matches('/')]).0;
+        let command = arguments(api.things(), name, &flags);
+        Fault {
+            page: with_query(&page, &[("framework", other)]),
+            command: command.iter().map(ToString::to_string).collect(),
+            ..self
+        }
+    }
+}
+
 /// Collects the faults of one condition.
 pub(crate) struct Finder {
     condition: Condition,
@@ -60,14 +133,11 @@ impl Finder {
         at: (String, &[&str]),
     ) {
         self.found.push(Fault {
-            id: self.condition.id.to_string(),
             severity: self.condition.severity,
             count,
             since,
-            // A name with a line break must not cut the sentence short.
-            text: text.into().replace(['\n', '\r'], " "),
             page: at.0,
-            command: at.1.iter().map(ToString::to_string).collect(),
+            ..Fault::warning(self.condition.id, &text.into(), at.1)
         });
     }
 }

@@ -107,9 +107,33 @@ fn an_agent_with_a_full_disk_is_a_fault() {
     cluster.set_roles([]);
     let mut agent = cluster.agents().values().next().cloned().unwrap();
     agent.state = AgentState::DiskFull;
-    cluster.put_agent(agent);
-    assert_eq!(
-        texts(&cluster),
-        ["1 agent without disk space for new tasks"]
+    let expected = format!(
+        "1 agent without disk space for new tasks: {}",
+        agent.hostname
     );
+    cluster.put_agent(agent);
+    assert_eq!(texts(&cluster), [expected]);
+}
+
+#[test]
+fn a_job_that_has_succeeded_since_its_failures_is_no_fault() {
+    let mut cluster = sample::cluster(Size::Well);
+    cluster.set_roles([]);
+    let mut task = cluster.tasks().iter().next().cloned().unwrap();
+    (task.name, task.labels) = ("ChronosTask:export-1".into(), [].into());
+    for number in 0..4 {
+        assert_eq!(
+            texts(&cluster).concat().contains("export-1 failed 3 times"),
+            number == 3
+        );
+        task.id = format!("ct:1:{number}:export-1:").into();
+        task.state = if number < 3 {
+            TaskState::Failed
+        } else {
+            TaskState::Finished
+        };
+        task.changed_at = Moment(NOW.0 - MINUTE + number);
+        cluster.put_task(task.clone());
+    }
+    assert_eq!(texts(&cluster), Vec::<String>::new());
 }

@@ -20,6 +20,18 @@ pub fn cpus(milli: impl Plain<i64>) -> Safe<String> {
     Safe(separated(&text::cpus(milli.plain())))
 }
 
+/// As in `1 task`. `thing` must have no markup.
+#[must_use]
+pub fn counted(number: impl fmt::Display, thing: &'static str) -> Safe<String> {
+    Safe(text::counted(number, thing))
+}
+
+/// Thousandths of CPUs with their unit, as in `1 CPU`.
+#[must_use]
+pub fn of_cpus(milli: impl Plain<i64>) -> Safe<String> {
+    counted(text::cpus(milli.plain()), "CPU")
+}
+
 /// Thousandths of MiB in the unit that needs the fewest digits, as in `1.5 GiB`.
 #[must_use]
 pub fn mib(milli: impl Plain<i64>) -> Safe<String> {

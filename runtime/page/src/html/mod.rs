@@ -7,7 +7,7 @@ mod sign;
 mod status;
 mod when;
 
-pub use amounts::{bar, bytes, cell, count, cpus, mib, percent, share, units};
+pub use amounts::{bar, bytes, cell, count, counted, cpus, mib, of_cpus, percent, share, units};
 pub use escape::{Escape, whole};
 pub use sign::sign;
 pub use status::status;

@@ -17,6 +17,7 @@ pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
         "waiting" => ("quarter", Family::Ending, "Waiting"),
         "awaitingReport" => ("half-disc", Family::Coming, "No report yet"),
         "delayed" => ("mark", Family::Bad, "Delayed"),
+        "degraded" => ("mark", Family::Ending, "Degraded"),
         "killing" => ("half-disc", Family::Ending, "Ending"),
         "unreachable" => ("broken-ring", Family::Unseen, "Unreachable"),
         "suspended" => ("square", Family::Over, "Suspended"),

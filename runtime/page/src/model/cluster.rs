@@ -97,6 +97,8 @@ pub struct Cluster {
     /// How many offers each framework has not answered.
     pub(super) held: HashMap<Arc<str>, usize>,
     pub(super) tasks: Tasks,
+    /// Framework and id of the tasks that were found on agents, oldest first.
+    pub(super) recalled: VecDeque<(Arc<str>, Arc<str>)>,
     pub(super) timeline: VecDeque<Event>,
     pub(super) totals: Totals,
 }

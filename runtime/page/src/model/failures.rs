@@ -1,4 +1,4 @@
-use super::{Family, Status, Task};
+use super::{Family, Status, Task, TaskState, job_of};
 use crate::time::{MINUTE, Moment};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ pub struct Failures(HashMap<(Arc<str>, Box<str>), Recent>);
 struct Recent {
     at: VecDeque<Moment>,
     newest: Option<Status>,
+    task_id: Arc<str>,
 }
 
 /// An application that failed lately.
@@ -30,17 +31,27 @@ pub struct Failing<'a> {
     pub app: &'a str,
     pub count: usize,
     pub first: Moment,
-    /// What the newest failed task reported.
+    /// The newest failed task.
+    pub task_id: &'a str,
+    /// What that task reported.
     pub newest: Option<&'a Status>,
 }
 
 impl Failures {
     /// Counts the task if it failed.
     pub(super) fn add(&mut self, task: &Task) {
-        if task.state.family() != Family::Bad {
+        let is_cured = task.state == TaskState::Finished && job_of(&task.id).is_some();
+        if task.state.family() != Family::Bad && !is_cured {
             return;
         }
         let key = (task.framework_id.clone(), Box::from(task.app()));
+        if is_cured {
+            // A job that has succeeded since then needs no operator.
+            if let Some(recent) = self.0.get_mut(&key) {
+                recent.at.retain(|at| *at > task.changed_at);
+            }
+            return;
+        }
         if self.0.len() >= APPS && !self.0.contains_key(&key) {
             let since = Moment(task.changed_at.0.saturating_sub(WINDOW));
             self.0
@@ -57,6 +68,7 @@ impl Failures {
             .partition_point(|earlier| *earlier <= task.changed_at);
         if at == recent.at.len() {
             recent.newest = task.statuses.last().cloned();
+            recent.task_id = Arc::clone(&task.id);
         }
         recent.at.insert(at, task.changed_at);
         let newest = recent.at.back().copied().unwrap_or_default();
@@ -67,6 +79,16 @@ impl Failures {
                 .is_some_and(|at| newest.since(*at) > WINDOW)
         {
             recent.at.pop_front();
+        }
+    }
+
+    /// Takes the message of a task that is counted already: its status can follow its state.
+    pub(super) fn explain(&mut self, task: &Task) {
+        if task.state.family() == Family::Bad {
+            let key = (task.framework_id.clone(), Box::from(task.app()));
+            if let Some(recent) = self.0.get_mut(&key).filter(|one| one.task_id == task.id) {
+                recent.newest = task.statuses.last().cloned();
+            }
         }
     }
 
@@ -86,6 +108,7 @@ impl Failures {
                     app,
                     count,
                     first,
+                    task_id: &recent.task_id,
                     newest,
                 });
             }

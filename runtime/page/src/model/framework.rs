@@ -53,6 +53,8 @@ pub struct Framework {
     pub api: Option<crate::schedulers::Api>,
     /// The resources of its next task, as in `cpus:1;mem:64`. Empty unless a label names them.
     pub asks_for: Arc<str>,
+    /// Whether its API listens beyond loopback without authentication, by its own report.
+    pub is_exposed: bool,
     pub roles: Arc<[Arc<str>]>,
     /// Roles in which it asked for no offers.
     pub suppressed: Arc<[Arc<str>]>,

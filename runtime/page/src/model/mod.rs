@@ -9,6 +9,7 @@ mod cluster;
 mod failures;
 mod framework;
 mod others;
+mod sandboxes;
 mod task;
 mod tasks;
 
@@ -18,7 +19,9 @@ pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};
 pub use framework::{Framework, FrameworkState, OfferHistory, PastOffer};
 pub use others::{Event, EventKind, Limit, Machine, Master, Offer, Release, Role, Window};
+pub use sandboxes::Sandbox;
 pub use task::{Describe, Family, Port, Status, Task, TaskState};
+pub(crate) use task::{app_of, job_of};
 pub use tasks::{Tally, Tasks};
 
 #[cfg(test)]

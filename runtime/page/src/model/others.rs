@@ -167,6 +167,9 @@ pub struct Release {
     pub version: Arc<str>,
     /// Empty if the build has not recorded it.
     pub commit: Arc<str>,
+    /// Whether the node listens beyond loopback. Earlier releases do not report that.
+    #[serde(skip)]
+    pub is_exposed: Option<bool>,
 }
 
 impl std::fmt::Display for Release {

@@ -152,6 +152,8 @@ pub struct Task {
     pub id: Arc<str>,
     pub framework_id: Arc<str>,
     pub agent_id: Arc<str>,
+    /// The id that the agent had when it ran the task, if it has another one now.
+    pub former_agent_id: Option<Arc<str>>,
     pub name: Arc<str>,
     pub role: Arc<str>,
     /// Empty for a command task, whose executor has the task's own id.
@@ -162,6 +164,8 @@ pub struct Task {
     pub resources: Amounts,
     /// Whether `resources` are in use on the agent.
     pub occupies: bool,
+    /// Whether it uses a persistent volume, which exists only on its agent.
+    pub has_volume: bool,
     pub ports: Arc<[Port]>,
     pub labels: Arc<[(Arc<str>, Arc<str>)]>,
     /// The result of the newest health check.
@@ -208,6 +212,10 @@ impl Task {
         } else {
             &self.name
         };
+        // The number in `/web-2` is a part of the name that its user chose.
+        if job_of(&self.id).or(flat_app_of(&self.id)).is_some() {
+            return name;
+        }
         let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
         let stem = stem.strip_suffix(['.', '-', '_', ':', '#']).unwrap_or(name);
         if stem.is_empty() { name } else { stem }
@@ -229,4 +237,20 @@ impl Task {
         let newest = self.statuses.last()?;
         (newest.reason.is_some() || !newest.message.is_empty()).then_some(newest)
     }
+}
+
+/// The job that an id of the form `ct:DUE:NUMBER:JOB:ARGUMENTS` names.
+pub fn job_of(task_id: &str) -> Option<&str> {
+    task_id.strip_prefix("ct:")?.split(':').nth(2)
+}
+
+fn flat_app_of(task_id: &str) -> Option<&str> {
+    const UUID_BYTES: usize = 36;
+    let (flat, uuid) = task_id.rsplit_once('.')?;
+    (uuid.len() == UUID_BYTES).then_some(flat)
+}
+
+/// The app that an id of the form `shop_web.UUID` names, as in `/shop/web`.
+pub fn app_of(task_id: &str) -> Option<String> {
+    Some(format!("/{}", flat_app_of(task_id)?.replace('_', "/")))
 }

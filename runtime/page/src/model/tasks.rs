@@ -142,7 +142,9 @@ impl Tasks {
     pub fn put(&mut self, task: Task) {
         let before = self.remove(&task.framework_id, &task.id);
         let was_bad = before.is_some_and(|before| before.state == task.state);
-        if !was_bad {
+        if was_bad {
+            self.failures.explain(&task);
+        } else {
             self.failures.add(&task);
         }
         if let Some(since) = task.unacknowledged_since {

@@ -1,6 +1,7 @@
 //! Files of a task's sandbox, read by the server from the task's agent.
 
 use super::Frame;
+use super::sandboxes::search_first;
 use super::tasks::unknown;
 use crate::answer::{Answer, Context, Entry, Given, Need, Part, Place, Refusal, Text};
 use crate::html as h;
@@ -20,6 +21,14 @@ struct LogPage<'a> {
     part: &'a Text,
     /// The part before this one.
     earlier: Option<Safe<String>>,
+    /// Whether the page shows the file's end, and adds what is written later.
+    follows: bool,
+}
+
+impl LogPage<'_> {
+    fn shows(&self, file: &str) -> bool {
+        self.path == file
+    }
 }
 
 #[derive(Template)]
@@ -67,7 +76,9 @@ fn place(context: &Context<'_>) -> Result<(TaskDetail, Place), Refusal> {
         let text = format!("{} cannot be reached.", task.row.hostname);
         return Err(Refusal::Failed(text));
     }
+    let known = context.cluster.tasks().get(framework_id, task_id);
     let place = Place {
+        former_agent_id: known.and_then(|known| known.former_agent_id.as_deref().map(String::from)),
         agent_id: task.row.agent_id.to_string(),
         framework_id: framework_id.to_string(),
         executor_id: task.executor_id.to_string(),
@@ -90,6 +101,9 @@ fn frame<'a>(context: &'a Context<'_>, task: &TaskDetail, title: &str) -> Frame<
 
 /// A part of a file: its end, or from `offset` on.
 pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
+    if let Some(search) = search_first(context) {
+        return Ok(search);
+    }
     let (task, mut file) = place(context)?;
     if file.path.is_empty() {
         file.path = "stdout".to_string();
@@ -124,11 +138,15 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
         path: &path,
         part,
         earlier,
+        follows: context.parameters.get("offset").is_empty(),
     })
 }
 
 /// A folder.
 pub fn folder(context: &Context<'_>) -> Result<Answer, Refusal> {
+    if let Some(search) = search_first(context) {
+        return Ok(search);
+    }
     let (task, place) = place(context)?;
     let path = place.path.clone();
     let entries = match context.request.given {
@@ -147,6 +165,9 @@ pub fn folder(context: &Context<'_>) -> Result<Answer, Refusal> {
 
 /// A whole file.
 pub fn download(context: &Context<'_>) -> Result<Answer, Refusal> {
+    if let Some(search) = search_first(context) {
+        return Ok(search);
+    }
     let (_, place) = place(context)?;
     Ok(Answer::Needs(Need::Download(place)))
 }

@@ -97,6 +97,13 @@ pub struct Button {
     pub missing: Option<&'static str>,
 }
 
+impl Button {
+    /// Whether the change cannot be taken back. Such a button must not look like the others.
+    pub fn is_final(&self) -> bool {
+        ["Destroy…", "Delete…", "Tear down…", "Gone for good…"].contains(&self.label)
+    }
+}
+
 impl Context<'_> {
     /// A button for a change of one object: the form's parameters name it.
     pub(super) fn button(

@@ -9,6 +9,7 @@ pub mod map;
 pub mod others;
 pub mod overview;
 pub mod roles;
+pub mod sandboxes;
 pub mod schedulers;
 pub mod tasks;
 pub mod why;

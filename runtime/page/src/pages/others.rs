@@ -2,7 +2,7 @@
 
 use super::{Button, Frame, Listing, listed};
 use crate::answer::{Answer, Context, Need, Refusal, Response, html};
-use crate::faults::{self, CONDITIONS, Condition};
+use crate::faults::{self, notes::NOTES};
 use crate::html as h;
 use crate::model::{AgentState, Event, EventKind, TaskState, Window};
 use crate::query::{Field, Problem};
@@ -171,20 +171,18 @@ pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
 struct Help<'a> {
     frame: Frame<'a>,
     fields: &'a [(&'a str, &'a [Field])],
-    conditions: &'a [Condition],
+    conditions: &'a [(&'a str, &'a str)],
 }
 
 /// Keys, filters, signs and faults.
 pub fn help(context: &Context<'_>) -> Result<Answer, Refusal> {
-    let conditions = CONDITIONS
-        .iter()
-        .map(|condition| (condition.id, condition.meaning));
-    let conditions: std::collections::BTreeMap<&str, &str> = conditions.collect();
+    let all: Vec<_> = faults::meanings().chain(NOTES.iter().copied()).collect();
+    let conditions: std::collections::BTreeMap<&str, &str> = all.iter().copied().collect();
     let frame = context.frame("more", "Help");
     context.show(&conditions, || Help {
         frame,
         fields: view::FIELDS,
-        conditions: CONDITIONS,
+        conditions: &all,
     })
 }
 

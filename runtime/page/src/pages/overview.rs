@@ -41,7 +41,7 @@ pub fn page(context: &Context<'_>) -> Result<Answer, Refusal> {
         },
     };
     let mut view = view::overview(context.cluster, context.request.now);
-    view.faults.extend(survey.faults(context.request.now));
+    survey.report(&mut view, context.request.now);
     let map = view::map_in_page(context.cluster, context.parameters.get("group"));
     let page = || Page {
         frame: context.frame("overview", "Overview"),

@@ -73,6 +73,9 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
 
 /// One task.
 pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
+    if let Some(search) = super::sandboxes::search_first(context) {
+        return Ok(search);
+    }
     let (framework_id, task_id) = (context.name(0), context.name(1));
     let Some(view) = view::task(context.cluster, framework_id, task_id) else {
         return Err(unknown(framework_id, task_id));
@@ -106,6 +109,6 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
 /// The refusal for a task that is not known.
 pub fn unknown(framework_id: &str, task_id: &str) -> Refusal {
     let text = format!("There is no task {task_id} of {framework_id}.");
-    let next = "A master keeps the last 1,000 ended tasks of each framework.".to_string();
+    let next = "No agent that answers has its sandbox.".to_string();
     Refusal::NotFound(text, next)
 }

@@ -7,7 +7,7 @@ mod random;
 mod schedulers;
 mod tasks;
 
-pub use schedulers::reply;
+pub use schedulers::{recall, reply};
 
 use crate::model::{About, Cluster};
 use crate::time::{DAY, HOUR, MINUTE, Moment};

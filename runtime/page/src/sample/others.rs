@@ -41,6 +41,7 @@ pub fn add_masters(cluster: &mut Cluster, size: Size) {
     let release = |version: &str, commit: &str| Release {
         version: version.into(),
         commit: commit.into(),
+        is_exposed: Some(false),
     };
     let (old, new) = (
         release("0.1.0", ""),

@@ -1,8 +1,9 @@
 //! Made-up answers of `tepui service` and `tepui cron`. They store nothing.
 
 use super::NOW;
-use crate::answer::Parameters;
-use crate::schedulers::{Call, Reply};
+use crate::answer::{Parameters, Sought};
+use crate::model::{AgentState, Cluster, Sandbox};
+use crate::schedulers::{Api, Call, Reply};
 use crate::time::{DAY, HOUR, MINUTE, Moment};
 use serde_json::{Value, json};
 
@@ -32,6 +33,33 @@ pub fn reply(call: &Call) -> Reply {
         total: None,
         body: text.unwrap_or_else(|| body.to_string()).into_bytes(),
     }
+}
+
+/// Answers as agents that have the sandboxes of these schedulers' tasks, and no others.
+pub fn recall(cluster: &mut Cluster, sought: &Sought) -> usize {
+    let mut frameworks = cluster.frameworks().values();
+    let of_jobs = frameworks.find(|one| one.api == Some(Api::Chronos));
+    let framework_id = sought
+        .framework_id
+        .as_deref()
+        .or(of_jobs.map(|one| &*one.id));
+    let mut agents = cluster.agents().values();
+    let agent = agents.find(|one| one.state == AgentState::InUse);
+    let is_own = ["ct:", "shop_", "cart.25"]
+        .iter()
+        .any(|start| sought.name.starts_with(start));
+    let Some((framework_id, agent)) = framework_id.zip(agent).filter(|_| is_own) else {
+        return 0;
+    };
+    let sandbox = Sandbox {
+        found_by: agent.id.clone(),
+        agent_id: agent.id.clone(),
+        framework_id: framework_id.into(),
+        task_id: sought.name.as_str().into(),
+        ended_millis: NOW.0 - HOUR,
+        ..Sandbox::default()
+    };
+    usize::from(cluster.recall(sandbox))
 }
 
 /// Applies the parameters `id`, `name` and `status` to a list.

@@ -100,6 +100,8 @@ pub fn add(cluster: &mut Cluster, random: &mut Random, count: usize, has_trouble
             changed_at: statuses.last().map_or(NOW, |status| status.at),
             resources,
             occupies,
+            has_volume: false,
+            former_agent_id: None,
             ports: ports(framework, number),
             labels: Arc::default(),
             healthy: (framework == 0 && state == TaskState::Running).then_some(number % 97 != 5),
@@ -215,6 +217,7 @@ fn framework(cluster: &Cluster, index: usize, id: &Arc<str>, has_trouble: bool) 
         principal: name.into(),
         hostname: format!("scheduler-{index}.example").into(),
         asks_for: Arc::default(),
+        is_exposed: false,
         api: crate::schedulers::Api::named(name),
         webui_url: format!("http://{name}.example:8080/").into(),
         suppressed: if name == "chronos" {

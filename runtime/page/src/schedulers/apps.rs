@@ -64,7 +64,7 @@ pub struct App {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// `running`, `deploying`, `waiting`, `delayed` or `suspended`.
+    /// `running`, `deploying`, `waiting`, `delayed`, `degraded` or `suspended`.
     pub status: String,
     pub why: Option<String>,
     #[serde(alias = "everyAgent")]
@@ -92,7 +92,7 @@ impl App {
             serving, outdated, ..
         } = self.progress;
         let count = match self.progress.every_agent && self.instances > 0 {
-            true => format!("on {}", counted(serving.into(), "agent")),
+            true => format!("on {}", counted(serving, "agent")),
             false => format!("{serving} of {}", self.instances),
         };
         match outdated {
@@ -108,13 +108,15 @@ impl App {
             serving, outdated, ..
         } = self.progress;
         let new = if outdated > 0 { " new" } else { "" };
+        let verb = if serving == 1 { "serves" } else { "serve" };
         let count = match self.progress.every_agent && self.instances > 0 {
-            true => format!("{serving}{new} serve, one on each agent"),
-            false => format!("{serving} of {}{new} serve", self.instances),
+            true => format!("{serving}{new} {verb}, one on each agent"),
+            false => format!("{serving} of {}{new} {verb}", self.instances),
         };
         match outdated {
             0 => count,
-            _ => format!("{outdated} old still run, {count}"),
+            1 => format!("1 old instance still runs, {count}"),
+            _ => format!("{outdated} old instances still run, {count}"),
         }
     }
 
@@ -127,6 +129,13 @@ impl App {
             (_, unhealthy) => format!("{unhealthy} unhealthy"),
         }
     }
+}
+
+/// Why a valid app probably does not do what its author meant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Hint {
+    pub app: String,
+    pub text: String,
 }
 
 /// A task of an app.
@@ -243,8 +252,11 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         tepui: Counted,
     }
     #[derive(Default, Deserialize)]
+    #[serde(default)]
     struct Counted {
         counts: BTreeMap<String, u32>,
+        hints: Vec<Hint>,
+        failing: Option<Vec<String>>,
     }
     let query = [
         ("id", wanted.name),
@@ -254,9 +266,12 @@ pub(crate) fn apps(to: &mut Connection<'_>, wanted: &Wanted<'_>) -> Result<Rows<
         ("limit", &wanted.limit.to_string()),
     ];
     let [reply] = to.ask([Call::get(with_query("/v2/apps?embed=tepui", &query))])?;
-    let Listed { apps, tepui } = reply.read()?;
+    let Listed { apps, mut tepui } = reply.read()?;
+    tepui.hints.truncate(LISTED_MAX);
     Ok(Rows {
         counts: tepui.counts,
+        hints: tepui.hints,
+        failing: tepui.failing.filter(|ids| ids.len() <= super::ROWS_MAX),
         ..wanted.rows(to.scheduler(), apps, reply.total.unwrap_or(0))
     })
 }

@@ -56,7 +56,7 @@ impl CalendarRow {
         let mut parts: Vec<_> = counts.map(|(n, kind)| format!("{n} {kind}")).collect();
         if !self.due.is_empty() {
             let over = if self.more { "over " } else { "" };
-            let runs = counted(self.due.len() as u64, "run");
+            let runs = counted(self.due.len(), "run");
             parts.push(format!("{over}{runs} to come"));
         }
         parts.join(", ")

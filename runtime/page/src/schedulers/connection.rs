@@ -7,6 +7,7 @@
 use crate::answer::{Context, Given, Refusal};
 use crate::model::{Framework, FrameworkState};
 use crate::query::start;
+use crate::text::ended;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -161,7 +162,7 @@ impl Reply {
         let Some(message) = body["message"].as_str() else {
             return format!("The scheduler answers with status {}.", self.status);
         };
-        let mut text = format!("{}.", message.trim_end_matches('.'));
+        let mut text = ended(message);
         for detail in body["details"].as_array().into_iter().flatten().take(20) {
             let errors = detail["errors"].as_array().into_iter().flatten();
             for error in errors.filter_map(Value::as_str).take(5) {
@@ -169,7 +170,7 @@ impl Reply {
                 // The error for an invalid id has Marathon's regular expression, and then the rule
                 // in words. Show only the words.
                 let error = error.split_once("$': ").map_or(error, |(_, words)| words);
-                text.push_str(&format!(" {path}: {}.", error.trim_end_matches('.')));
+                text.push_str(&format!(" {path}: {}", ended(error)));
             }
         }
         start(&text, MESSAGE_MAX).to_string()

@@ -146,6 +146,8 @@ pub(crate) fn deployments(to: &mut Connection<'_>, id: &str) -> Result<Rows<Depl
     let total = all.len();
     let items = all.into_iter().take(LISTED_MAX).map(Deployment::shown);
     Ok(Rows {
+        hints: Vec::new(),
+        failing: None,
         scheduler: to.scheduler().clone(),
         total,
         items: items.collect(),

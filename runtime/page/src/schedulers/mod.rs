@@ -17,7 +17,7 @@ mod settings;
 mod survey;
 mod versions;
 
-pub use apps::{App, AppDetail, Failure, Instance, Progress};
+pub use apps::{App, AppDetail, Failure, Hint, Instance, Progress};
 pub use calendar::{Calendar, CalendarRow};
 pub use change::{Change, Done, Planned};
 pub use connection::{Api, Call, Calls, Reply, Scheduler};
@@ -27,6 +27,7 @@ pub use jobs::{Attempt, Job, JobDetail, Run, instant};
 pub use settings::Setting;
 pub use survey::{TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 
+pub(crate) use crate::text::counted;
 pub(crate) use apps::{absolute, app, apps, definition_at};
 pub(crate) use calendar::{SLOTS, calendar};
 pub(crate) use connection::{Connection, Stop};
@@ -57,6 +58,12 @@ pub struct Rows<T> {
     /// How many have each status, of those that match the rest of the filter.
     #[serde(default)]
     pub counts: BTreeMap<String, u32>,
+    /// About any of the scheduler's apps. Only a list with a `status` has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<Hint>,
+    /// All apps whose current definition has failed lately. `None` if that is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<Vec<String>>,
 }
 
 impl<T> Rows<T> {
@@ -111,6 +118,8 @@ impl<'a> Wanted<'a> {
             total: total.max(items.len()),
             items,
             counts: BTreeMap::new(),
+            hints: Vec::new(),
+            failing: None,
         }
     }
 }
@@ -123,9 +132,4 @@ pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
         address.push_str(&format!("{name}={}", crate::html::link::encoded(value)));
     }
     address
-}
-
-/// As in `1 instance`, `3 instances`.
-pub(crate) fn counted(count: u64, thing: &str) -> String {
-    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }

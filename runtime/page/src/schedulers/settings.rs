@@ -91,9 +91,10 @@ impl JobDetail {
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let job = &self.definition;
-        let amounts = [("cpus", "CPUs"), ("mem", "MiB")].into_iter();
-        let amounts =
-            amounts.filter_map(|(key, unit)| Some(format!("{} {unit}", job[key].as_f64()?)));
+        let cpus = job["cpus"].as_f64().map(|cpus| super::counted(cpus, "CPU"));
+        let amounts = cpus
+            .into_iter()
+            .chain(job["mem"].as_f64().map(|mem| format!("{mem} MiB")));
         let owner = [word(&job["ownerName"]), word(&job["owner"])];
         given([
             ("command", word(&job["command"])),

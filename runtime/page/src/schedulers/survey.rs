@@ -2,14 +2,16 @@
 
 use super::{Api, App, Calls, Connection, Job, Rows, Stop, Wanted, apps, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
-use crate::faults::{Fault, Severity};
-use crate::html::link;
+use crate::faults::notes::APP_HINT;
+use crate::faults::{self, APP_FAILS, APP_SHORT, Fault, JOB_FAILED};
 use crate::query::start;
 use crate::rights::{Object, Verb};
+use crate::text::shortened;
 use crate::time::{MINUTE, Moment};
+use crate::view::Overview;
 
 /// The value of `status` for apps that may need an operator.
-pub const TROUBLED_APPS: &str = "waiting,delayed,deploying";
+pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded";
 
 /// The value of `status` for jobs that may need an operator.
 pub const TROUBLED_JOBS: &str = "failure,missed";
@@ -19,6 +21,9 @@ pub const TROUBLED_MAX: usize = 50;
 
 /// At most this many apps, and as many jobs, are named one by one.
 const LISTED: usize = 5;
+
+/// The most of a scheduler's reason in a fault.
+const REASON_BYTES_MAX: usize = 220;
 
 /// A deployment that has taken longer is named.
 const DEPLOYING_MAX: u64 = 2 * MINUTE;
@@ -96,18 +101,34 @@ impl Survey {
         Ok(None)
     }
 
-    pub fn faults(&self, now: Moment) -> Vec<Fault> {
-        let apps = self.apps.iter().flat_map(|rows| rows.faults(now));
-        let jobs = self.jobs.iter().flat_map(Rows::<Job>::faults);
-        apps.chain(jobs).collect()
+    /// Adds what needs an operator to an overview.
+    pub fn report(&self, view: &mut Overview, now: Moment) {
+        if let Some(rows) = &self.apps {
+            rows.report(view, now);
+        }
+        if let Some(rows) = &self.jobs {
+            rows.report(view);
+        }
+        faults::merge(&mut view.faults);
     }
 }
 
 impl Rows<App> {
-    /// What needs an operator, in a list of [`TROUBLED_APPS`]. The master cannot see this, so it is
-    /// no condition of `tepui check`.
-    #[must_use]
-    pub fn faults(&self, now: Moment) -> Vec<Fault> {
+    /// Adds the faults and hints in a list of [`TROUBLED_APPS`] to an overview.
+    pub fn report(&self, view: &mut Overview, now: Moment) {
+        let warning = |id, text: &str, app: &str| {
+            Fault::warning(id, text, &["apps"]).about(Api::Marathon, &self.scheduler.name, app)
+        };
+        if let Some(failing) = &self.failing {
+            // The master counts failures also of an app that was rolled back, mended or removed.
+            let is_over = |fault: &Fault| {
+                let app = fault.command.get(1).map_or("", String::as_str);
+                fault.page == warning(APP_FAILS, "", app).page
+                    && !failing.iter().any(|id| id == app)
+            };
+            view.faults
+                .retain(|fault| fault.id != APP_FAILS || !is_over(fault));
+        }
         let found = self.items.iter().filter_map(|app| {
             let (id, status) = (start(&app.id, 100), start(&app.progress.status, 20));
             let since = instant(&app.version).filter(|_| status == "deploying");
@@ -115,17 +136,33 @@ impl Rows<App> {
                 return None;
             }
             let why = app.progress.why.clone().unwrap_or_else(|| app.summary());
-            let text = format!("App {id} is {status}: {}", start(&why, 170));
-            Some(warning(&text, since, &["apps", &app.id]))
+            let text = format!(
+                "App {id} is {status}: {}",
+                shortened(&why, REASON_BYTES_MAX)
+            );
+            Some(Fault {
+                since,
+                ..warning(APP_SHORT, &text, &app.id)
+            })
         });
-        self.listed(found.collect(), "apps", "with missing instances")
+        let rest = (APP_SHORT, "apps", "with missing instances");
+        view.faults
+            .extend(listed(found.collect(), self.unread(), rest));
+        let hints = self
+            .hints
+            .iter()
+            .map(|hint| warning(APP_HINT, &hint.text, &hint.app));
+        view.notes.extend(listed(
+            hints.collect(),
+            0,
+            (APP_HINT, "apps", "with a hint"),
+        ));
     }
 }
 
 impl Rows<Job> {
-    /// What needs an operator, in a list of [`TROUBLED_JOBS`].
-    #[must_use]
-    pub fn faults(&self) -> Vec<Fault> {
+    /// Adds the faults in a list of [`TROUBLED_JOBS`] to an overview.
+    pub fn report(&self, view: &mut Overview) {
         let enabled = self.items.iter().filter(|job| !job.disabled);
         let found = enabled.filter_map(|job| {
             let (name, last) = (start(&job.name, 100), job.last_run.as_ref()?);
@@ -134,39 +171,43 @@ impl Rows<Job> {
                 "skipped" => "has failed, and then skipped a run",
                 _ => "has failed",
             };
-            let text = format!("Job {name} {what}: {}", start(&last.note(), 160));
-            let text = text.trim_end_matches([':', ' ']);
-            Some(warning(text, Some(last.due), &["jobs", &job.name]))
+            let text = format!(
+                "Job {name} {what}: {}",
+                shortened(&last.note(), REASON_BYTES_MAX)
+            );
+            let fault = Fault::warning(JOB_FAILED, text.trim_end_matches([':', ' ']), &["jobs"]);
+            Some(Fault {
+                since: Some(last.due),
+                ..fault.about(Api::Chronos, &self.scheduler.name, &job.name)
+            })
         });
-        self.listed(found.collect(), "jobs", "whose last run has not succeeded")
+        let rest = (JOB_FAILED, "jobs", "whose last run has not succeeded");
+        view.faults
+            .extend(listed(found.collect(), self.unread(), rest));
     }
 }
 
 impl<T> Rows<T> {
-    /// The first few faults, and one for all others.
-    fn listed(&self, mut faults: Vec<Fault>, list: &str, which: &str) -> Vec<Fault> {
-        let unread = self.total.saturating_sub(self.items.len());
-        let more = faults.len().saturating_sub(LISTED).saturating_add(unread);
-        faults.truncate(LISTED);
-        if more > 0 {
-            let thing = format!("more {}", list.trim_end_matches('s'));
-            let text = format!("{} {which}", counted(more as u64, &thing));
-            faults.push(warning(&text, None, &[list]));
-        }
-        faults
+    fn unread(&self) -> usize {
+        self.total.saturating_sub(self.items.len())
     }
 }
 
-/// `command` is also the path of the page.
-fn warning(text: &str, since: Option<Moment>, command: &[&str]) -> Fault {
-    let parts = command.iter().map(|part| part.trim_start_matches('/'));
-    Fault {
-        id: String::new(),
-        severity: Severity::Warning,
-        count: 1,
-        since,
-        text: text.replace(['\n', '\r'], " "),
-        page: link::to(&parts.collect::<Vec<_>>()).0,
-        command: command.iter().map(ToString::to_string).collect(),
+/// The first few faults, and one for all others.
+fn listed(
+    mut faults: Vec<Fault>,
+    unread: usize,
+    (id, list, which): (&str, &str, &str),
+) -> Vec<Fault> {
+    let count = faults.len().saturating_sub(LISTED).saturating_add(unread);
+    faults.truncate(LISTED);
+    if count > 0 {
+        let thing = format!("more {}", list.trim_end_matches('s'));
+        let text = format!("{} {which}", counted(count, &thing));
+        faults.push(Fault {
+            count,
+            ..Fault::warning(id, &text, &[list])
+        });
     }
+    faults
 }

@@ -16,6 +16,9 @@ pub struct Overview {
     pub masters: MastersSummary,
     /// What needs an operator, worst first.
     pub faults: Vec<Fault>,
+    /// What an operator should know, although nothing is broken.
+    #[serde(default)]
+    pub notes: Vec<Fault>,
     pub resources: Resources,
     /// How many tasks are in each state. States without tasks are absent.
     pub tasks: BTreeMap<TaskState, u32>,
@@ -85,6 +88,7 @@ pub fn overview(cluster: &Cluster, now: Moment) -> Overview {
             voting: voting.count(),
         },
         faults: faults::find(cluster, now),
+        notes: faults::notes::find(cluster),
         resources: Resources::of(cluster),
         tasks: tasks.into_iter().filter(|(_, count)| *count > 0).collect(),
         agents: agents.into_iter().filter(|(_, count)| *count > 0).collect(),

@@ -61,8 +61,19 @@ impl<'a> Asked<'a> {
     /// The final answer. What the server has to do is made up.
     fn answer(self, cluster: &Cluster) -> Response {
         match self.send(cluster, None) {
-            Answer::Done(response) => response,
             Answer::Needs(Need::Calls(_)) => schedulers::exchange(self, cluster, sample::reply).0,
+            Answer::Needs(Need::Sandboxes(sought)) => {
+                let mut cluster = cluster.clone();
+                let given = Given::Recalled(sample::recall(&mut cluster, &sought));
+                self.finish(&cluster, self.send(&cluster, Some(&given)))
+            }
+            other => self.finish(cluster, other),
+        }
+    }
+
+    fn finish(self, cluster: &Cluster, answer: Answer) -> Response {
+        match answer {
+            Answer::Done(response) => response,
             Answer::Needs(need) => match self.send(cluster, given(&need).as_ref()) {
                 Answer::Done(response) => response,
                 // The stream and downloads have no second call.
@@ -89,6 +100,7 @@ fn given(need: &Need) -> Option<Given> {
             size: 70_026,
             text: hostile,
         })),
+        Need::Sandboxes(_) => Given::Recalled(0),
         Need::Act(_) => Given::Acted(Ok(hostile)),
         Need::Why(_) => Given::Why(Ok(Why {
             asked: hostile,

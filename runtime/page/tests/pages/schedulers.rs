@@ -81,7 +81,7 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/jobs/report", "exit status 3"),
         ("/ui/calendar", "1 failed, 11 runs to come"),
         ("/ui/graph", "report Failed, after export"),
-        (PAGES[4], "at least 2 will serve, and up to 6 run"),
+        (PAGES[4], "at least 2 will serve, and up to 6 will run"),
         (PAGES[4], "A deployment is under way"),
         (REVERT, "Changes instances from 2 to 3."),
         (REVERT, "Sets labels to"),
@@ -206,7 +206,7 @@ fn a_preview_names_what_a_definition_leaves_out() {
     for wanted in [
         "Changes env.",
         "Removes healthChecks",
-        "up to 2 run at once",
+        "up to 2 will run at once",
     ] {
         assert!(preview.contains(wanted), "{preview}");
     }

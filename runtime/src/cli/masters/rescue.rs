@@ -143,11 +143,12 @@ fn registry_of(recovered: Recovered) -> Result<Rescued, Failure> {
 
 fn report(path: &Path, rescued: &Rescued) {
     let registry = &rescued.registry;
+    let agents = registry.admitted().len() + registry.unreachable().len();
     say::line(format_args!(
-        "{}: version {} of the registry, {} agents",
+        "{}: version {} of the registry, {}",
         path.display(),
         registry.version(),
-        registry.admitted().len() + registry.unreachable().len()
+        tepui_core::words::counted(&agents, "agent")
     ));
     if rescued.unlearned > 0 {
         say::line(format_args!(

@@ -6,10 +6,11 @@ use crate::support::framework::{little, task};
 use crate::support::{Running, tepui, until};
 use std::fs;
 
-/// Runs the first command that `tepui why NAME` advises, once its first line contains `cause`.
+/// Runs the first command that `tepui why NAME` advises, once it names this cause.
 fn follow_advice(cluster: &Cluster, name: &str, cause: &str) {
     let advice = until(&format!("the cause is {cause}"), || {
         let why = String::from_utf8(cluster.run(0, &["why", name]).stdout).unwrap();
+        assert!(!why.contains("(C1)") && !why.contains("(B5)"), "{why}");
         let (_, after) = why.split_once(cause)?;
         let mut lines = after.lines();
         let advice = lines.find_map(|line| line.trim().strip_prefix("tepui "));
@@ -37,7 +38,7 @@ fn a_waiting_command_starts_when_the_advice_is_followed() {
         let said = fs::read_to_string(&log).ok()?;
         said.contains("tepui quota set batch").then_some(())
     });
-    follow_advice(&cluster, "q", "(C1)");
+    follow_advice(&cluster, "q", "may have at most");
     assert_eq!(execute.wait(), 0);
 }
 
@@ -46,7 +47,7 @@ fn offers_that_are_held_can_be_taken_back_as_advised() {
     let cluster = super::start();
     let mut shop = subscribe(&cluster);
     let offer = shop.offer();
-    follow_advice(&cluster, &shop.id, "(B5)");
+    follow_advice(&cluster, &shop.id, "1 offer that it has not answered");
     assert_eq!(shop.next("RESCIND")["rescind"]["offer_id"], offer["id"]);
 }
 
@@ -80,7 +81,8 @@ fn missing_ports_are_not_answered_with_more_agents() {
     let cluster = super::start();
     let why = until("the cause is the port", || {
         let why = cluster.says(0, &["why", "--shape", "cpus=0.1,mem=32,ports=80"]);
-        why.contains("(E4)").then_some(why)
+        why.contains("The ports are missing or taken on the only agent.")
+            .then_some(why)
     });
     assert!(
         why.contains("add the ports") && !why.contains("Start agents"),

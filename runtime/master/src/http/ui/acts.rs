@@ -100,7 +100,7 @@ async fn ask(master: &MasterHttp, request: Request) -> Result<(), String> {
     match expected.answered().await {
         None => Err(ending()),
         Some(Ok(_)) => Ok(()),
-        Some(Err(why)) => Err(format!("{why}.")),
+        Some(Err(why)) => Err(tepui_page::text::ended(&why.to_string())),
     }
 }
 

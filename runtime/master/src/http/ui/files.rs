@@ -53,7 +53,9 @@ fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
         ..
     } = place;
     let sandbox = format!("/frameworks/{framework_id}/executors/{executor_id}/runs/latest");
-    Ok((address, format!("{sandbox}/{path}")))
+    let former = place.former_agent_id.as_ref();
+    let agent = former.map(|id| format!("/slaves/{id}")).unwrap_or_default();
+    Ok((address, format!("{agent}{sandbox}/{path}")))
 }
 
 async fn ask(address: &str, what: &str, path: &str, more: &str) -> Result<Vec<u8>, String> {

@@ -13,13 +13,16 @@ mod files;
 mod forward;
 mod mirror;
 mod questions;
+mod reasons;
 mod releases;
+mod sandboxes;
 mod schedulers;
 mod stream;
 pub mod timeline;
 mod usage;
 
 pub use mirror::Mirror;
+pub use reasons::Unexplained;
 
 use super::leader::LeaderView;
 use super::master::MasterHttp;
@@ -252,6 +255,9 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
             Need::Folder(place) => Given::Folder(files::list(&master.mirror, &place).await),
             Need::Part { file, part } => {
                 Given::Part(files::read(&master.mirror, &file, part).await)
+            }
+            Need::Sandboxes(sought) => {
+                Given::Recalled(sandboxes::recall(&master.mirror, &sought).await)
             }
             Need::Act(act) => {
                 let (master, caller) = (master.clone(), Arc::clone(&asked.caller));

@@ -13,7 +13,9 @@ use tepui_core::ids::FrameworkId;
 use tepui_core::master::leading::Waiting;
 use tepui_core::resources::Role;
 use tepui_core::time::Wall;
+use tepui_core::words::{by_number, counted};
 use tepui_page::model::{Cluster, Family, Framework, FrameworkState, Task, TaskState};
+use tepui_page::text::ended;
 use tepui_page::view::{Cause, Fit, Shape, Stops, Why, WhyQuestion, WrongAgents, arguments};
 use tepui_plan::fit::explain::{fit_now, in_the_way};
 use tokio::sync::Semaphore;
@@ -106,8 +108,9 @@ fn has_all(framework: &Framework, cluster: &Cluster) -> Option<Cause> {
         id: String::from("B3"),
         stops: Stops::All,
         text: format!(
-            "{name} wants no more offers, and {running} of its tasks run. Probably it has all that \
-             it needs."
+            "{name} wants no more offers, and {running} of its tasks {}. Probably it has all that \
+             it needs.",
+            by_number(&running, "runs", "run")
         ),
         agents: 0,
         remedies: Vec::new(),
@@ -119,7 +122,11 @@ fn would_start(is_another: bool, ready: usize, agents: usize) -> Cause {
     Cause {
         id: String::from("G1"),
         stops: Stops::Some,
-        text: format!("{what} would start now: {ready} of {agents} agents have room for it."),
+        text: format!(
+            "{what} would start now: {ready} of {} {} room for it.",
+            counted(&agents, "agent"),
+            by_number(&ready, "has", "have")
+        ),
         agents: 0,
         remedies: Vec::new(),
     }
@@ -144,8 +151,10 @@ fn in_order(
             true => remedies::for_ports(remedy, waiting, cluster),
             false => remedies::shown(remedy, waiting, cluster),
         });
+        let is_of_disks = matches!(found.cause, CoreCause::SetAside { full: 1.., .. });
+        let disks = is_of_disks.then(|| remedies::for_disks(cluster)).flatten();
         Cause {
-            remedies: all.collect(),
+            remedies: disks.into_iter().chain(all).collect(),
             ..cause(explanation, found, has_shape, now)
         }
     });
@@ -324,22 +333,17 @@ fn of_task(cluster: &Cluster, name: &str) -> Result<Understood, String> {
 fn state_of(task: &Task) -> Cause {
     let (id, at) = (&task.id, task.changed_at.near(super::now()));
     let newest = task.explanation();
-    let message = newest
-        .map_or("", |status| &*status.message)
-        .trim_end_matches('.');
+    let message = newest.map_or("", |status| &*status.message);
     let text = match task.state.family() {
         Family::Running => format!("Task {id} runs since {at}. Nothing waits."),
         Family::Coming => format!("Task {id} is being started since {at}. {message}"),
         Family::Ending => format!("Task {id} is being killed since {at}."),
-        Family::Over if task.state == TaskState::Killed && message.is_empty() => {
-            format!("Task {id} was killed at {at}.")
-        }
         Family::Over if task.state == TaskState::Killed => {
-            format!("Task {id} was killed at {at}: {message}.")
+            format!("Task {id} was killed at {at}: {message}")
         }
         Family::Over => format!("Task {id} finished at {at}."),
-        Family::Bad => format!("Task {id} failed at {at}: {message}."),
-        Family::Unseen => format!("Task {id} is out of sight since {at}: {message}."),
+        Family::Bad => format!("Task {id} failed at {at}: {message}"),
+        Family::Unseen => format!("Task {id} is out of sight since {at}: {message}"),
     };
     let remedies = match task.state.family() {
         Family::Bad => vec![tepui_page::view::Remedy {
@@ -353,7 +357,7 @@ fn state_of(task: &Task) -> Cause {
     Cause {
         id: String::from("F3"),
         stops: Stops::All,
-        text: text.trim_end().to_owned(),
+        text: ended(&text),
         agents: 0,
         remedies,
     }

@@ -5,6 +5,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_base::cli::exposure;
 use tepui_base::http::{client, version};
 use tepui_page::model::{Cluster, Release};
 use tepui_page::time::Moment;
@@ -36,6 +37,7 @@ pub fn own() -> Release {
     Release {
         version: Arc::from(env!("CARGO_PKG_VERSION")),
         commit: Arc::from(version::commit()),
+        is_exposed: Some(exposure::is_exposed()),
     }
 }
 
@@ -150,6 +152,7 @@ fn parse(body: &[u8]) -> Option<Release> {
     Some(Release {
         version: shown(branch.strip_prefix(version::BRANCH_PREFIX)?),
         commit: shown(page["git_sha"].as_str().unwrap_or_default()),
+        is_exposed: page[exposure::VERSION_KEY].as_bool(),
     })
 }
 

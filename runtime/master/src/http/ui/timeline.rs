@@ -98,14 +98,14 @@ impl Timeline {
         Ok(())
     }
 
-    /// Adds what a notice is about, if it matters to operators.
-    pub fn noticed(&self, at: Wall, notice: &Notice) {
-        if let Some(event) = event_of(notice, || self.0.lock().me) {
-            self.add(Event {
-                at: moment(at),
-                ..event
-            });
-        }
+    /// The event for a notice, if that matters to operators.
+    #[must_use]
+    pub fn event(&self, at: Wall, notice: &Notice) -> Option<Event> {
+        let event = event_of(notice, || self.0.lock().me)?;
+        Some(Event {
+            at: moment(at),
+            ..event
+        })
     }
 
     /// Adds an event, which gets an id.
@@ -318,6 +318,7 @@ fn of_task(notice: &Of, event: impl Fn(EventKind, String) -> Event) -> Option<Ev
     let text = match to {
         TaskState::Failed => "failed",
         TaskState::Error => "was refused",
+        TaskState::Dropped => "was dropped",
         TaskState::Lost => "is lost",
         TaskState::Gone => "is gone",
         _ => return None,
@@ -347,6 +348,8 @@ fn sentence(event: &Event, cluster: &Cluster) -> Arc<str> {
     let ids = event.framework_id.as_ref().zip(event.task_id.as_ref());
     let task = ids.and_then(|(framework, task)| cluster.tasks().get(framework, task));
     let message = task
+        // The reason is stored with the event, unless it came late or to an earlier release.
+        .filter(|_| !event.text.contains(": "))
         .and_then(|task| task.explanation())
         .map(|status| &*status.message);
     let message = message.and_then(|message| message.lines().next());
@@ -361,11 +364,12 @@ mod tests {
     use super::*;
     use tepui_core::ids::AgentId;
 
-    fn unreachable(number: u32) -> Notice {
-        Notice::Cluster(Of::AgentUnreachable {
+    fn add_unreachable(timeline: &Timeline, number: u32) {
+        let notice = Notice::Cluster(Of::AgentUnreachable {
             agent_id: AgentId::new(&format!("S{number}")).unwrap(),
             tasks: 3,
-        })
+        });
+        timeline.add(timeline.event(Wall(number.into()), &notice).unwrap());
     }
 
     #[test]
@@ -374,8 +378,8 @@ mod tests {
         let path = folder.path().join("timeline");
         let timeline = Timeline::default();
         timeline.open(&path, (1, 1)).unwrap();
-        timeline.noticed(Wall(1_000), &unreachable(1));
-        timeline.noticed(Wall(2_000), &unreachable(2));
+        add_unreachable(&timeline, 1);
+        add_unreachable(&timeline, 2);
         let first = timeline.after("")[0].id.to_string();
         assert_eq!(timeline.after(&first).len(), 1);
         let started = std::time::Instant::now();
@@ -385,7 +389,7 @@ mod tests {
         }
         let next = Timeline::default();
         next.open(&path, (1, 2)).unwrap();
-        next.noticed(Wall(3_000), &unreachable(3));
+        add_unreachable(&next, 3);
         let agents: Vec<_> = next
             .after("")
             .into_iter()
@@ -394,7 +398,7 @@ mod tests {
         assert_eq!(agents, ["S1", "S2", "S3"].map(|id| Some(Arc::from(id))));
         let mut cluster = Cluster::default();
         assert_eq!(next.copy(0, &mut cluster), 3);
-        next.noticed(Wall(4_000), &unreachable(4));
+        add_unreachable(&next, 4);
         assert_eq!(next.copy(3, &mut cluster), 4);
         assert_eq!(cluster.timeline().len(), 4);
     }
@@ -403,7 +407,7 @@ mod tests {
     fn memory_is_bounded() {
         let timeline = Timeline::default();
         for number in 0..=EVENTS_MAX as u32 {
-            timeline.noticed(Wall(0), &unreachable(number));
+            add_unreachable(&timeline, number);
         }
         assert_eq!(timeline.0.lock().kept.len(), EVENTS_MAX);
     }

@@ -115,10 +115,9 @@ impl Page<'_> {
         };
         let may = self.links.context.may(Verb::KillTasks, &object);
         let address = format!("/ui/act?do=kill&amp;task={}", h::link::encoded(&name));
-        self.links
-            .task(task_id)
-            .filter(|_| may)
-            .map(|_| Safe(address))
+        let tasks = self.links.context.cluster.tasks();
+        let known = tasks.get(&self.view.scheduler.framework_id, task_id);
+        known.filter(|_| may).map(|_| Safe(address))
     }
 
     fn is_current(&self, version: &str) -> bool {

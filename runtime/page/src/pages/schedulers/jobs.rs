@@ -37,7 +37,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// The page of the newest task that has started, if the master still stores it.
+    /// The page of the newest task that has started.
     fn last_task(&self) -> Option<Safe<String>> {
         let open = self.view.runs.iter().rev();
         let runs = open.filter(|run| run.status == "running");

@@ -114,11 +114,10 @@ impl<'a> Links<'a> {
         self.with(&[page], &all)
     }
 
-    /// `None` if the master no longer stores the task.
+    /// The master may have no record of the task. Its page then asks the agents.
     fn task(&self, id: &str) -> Option<Safe<String>> {
-        let (cluster, framework) = (self.context.cluster, &self.scheduler.framework_id);
-        let task = cluster.tasks().get(framework, id);
-        task.map(|_| h::link::task(framework, id))
+        let is_valid = (1..=super::sandboxes::ID_BYTES_MAX).contains(&id.len());
+        is_valid.then(|| h::link::task(&self.scheduler.framework_id, id))
     }
 
     fn button(

@@ -1,6 +1,6 @@
 //! One field of a form, and its place in the JSON.
 
-use super::is_empty;
+use super::{is_empty, volumes};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -23,6 +23,8 @@ pub enum Kind {
     Variables,
     /// A list of lists, as lines of `field:OPERATOR:value`.
     Constraints,
+    /// A list of volumes, one a line.
+    Volumes,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -52,8 +54,8 @@ fn number(text: &str) -> Value {
 
 impl Field {
     pub const fn has_lines(&self) -> bool {
-        use Kind::{Constraints, Map, Script, Variables};
-        matches!(self.kind, Script | Map | Variables | Constraints)
+        use Kind::{Constraints, Map, Script, Variables, Volumes};
+        matches!(self.kind, Script | Map | Variables | Constraints | Volumes)
     }
 
     pub const fn is_narrow(&self) -> bool {
@@ -94,6 +96,7 @@ impl Field {
                 "\n",
             ),
             Kind::Constraints => each(value, &|parts| each(parts, &plain, ":"), "\n"),
+            Kind::Volumes => each(value, &volumes::line, "\n"),
         }
     }
 
@@ -117,6 +120,10 @@ impl Field {
             Kind::Constraints => lines
                 .map(|one| Value::from_iter(one.splitn(3, ':')))
                 .collect(),
+            Kind::Volumes => {
+                let before = definition.pointer(self.pointer);
+                lines.map(|line| volumes::volume(line, before)).collect()
+            }
         };
         let path: Vec<&str> = self.pointer.split('/').skip(1).collect();
         let removes = is_empty(&value);
@@ -128,9 +135,13 @@ impl Field {
             ("image", false) if definition["container"]["type"].is_null() => {
                 set(definition, &["container", "type"], json!("DOCKER"));
             }
+            ("volumes", false) if definition["container"]["type"].is_null() => {
+                set(definition, &["container", "type"], json!("MESOS"));
+            }
             _ => {}
         }
-        if removes && definition["container"] == json!({ "type": "DOCKER" }) {
+        let is_bare = |kind| definition["container"] == json!({ "type": kind });
+        if removes && ["DOCKER", "MESOS"].into_iter().any(is_bare) {
             set(definition, &["container"], Value::Null);
         }
     }

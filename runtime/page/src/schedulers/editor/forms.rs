@@ -1,6 +1,8 @@
 //! The fields of the two forms.
 
-use super::field::Kind::{Choice, Constraints, Each, Map, Names, Number, Script, Text, Variables};
+use super::field::Kind::{
+    Choice, Constraints, Each, Map, Names, Number, Script, Text, Variables, Volumes,
+};
 use super::field::{Field, Kind};
 use crate::schedulers::Api;
 
@@ -47,6 +49,7 @@ const APP: &[Field] = &[
         "/container/docker/image",
         Text,
     ),
+    field(["user", "User", "e.g. nobody"], "/user", Text),
     field(
         ["network", "Network", "host"],
         "/networks/0/mode",
@@ -78,6 +81,16 @@ const APP: &[Field] = &[
         Text,
     ),
     field(
+        ["interval", "Check every, s", "60"],
+        "/healthChecks/0/intervalSeconds",
+        Number,
+    ),
+    field(
+        ["grace", "Grace period, s", "300"],
+        "/healthChecks/0/gracePeriodSeconds",
+        Number,
+    ),
+    field(
         [
             "fetch",
             "Files to fetch",
@@ -90,6 +103,15 @@ const APP: &[Field] = &[
         ["after", "Starts after these apps", "e.g. /shop/db"],
         "/dependencies",
         Names,
+    ),
+    field(
+        [
+            "volumes",
+            "Volumes",
+            "e.g. /srv/www:/www:RO, or persistent: 100MiB:data",
+        ],
+        "/container/volumes",
+        Volumes,
     ),
     field(["env", "Environment", "NAME=value"], "/env", Map),
     field(["labels", "Labels", "e.g. team=shop"], "/labels", Map),
@@ -158,6 +180,7 @@ const JOB: &[Field] = &[
         "/container/image",
         Text,
     ),
+    field(["user", "User", "e.g. nobody"], "/runAsUser", Text),
     field(
         ["owner", "Owner's address", "e.g. ops@example.org"],
         "/owner",

@@ -5,6 +5,7 @@
 
 mod field;
 mod forms;
+mod volumes;
 
 pub use field::Field;
 

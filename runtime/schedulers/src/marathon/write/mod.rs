@@ -7,6 +7,7 @@ pub mod app;
 mod container;
 pub mod deployment;
 pub mod group;
+pub mod hints;
 mod object;
 pub mod queue;
 pub mod status;

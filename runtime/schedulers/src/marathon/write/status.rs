@@ -7,6 +7,9 @@ use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
 use tepui_services::{AppView, Failure, PathId, Services, Task};
 
+/// The masters count failures for as long.
+const LATELY_MILLIS: i64 = 10 * 60 * 1000;
+
 /// What an answer with apps needs beside their views.
 #[derive(Clone, Debug)]
 pub struct Context {
@@ -116,8 +119,20 @@ impl Context {
             Some(queued) => queued,
             None if view.deployment.is_some() => "deploying",
             None if view.definition.app.instances == 0 => "suspended",
+            None if is_short(view) => "degraded",
             None => "running",
         }
+    }
+
+    /// Whether a task of the app's current definition has failed lately.
+    pub fn has_failed(&self, view: &AppView) -> bool {
+        let definition = &view.definition;
+        // A rollback can restore a version that is older than the failed one.
+        let current = definition.last_config_change_at..=definition.version;
+        let is_recent = |last: &Failure| {
+            current.contains(&last.version) && self.now.0 - last.at.0 <= LATELY_MILLIS
+        };
+        definition.app.instances > 0 && view.last_failure.as_deref().is_some_and(is_recent)
     }
 
     /// How far an app is from its definition, and why.
@@ -183,6 +198,16 @@ impl Context {
                 json.put("medianSeconds", Number(*median as f64 / 1e3));
             });
         }
+    }
+}
+
+/// Whether fewer instances serve than the app should have.
+fn is_short(view: &AppView) -> bool {
+    let app = &view.definition.app;
+    let serving = view.tasks.values().filter(|task| task.is_serving()).count();
+    match app.every_agent {
+        true => serving < view.tasks.len(),
+        false => serving < app.instances as usize,
     }
 }
 

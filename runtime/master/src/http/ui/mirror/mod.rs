@@ -153,4 +153,9 @@ impl Mirror {
     pub fn read<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
         self.0.cluster.read().as_ref().map(read)
     }
+
+    /// Adds to the copy what the leader does not have. `None` if it was dropped meanwhile.
+    pub fn write<T>(&self, write: impl FnOnce(&mut Cluster) -> T) -> Option<T> {
+        self.0.cluster.write().as_mut().map(write)
+    }
 }

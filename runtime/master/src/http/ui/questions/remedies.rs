@@ -2,7 +2,7 @@
 
 use tepui_core::allocator::Remedy;
 use tepui_core::ids::AgentId;
-use tepui_page::model::{Cluster, Framework};
+use tepui_page::model::{AgentState, Cluster, Framework};
 use tepui_page::view;
 
 /// One remedy of the allocator, as one or several that a command each carries out. `waiting` is the
@@ -70,6 +70,18 @@ pub fn for_ports(remedy: &Remedy, waiting: Option<&Framework>, all: &Cluster) ->
         text: text.to_owned(),
         command: Vec::new(),
     }]
+}
+
+/// The core only counts the agents whose disks are full.
+pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
+    let mut agents = cluster.agents().values();
+    let host = &agents
+        .find(|one| one.state == AgentState::DiskFull)?
+        .hostname;
+    Some(view::Remedy {
+        text: format!("Free space on the disk that has the --work_dir of {host}."),
+        command: ["agents", "--state", "disk-full"].map(str::to_owned).into(),
+    })
 }
 
 fn listed<'a>(amounts: impl Iterator<Item = (&'a str, f64)>) -> String {

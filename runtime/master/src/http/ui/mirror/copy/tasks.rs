@@ -48,6 +48,7 @@ pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
         id: Arc::from(info.task_id.as_str()),
         framework_id: texts.share(framework_id),
         agent_id: texts.share(info.agent_id.as_str()),
+        former_agent_id: None,
         name: texts.share(short(&info.name)),
         role: texts.share(role.map_or("*", Role::as_str)),
         executor_id: texts.share(executor.map_or("", |one| one.executor_id.as_str())),
@@ -55,6 +56,10 @@ pub fn task(framework_id: &str, known: &KnownTask, texts: &mut Texts) -> Task {
         changed_at: moment(changed_at(known)),
         resources: amounts(&info.resources),
         occupies: known.occupies,
+        has_volume: info
+            .resources
+            .iter()
+            .any(|item| item.kind.volume().is_some()),
         ports: ports(&info.resources, more.discovery.as_deref(), texts),
         labels,
         healthy: latest.and_then(|status| status.healthy),

@@ -1,0 +1,95 @@
+//! What needs an operator, from the masters and from all schedulers. `tepui status` and
+//! `tepui check` both read it here, so that they cannot disagree.
+
+use crate::failure::{Failure, code};
+use crate::list::{Asked, first};
+use crate::session::{Session, encoded};
+use crate::text::counted;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tepui_page::faults::Fault;
+use tepui_page::faults::notes::{TASKS_FAILED, UNCHECKED};
+use tepui_page::model::Family;
+use tepui_page::schedulers::{App, Job, Rows, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
+use tepui_page::text::ended;
+use tepui_page::view::{Overview, TaskRow};
+
+/// Adds the faults and notes of apps, jobs and failed tasks to an overview. Each scheduler has
+/// `patience` to answer. An app can have two faults then: see [`tepui_page::faults::merge`].
+pub fn complete(
+    session: &mut Session<'_, '_>,
+    view: &mut Overview,
+    patience: Duration,
+) -> Result<(), Failure> {
+    if view.masters.leader.is_none() {
+        return Ok(());
+    }
+    let mut unchecked = Vec::new();
+    let usual = std::mem::replace(&mut session.timeout, patience);
+    for rows in lists::<App>(session, ("apps", TROUBLED_APPS), &mut unchecked) {
+        rows.report(view, session.now());
+    }
+    for rows in lists::<Job>(session, ("jobs", TROUBLED_JOBS), &mut unchecked) {
+        rows.report(view);
+    }
+    session.timeout = usual;
+    // A scheduler that is away is a fault already.
+    if view.faults.iter().all(|fault| fault.id != "framework_away") {
+        view.notes.append(&mut unchecked);
+    }
+    view.notes.extend(failed(session, view)?);
+    Ok(())
+}
+
+/// The list of each scheduler. One that gives none gets a note.
+fn lists<T: DeserializeOwned>(
+    session: &mut Session<'_, '_>,
+    (list, status): (&str, &str),
+    notes: &mut Vec<Fault>,
+) -> Vec<Rows<T>> {
+    let mut read = |framework: &str| {
+        let query = format!("status={status}&limit={TROUBLED_MAX}");
+        let path = format!("{list}?{query}&framework={}", encoded(framework));
+        let read = session.view::<Rows<T>>(&path);
+        if let Some(failure) = read.as_ref().err().filter(|why| why.code != code::MISSING) {
+            let text = format!("The {list} are left out: {}", failure.message);
+            notes.push(Fault::warning(UNCHECKED, &text, &[list]));
+        }
+        read.ok()
+    };
+    let Some(first) = read("") else {
+        return Vec::new();
+    };
+    let others = first.scheduler.others.iter();
+    let mut all: Vec<_> = others.filter_map(|(id, _)| read(id)).collect();
+    all.insert(0, first);
+    all
+}
+
+/// The tasks that failed in the last hour, if there are any. Most need no operator.
+fn failed(session: &mut Session<'_, '_>, view: &Overview) -> Result<Option<Fault>, Failure> {
+    // The overview counts all that are still listed.
+    if view.tasks.keys().all(|state| state.family() != Family::Bad) {
+        return Ok(None);
+    }
+    let asked = Asked::first("state:bad since:1h", 1);
+    let (_, count) = first::<TaskRow>(session, "tasks", &asked)?;
+    let text = format!("{} failed in the last hour", counted(count, "tasks"));
+    let command = ["tasks", "--state", "bad", "--since", "1h"];
+    let note = Fault {
+        count,
+        page: String::from("/ui/tasks?q=state:bad%20since:1h"),
+        ..Fault::warning(TASKS_FAILED, &text, &command)
+    };
+    Ok((count > 0).then_some(note))
+}
+
+/// Which agents are out of service, and why. A scheduler only sees that they send no offers.
+pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
+    // The scheduler's own reasons are still of use without these.
+    let faults = session.view::<Vec<Fault>>("faults").unwrap_or_default();
+    let faults = faults
+        .iter()
+        .filter(|fault| fault.page.starts_with("/ui/agents"));
+    faults.map(|fault| ended(&fault.text)).collect()
+}

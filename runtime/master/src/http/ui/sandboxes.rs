@@ -1,0 +1,121 @@
+//! Asks the agents for ended tasks of which this leader has no record. Only agents can tell which
+//! sandboxes still exist.
+
+use super::mirror::Mirror;
+use parking_lot::Mutex;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tepui_base::http::client;
+use tepui_page::model::{AgentState, Sandbox};
+use tepui_page::{Sought, encoded};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// How many agents one search asks at the same time.
+const REQUESTS_MAX: usize = 128;
+
+/// How long an agent may take to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How long a search may take. A master that has passed the request on waits for 30 s.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+const ANSWER_BYTES_MAX: usize = 512 << 10;
+
+/// The most tasks that one search adds.
+const FOUND_MAX: usize = 200;
+
+static SEARCHES: Semaphore = Semaphore::const_new(4);
+
+/// A search that found nothing is not repeated for this time for each agent. An open page asks
+/// every second, also for a sandbox that was deleted.
+const REST: Duration = Duration::from_millis(1);
+
+const RESTING_MAX: usize = 256;
+
+/// Such searches, and when they may be repeated.
+static RESTING: Mutex<Vec<(Sought, Instant)>> = Mutex::new(Vec::new());
+
+fn is_resting(sought: &Sought) -> bool {
+    let (mut resting, now) = (RESTING.lock(), Instant::now());
+    resting.retain(|(_, until)| now < *until);
+    resting.iter().any(|(other, _)| other == sought)
+}
+
+fn rest(sought: &Sought, agents: usize) {
+    let mut resting = RESTING.lock();
+    if resting.len() < RESTING_MAX {
+        let time = REST * u32::try_from(agents).unwrap_or(u32::MAX);
+        resting.push((sought.clone(), Instant::now() + time));
+    }
+}
+
+/// Adds what the agents find to the mirror. Returns how many tasks are new.
+pub async fn recall(mirror: &Mirror, sought: &Sought) -> usize {
+    if is_resting(sought) {
+        return 0;
+    }
+    let mut found = Vec::new();
+    // What was found in time is still of use.
+    let _ = timeout(TIMEOUT, search(mirror, sought, &mut found)).await;
+    if found.is_empty() {
+        rest(sought, mirror.read(|all| all.agents().len()).unwrap_or(0));
+        return 0;
+    }
+    let mirror = mirror.clone();
+    let adding = tokio::task::spawn_blocking(move || {
+        mirror.write(|cluster| {
+            let each = found.into_iter();
+            let each = each.map(|sandbox| cluster.recall(sandbox));
+            each.filter(|is_new| *is_new).count()
+        })
+    });
+    adding.await.ok().flatten().unwrap_or(0)
+}
+
+async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
+    let _turn = SEARCHES.acquire().await;
+    let agents = mirror.read(|cluster| {
+        // Agents that have not returned since the election often answer already.
+        let agents = cluster.agents().values();
+        let agents =
+            agents.filter(|one| !matches!(one.state, AgentState::Unreachable | AgentState::Gone));
+        Vec::from_iter(agents.map(|one| (Arc::clone(&one.id), Arc::clone(&one.address))))
+    });
+    let mut agents = agents.unwrap_or_default().into_iter();
+    let mut path = format!("/sandboxes?name={}", encoded(&sought.name));
+    if let Some(id) = &sought.framework_id {
+        path += &format!("&framework_id={}", encoded(id));
+    }
+    let mut requests = JoinSet::new();
+    loop {
+        for (id, address) in agents.by_ref().take(REQUESTS_MAX - requests.len()) {
+            requests.spawn(ask(id, address, path.clone()));
+        }
+        let Some(answer) = requests.join_next().await else {
+            return;
+        };
+        found.extend(answer.ok().flatten().into_iter().flatten());
+        found.sort_by_key(|one| (*one.task_id != *sought.name, Reverse(one.ended_millis)));
+        found.truncate(FOUND_MAX);
+        // There is only one such task, so silent agents need not be waited for.
+        if sought.framework_id.is_some() && !found.is_empty() {
+            return;
+        }
+    }
+}
+
+/// `None` if the agent does not answer, or is of a release without this path.
+async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbox>> {
+    let answer = timeout(
+        PATIENCE,
+        client::get_start(&address, &path, ANSWER_BYTES_MAX),
+    )
+    .await;
+    let found: Vec<Sandbox> = serde_json::from_slice(&answer.ok()?.ok()?.body).ok()?;
+    // Another agent may have this address by now. It is asked under its own id.
+    let own = found.into_iter().filter(|sandbox| sandbox.found_by == id);
+    Some(own.take(FOUND_MAX).collect())
+}

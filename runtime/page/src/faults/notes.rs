@@ -1,0 +1,70 @@
+//! What an operator should know, although nothing is broken.
+
+use super::Fault;
+use crate::model::{AgentState, Cluster, FrameworkState};
+use crate::query::start;
+use crate::text::counted;
+use std::net::SocketAddr;
+
+pub const UNAUTHENTICATED: &str = "unauthenticated";
+pub const APP_HINT: &str = "app_hint";
+pub const TASKS_FAILED: &str = "tasks_failed";
+pub const UNCHECKED: &str = "unchecked";
+
+/// The id and the meaning of each kind of note.
+pub const NOTES: &[(&str, &str)] = &[
+    (
+        UNAUTHENTICATED,
+        "A master, agent or scheduler listens beyond loopback without authentication.",
+    ),
+    (
+        APP_HINT,
+        "An app depends on one that does not exist, or has the service port of another.",
+    ),
+    (TASKS_FAILED, "Tasks failed in the last hour."),
+    (
+        UNCHECKED,
+        "A scheduler gave no list, so its apps or jobs were not checked.",
+    ),
+];
+
+/// The most schedulers that a note names.
+const NAMED: usize = 3;
+
+/// The notes for which the masters need no scheduler.
+#[must_use]
+pub fn find(cluster: &Cluster) -> Vec<Fault> {
+    // Nodes of earlier releases do not report it, but their addresses mostly show it.
+    let is_exposed = |address: &str| {
+        let reported = cluster
+            .releases
+            .get(address)
+            .and_then(|node| node.is_exposed);
+        let socket = || address.parse::<SocketAddr>();
+        reported.unwrap_or_else(|| socket().is_ok_and(|own| !own.ip().is_loopback()))
+    };
+    let masters = cluster.masters.iter();
+    let masters = masters.filter(|one| is_exposed(&one.address)).count();
+    let agents = cluster.agents().values();
+    let agents = agents.filter(|one| {
+        !one.state.is_away() && one.state != AgentState::Gone && is_exposed(&one.address)
+    });
+    let nodes = [(masters, "master"), (agents.count(), "agent")];
+    let mut count = nodes[0].0 + nodes[1].0;
+    let nodes = nodes.into_iter().filter(|(count, _)| *count > 0);
+    let mut names: Vec<String> = nodes.map(|(count, what)| counted(count, what)).collect();
+    let frameworks = cluster.frameworks().values();
+    let schedulers = frameworks.filter(|one| one.is_exposed && one.state != FrameworkState::Ended);
+    count += schedulers.clone().count();
+    names.extend(
+        schedulers
+            .take(NAMED)
+            .map(|one| start(&one.name, 30).to_string()),
+    );
+    let text = format!(
+        "No authentication beyond loopback on {}: every client that reaches them can run commands",
+        names.join(", ")
+    );
+    let note = Fault::warning(UNAUTHENTICATED, &text, &["masters"]);
+    Vec::from_iter((count > 0).then_some(Fault { count, ..note }))
+}

@@ -1,0 +1,36 @@
+//! Lets the server ask the agents for ended tasks of which the leader has no record.
+
+use crate::answer::{Answer, Context, Given, Need, Refusal, Sought, json};
+
+/// Mesos limits ids to this length.
+pub const ID_BYTES_MAX: usize = 255;
+
+/// The search for the task of the path, if it is needed and was not made yet.
+pub fn search_first(context: &Context<'_>) -> Option<Answer> {
+    let (framework_id, task_id) = (context.name(0), context.name(1));
+    let is_needed = context.request.given.is_none()
+        && framework_id.len().max(task_id.len()) <= ID_BYTES_MAX
+        && !context.cluster.has_sandbox(framework_id, task_id);
+    is_needed.then(|| {
+        Answer::Needs(Need::Sandboxes(Sought {
+            name: task_id.to_string(),
+            framework_id: Some(framework_id.to_string()),
+        }))
+    })
+}
+
+/// Adds ended tasks with `name` in their ids to the list of tasks, and answers how many.
+pub fn search(context: &Context<'_>) -> Result<Answer, Refusal> {
+    let name = context.parameters.get("name");
+    let added = match context.request.given {
+        Some(Given::Recalled(added)) => *added,
+        _ if name.is_empty() || name.len() > ID_BYTES_MAX => 0,
+        _ => {
+            return Ok(Answer::Needs(Need::Sandboxes(Sought {
+                name: name.to_string(),
+                framework_id: None,
+            })));
+        }
+    };
+    Ok(json(200, &serde_json::json!({ "added": added })).into())
+}

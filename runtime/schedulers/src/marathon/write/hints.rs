@@ -1,0 +1,93 @@
+//! What `tepui status` needs to know about all apps together.
+
+use super::Object;
+use super::status::Context;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_services::{App, AppView, Group, PathId};
+use tepui_workload::Protocol;
+
+const HINTS_MAX: usize = 50;
+
+/// A longer list of failing apps is left out, because a part of it would clear the others.
+const FAILING_MAX: usize = 1_000;
+
+#[derive(Debug)]
+pub struct Advice {
+    /// Valid apps that probably do not do what their authors meant, each with a sentence.
+    hints: Vec<(PathId, String)>,
+    failing: Vec<PathId>,
+}
+
+impl Advice {
+    /// `root` and `apps` are all that the scheduler has.
+    pub fn of(root: &Group, apps: &[AppView], context: &Context) -> Advice {
+        let failing = apps.iter().filter(|view| context.has_failed(view));
+        let failing = failing.map(|view| view.definition.app.id.clone());
+        let apps: Vec<&App> = apps.iter().map(|view| &*view.definition.app).collect();
+        let mut hints = unknown_dependencies(root, &apps);
+        hints.extend(shared_ports(&apps));
+        hints.truncate(HINTS_MAX);
+        Advice {
+            hints,
+            failing: failing.collect(),
+        }
+    }
+
+    pub fn write(&self, json: &mut Object<'_>) {
+        json.objects("hints", &self.hints, |json, (app, text)| {
+            json.put("app", app.as_str());
+            json.put("text", text);
+        });
+        if self.failing.len() <= FAILING_MAX {
+            json.values("failing", self.failing.iter().map(PathId::as_str));
+        }
+    }
+}
+
+fn unknown_dependencies(root: &Group, apps: &[&App]) -> Vec<(PathId, String)> {
+    let mut groups = vec![root];
+    let mut next = 0;
+    while let Some(&group) = groups.get(next) {
+        groups.extend(&group.groups);
+        next += 1;
+    }
+    let ids = groups.iter().map(|group| &group.id);
+    let ids: BTreeSet<&PathId> = ids.chain(apps.iter().map(|app| &app.id)).collect();
+    let of_groups = groups.iter().map(|one| (&one.id, &one.dependencies));
+    let all = of_groups.chain(apps.iter().map(|app| (&app.id, &app.dependencies)));
+    let hints = all.filter_map(|(id, dependencies)| {
+        let missing = dependencies.iter().find(|one| !ids.contains(one))?;
+        let text = format!("{id} depends on {missing}, which does not exist");
+        // A group has no page, so its first app stands for it.
+        let below = format!("{id}/");
+        let is_own = |app: &&&App| app.id == *id || app.id.as_str().starts_with(&below);
+        Some((apps.iter().find(is_own)?.id.clone(), text))
+    });
+    hints.take(HINTS_MAX).collect()
+}
+
+fn shared_ports(apps: &[&App]) -> Vec<(PathId, String)> {
+    let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
+    let mut hints = Vec::new();
+    for &app in apps {
+        let mut shared = None;
+        for port in app.ports.iter().filter(|port| port.service_port != 0) {
+            let key = (port.service_port, port.protocol == Protocol::Udp);
+            let owner = *owners.entry(key).or_insert(app);
+            // The two apps of a blue-green deployment share their ports on purpose.
+            let pair = [app, owner].map(|one| one.labels.get("HAPROXY_DEPLOYMENT_GROUP"));
+            if owner.id != app.id && (pair[0].is_none() || pair[0] != pair[1]) {
+                shared = Some((&owner.id, key.0));
+            }
+        }
+        if let Some((owner, port)) = shared {
+            let id = &app.id;
+            let text = format!(
+                "{owner} and {id} have the same service port {port}: a load balancer serves only \
+                 one of them there"
+            );
+            hints.push((id.clone(), text));
+        }
+    }
+    hints
+}
