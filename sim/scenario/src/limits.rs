@@ -2,12 +2,15 @@
 //! refused before anything is allocated for it.
 
 use crate::{Action, Agents, Scenario, Workload};
+use tepui_core::log::membership::MASTERS_MAX;
 
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// With the spare ones. Each master has a link to each other one.
-const MASTERS_MAX: u64 = 1_000;
+const SPARE_MASTERS_MAX: u64 = 1_000;
 const AGENTS_MAX: u64 = 1_000_000;
+
+/// No simulated agent takes less memory.
+const AGENT_BYTES_MIN: usize = 4 << 10;
 
 /// Frameworks, instances of replicated schedulers and clients of the log together.
 const FRAMEWORKS_MAX: u64 = 100_000;
@@ -25,13 +28,32 @@ fn at_most(what: &str, count: u64, most: u64) -> Result<(), String> {
 
 pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
     let cluster = &scenario.cluster;
-    let masters = u64::from(cluster.masters) + u64::from(cluster.spare_masters);
-    at_most("cluster: masters and spare_masters", masters, MASTERS_MAX)?;
+    at_most(
+        "cluster: masters",
+        cluster.masters.into(),
+        MASTERS_MAX as u64,
+    )?;
+    at_most(
+        "cluster: spare_masters",
+        cluster.spare_masters.into(),
+        SPARE_MASTERS_MAX,
+    )?;
     let agents = match &cluster.agents {
         Agents::Count(count) => u64::from(*count),
         Agents::Groups(groups) => groups.iter().map(|group| u64::from(group.count)).sum(),
     };
     at_most("cluster: agents", agents, AGENTS_MAX)?;
+    // An allocation that fails later would abort the process. This memory is never touched.
+    let (mut probe, needed) = (Vec::<u8>::new(), agents as usize * AGENT_BYTES_MIN);
+    if std::hint::black_box(&mut probe)
+        .try_reserve_exact(needed)
+        .is_err()
+    {
+        return Err(format!(
+            "cluster: {agents} agents need more than {} MiB, over this process' memory limit",
+            needed >> 20
+        ));
+    }
 
     let (mut frameworks, mut tasks) = (0, 0_u64);
     for entry in &scenario.workload {

@@ -60,11 +60,16 @@ fn read(path: &Path) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8: save it as UTF-8"))
 }
 
-/// Whether a text has no key. Every key has a default, so it would pass without testing anything.
+/// Whether a text sets nothing but a seed. Every key has a default, so it would pass without
+/// testing anything.
 fn is_empty(text: &str) -> bool {
     let lines = text.trim_start_matches('\u{feff}').lines();
+    let lines = lines.filter(|line| !line.starts_with("seed:"));
     let mut words = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace));
-    words.all(|word| ["---", "...", "{}", "{", "}", "~", "null"].contains(&word))
+    words.all(|word| {
+        let is_key = ["cluster:", "workload:", "faults:", "operations:", "expect:"].contains(&word);
+        is_key || ["---", "...", "{}", "[]", "{", "}", "~", "null"].contains(&word)
+    })
 }
 
 /// Parses the text of a scenario. `file` is the name of the file for error messages.
@@ -231,6 +236,7 @@ mod tests {
             "# cluster: {}\n---\n",
             "--- {} # later",
             "null",
+            "seed: 1\ncluster:\nworkload: []",
         ] {
             assert!(fails(text).message.contains("is empty"), "{text}");
         }

@@ -26,7 +26,7 @@ const COMMANDS: &[(&str, i32)] = &[
     (EXECUTE, 0),
     ("exec nothing true", 125),
     #[cfg(feature = "tools")]
-    ("plan fit --shape cpus=1,mem=1 --from", 0),
+    ("plan fit --shape cpus=1,mem=32 --from", 0),
 ];
 
 #[test]
@@ -92,7 +92,10 @@ fn a_protected_context_is_read_freely_and_changed_only_by_name() {
 fn the_help_has_groups_and_flags_have_both_spellings() {
     let run = |line: &str| tepui().args(line.split(' ')).output().unwrap();
     let help = String::from_utf8(run("--help").stdout).unwrap();
-    let first = help.split_once("Start here:\n").unwrap().1.lines().take(5);
+    let first = help.split_once("Start here:\n").unwrap().1.lines();
+    let first = first
+        .take_while(|line| !line.is_empty())
+        .filter(|line| !line.starts_with("   "));
     let first: Vec<&str> = first
         .filter_map(|line| line.split_whitespace().next())
         .collect();

@@ -6,20 +6,31 @@ use tepui_plan::cluster::{Machine, is_host, same_name};
 use tepui_plan::input::MODEL_ATTRIBUTE;
 
 /// Every machine is in one of each of these. Other attributes may be absent on purpose.
-const PLACES: &str = "rack rack_id zone availability_zone az region datacenter dc site room row pod \
-                      chassis switch pdu";
+const PLACES: &str = "rack rack_id zone availability_zone az region datacenter dc site room row \
+                      pod chassis switch pdu";
 
 /// What people write for a value that they do not know, or that is the one above.
-const BLANKS: &str = "n/a none null nil unknown tbd todo ditto same";
+const BLANKS: &str = "n/a none null nil unknown tbd todo ditto same unassigned unset undefined";
 
-/// A value without case and spaces. `None` if it stands for no value.
+/// The words and numbers of a value, so that `r1` and `R-01` are equal, but not `1-11` and `11-1`.
+/// `None` if it stands for no value.
 fn spelling(value: Option<&str>) -> Option<String> {
     let value = value?;
     let is_blank = BLANKS
         .split(' ')
         .chain([""])
         .any(|blank| same_name(blank, value));
-    (!is_blank).then(|| value.to_lowercase().split_whitespace().collect())
+    let lower = value.to_lowercase();
+    let parts = lower
+        .as_bytes()
+        .chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    let parts = parts.map(|part| {
+        let part = String::from_utf8_lossy(part);
+        part.trim_start_matches('0')
+            .replace([' ', '-', '_', '.'], "")
+            + "/"
+    });
+    (!is_blank).then(|| parts.collect())
 }
 
 /// The hosts that may be a part of `loss`, though they do not have its value. `is_any` says that

@@ -255,8 +255,8 @@ impl Source {
         };
         if given.lacks_tasks && needs != Needs::Room {
             let text = "resources are in use, but these pages do not list the tasks, and the \
-                        answer depends on them: save the master's /state and add it with --state, or ask \
-                        the master with --from";
+                        answer depends on them: save the master's /state and add it with \
+                        --state, or ask the master with --from";
             return Err(PlanError::Mismatch(text.to_owned()));
         }
         Ok(given)

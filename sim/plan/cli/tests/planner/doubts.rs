@@ -5,10 +5,13 @@ use crate::pages::ask;
 use tepui_plan::input::{Given, Mapping, Pages, read_lists};
 
 fn read(name: &str, nodes: &str, tasks: &str, columns: &[&str]) -> Result<Given, String> {
-    let mapping = Mapping {
-        columns: columns.iter().map(|text| text.parse().unwrap()).collect(),
-        attributes: Vec::new(),
-    };
+    let mut mapping = Mapping::default();
+    for flag in columns {
+        match flag.parse() {
+            Ok(column) => mapping.columns.push(column),
+            Err(_) => mapping.out_of_use.push(flag.to_string()),
+        }
+    }
     let nodes = file(&format!("{name}-nodes.csv"), nodes);
     let tasks = (!tasks.is_empty()).then(|| file(&format!("{name}-tasks.csv"), tasks));
     read_lists(&nodes, tasks.as_deref(), &mapping).map_err(|error| error.to_string())
@@ -29,6 +32,16 @@ fn lists_of_machines_give_the_right_number_of_cpus() {
             "Host,CPU(s),Socket(s),Core(s) per socket,RAM GB\na,64,2,16,512",
             64,
         ),
+        (
+            "Host,# CPU,Cores per CPU,# Cores,# vCPUs,RAM GB\na,2,8,16,90,256",
+            16,
+        ),
+        (
+            "Host,Cores,RAM GB,Instance state\na,1,4,running\nb,2,4,stopped",
+            1,
+        ),
+        ("Host,Cores,RAM GB,Remark\na,1,4,\nb,2,4,Retired", 1),
+        ("Host,Cores,RAM GB,State\na,1,4,TX\nb,2,4,CA", 3),
         ("Host,CPU,CPU %,Cores,RAM GB\na,Xeon,20,8,64", 8),
         (
             "Name,Qty,Cores,RAM (GB)\nR640,12,32,256\nR750,4,64,512",
@@ -40,7 +53,7 @@ fn lists_of_machines_give_the_right_number_of_cpus() {
             2,
         ),
         (
-            "name,cpus,mem,taints\na,1,4096,x:NoSchedule\nb,2,4096,x:PreferNoSchedule\nc,4,4096,<none>",
+            "id,cpus,mem,taints\na,1,999,x:NoSchedule\nb,2,999,x:PreferNoSchedule\nc,4,999,<none>",
             6,
         ),
         (
@@ -63,6 +76,14 @@ fn an_ambiguous_column_gets_a_question_and_each_offered_answer_works() {
         ("Host,CPUs,Cores,RAM GB\na,2,32,64", &[2, 32][..]),
         ("Host,Sockets,Cores,RAM GB\na,2,16,64", &[16]),
         ("Host,CPUs,RAM GB\na,2,512", &[2, 32]),
+        ("Host,CPUs,Kerne pro Sockel,RAM GB\na,2,16,64", &[2, 32]),
+        ("Host,Quantité,Cores,RAM GB\na,10,1,4", &[10, 1]),
+        (
+            "Host,Cores,RAM GB,Zustand\na,1,4,läuft\nb,2,4,списан",
+            &[2, 1, 3],
+        ),
+        ("Host,Cores,RAM GB,State\na,1,4,idle\nb,2,4,idle*", &[1, 3]),
+        ("Host,Cores,RAM GB,Active\na,1,4,x\nb,2,4,", &[1, 3]),
         ("Host,Cores,RAM\na,32,256", &[32; 4]),
         ("Host,Cores,Memory\na,32,263892416", &[32; 4]),
         ("Model name,Host,Units,Cores,RAM GB\nx,a,3,8,64", &[24, 8]),
@@ -76,8 +97,8 @@ fn an_ambiguous_column_gets_a_question_and_each_offered_answer_works() {
         ),
     ] {
         let question = read("unclear", nodes, "", &[]).expect_err(nodes);
-        let flags = question.split("--column '").skip(1);
-        let flags = flags.map(|rest| rest.split('\'').next().unwrap());
+        let flags = question.split("\n  ").skip(1);
+        let flags = flags.map(|rest| rest.split('\'').nth(1).unwrap());
         let cpus = flags.map(|flag| open_cpus(&read("unclear", nodes, "", &[flag]).unwrap()));
         assert_eq!(cpus.collect::<Vec<_>>(), answers, "{question}");
     }
@@ -90,6 +111,12 @@ fn tasks_that_have_ended_are_no_load() {
     let count = |tasks, columns| read("ended", nodes, tasks, columns).map(|all| all.arrivals.len());
     assert_eq!(count(tasks, &[]), Ok(1));
     assert_eq!(count(tasks, &["tasks.status="]), Ok(3));
+    let restarting = tasks.replace("COMPLETED", "OOMKilled");
+    assert!(
+        count(&restarting, &[])
+            .unwrap_err()
+            .contains("--out-of-use 'OOMKilled'")
+    );
     let history = tasks.replace("RUNNING", "FAILED");
     assert!(
         count(&history, &[])
@@ -157,7 +184,7 @@ fn a_verdict_does_not_depend_on_machines_without_a_clear_rack() {
         )
     };
     assert_eq!(lose(["a", "b", "c", "d"], 3, "--lose-any rack").0, 0);
-    for second in ["", "-", "N/A", "A"] {
+    for second in ["", "-", "N/A", "unassigned", "A", "a-"] {
         for flag in ["--lose-any rack", "--lose rack=a"] {
             assert_eq!(
                 lose(["a", second, "c", "d"], 3, flag).0,

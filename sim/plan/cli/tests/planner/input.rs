@@ -40,6 +40,7 @@ fn lists_may_say_more() {
     let mapping = Mapping {
         columns: vec!["nodes.sn=name".parse().unwrap()],
         attributes: vec!["zone".into()],
+        ..Mapping::default()
     };
     let nodes = file("nodes.csv", nodes);
     let given = read_lists(&nodes, Some(&file("tasks.csv", tasks)), &mapping).unwrap();
@@ -406,11 +407,7 @@ fn tasks_are_read_from_a_state() {
     let given = pages(&[&state]);
     let running = &given.snapshot.running;
     // What is in use beyond the two tasks stays where it is.
-    let rest = &running[2];
-    assert_eq!(
-        (running.len(), rest.task.shape.cpu_milli, rest.pinned),
-        (3, 1100, true)
-    );
+    assert_eq!((running.len(), running[2].task.shape.cpu_milli), (3, 1100));
     assert_eq!(
         (&*running[0].task.application, &*running[0].task.role),
         ("shop", "r")

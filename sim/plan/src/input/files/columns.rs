@@ -98,6 +98,8 @@ pub struct Mapping {
     pub columns: Vec<ColumnName>,
     /// Columns of the list of machines. Each is read as an attribute of the same name.
     pub attributes: Vec<String>,
+    /// Words in a status that mean that a machine accepts no tasks, or that a task has ended.
+    pub out_of_use: Vec<String>,
 }
 
 impl Mapping {
@@ -144,6 +146,7 @@ const CPUS: Others = &[
     ("num_cpus", 1e3),
     ("num_cores", 1e3),
     ("core_count", 1e3),
+    ("cpu_core_count", 1e3),
     ("total_cores", 1e3),
     ("physical_cores", 1e3),
     ("logical_cores", 1e3),

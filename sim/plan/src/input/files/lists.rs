@@ -233,6 +233,11 @@ impl Table {
         let mut lines: BTreeMap<String, usize> = BTreeMap::new();
         for (row, count) in self.rows.iter().zip(self.counts(11, "machines")?) {
             let name = self.name(row)?;
+            if count == 1 && self.list == List::Nodes && name.contains('[') && name.ends_with(']') {
+                let text =
+                    "seems to be several machines: write one line for each, as `sinfo -N` does";
+                return Err(self.wrong(row, format!("'{name}' {text}")));
+            }
             if let Some(line) = lines.insert(name.clone(), row.line) {
                 return Err(self.wrong(row, format!("'{name}' is on line {line} already")));
             }

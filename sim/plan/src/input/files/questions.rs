@@ -47,7 +47,8 @@ const MIB_PER_CPU_MAX: i64 = 256 * 1024;
 
 /// Parts of the names of columns that may say how many machines or tasks a line stands for.
 const HOW_MANY: &str = "qty quantity count replica instances number desired copies amount units \
-                        servers nodes hosts machines tasks stck stueck menge";
+                        servers nodes hosts machines tasks stück stueck menge \
+    quantit cantidad pcs pieces aantal antal 数量 台数 количество";
 
 /// Parts of the names of columns that count or number something else.
 const SOMETHING_ELSE: &str = "cpu core gpu disk drive nic socket restart vm thread port dimm mem \
@@ -140,7 +141,11 @@ impl Table {
         let (each, named) = (find(&CORES_PER_SOCKET), find(&SOCKETS));
         let sockets = named.or_else(|| find(&CPUS_OR_SOCKETS));
         let totals = found.iter().filter(|(place, _)| Some(*place) != sockets);
-        let totals: Vec<Choice> = totals.copied().collect();
+        let mut totals: Vec<Choice> = totals.copied().collect();
+        if each.is_some() && totals.len() > 1 {
+            // Beside the hardware, this is what the host's virtual machines have.
+            totals.retain(|(place, _)| plain(&header[*place]) != "vcpus");
+        }
         let (sockets, each) = match (sockets, each, &*totals) {
             (Some(sockets), Some(each), [total]) => {
                 let is_product = |[sockets, each, all]: [f64; 3]| sockets * each == all;
@@ -151,7 +156,7 @@ impl Table {
             // Beside a column of sockets, Slurm and others mean the cores of one socket by `Cores`.
             (Some(sockets), None, [(cores, _)])
                 if named.is_some()
-                    && plain(&header[*cores]) == "cores"
+                    && ["cores", "cpucores"].contains(&&*plain(&header[*cores]))
                     && self.numbers(sockets).any(|count| count > 1.0) =>
             {
                 return Err(self.ask_sockets(&header[*cores], &header[sockets]));
@@ -174,14 +179,15 @@ impl Table {
             (cells.len()..place).for_each(|_| cells.push_field(""));
             cells.push_field(&cores.map(|cores| cores.to_string()).unwrap_or_default());
         }
+        self.consulted.extend([sockets, each]);
         header.push_field(&format!("{} times {}", &header[sockets], &header[each]));
         Ok(Some((place, 1e3)))
     }
 
     fn ask_sockets(&self, column: &str, times: &str) -> PlanError {
         let question = format!(
-            "does '{column}' count all cores of a machine? If it must be multiplied by '{times}', add a \
-             column `cpus` with the product, and name that one."
+            "does '{column}' count all cores of a machine? If it must be multiplied by \
+             '{times}', add a column `cpus` with the product, and name that one."
         );
         self.ask(
             &question,
@@ -204,11 +210,15 @@ impl Table {
             self.rows.len() > 2 && numbers.all(|(number, line)| number == f64::from(line))
         };
         let is_doubtful = |(place, name): &(usize, &str)| match self.count_column {
-            Some(count) => count == *place && plain(name) == "number" && is_line_number(count),
+            // Ids go up, also if lines were deleted.
+            Some(count) => {
+                let goes_up = || self.numbers(count).is_sorted_by(|one, next| one < next);
+                count == *place && plain(name) == "number" && self.rows.len() > 1 && goes_up()
+            }
             None => {
-                let name = plain(name);
+                let name = name.to_lowercase();
                 !self.is_read(*place)
-                    && has(&name, HOW_MANY)
+                    && (has(&name, HOW_MANY) || name == "n")
                     && !has(&name, SOMETHING_ELSE)
                     && self.numbers(*place).any(|number| number != 1.0)
                     && self.numbers(*place).all(|number| number.fract() == 0.0)
@@ -260,11 +270,18 @@ impl Table {
         let (cpu_milli, memory_mib) = self.sums();
         let mib_per_cpu = memory_mib.saturating_mul(1000) / cpu_milli.max(1);
         let mut counts = self.places[1].into_iter().flat_map(|at| self.numbers(at));
+        let hints = "core kern socket sockel thread xeon epyc processor";
+        let is_hint = |text: &str| hints.split(' ').any(|hint| plain(text).contains(hint));
+        let has_hint = self.passed_over.iter().any(|(name, place)| {
+            let first = self.rows.first().and_then(|row| row.cells.get(*place));
+            is_hint(name) || first.is_some_and(is_hint)
+        });
         let may_be_sockets = self.list == List::Nodes
             && is_guessed("cpu_milli")
             && CPUS_OR_SOCKETS.contains(&&*plain(cpus))
             && counts.all(|count| count <= SOCKETS_MAX)
-            && (MIB_PER_SOCKET..64.0 * MIB_PER_SOCKET).contains(&(mib_per_cpu as f64));
+            && (has_hint
+                || (MIB_PER_SOCKET..64.0 * MIB_PER_SOCKET).contains(&(mib_per_cpu as f64)));
         if may_be_sockets {
             let question = format!("does '{cpus}' count cores or sockets?");
             let answers = [

@@ -4,14 +4,15 @@ use super::columns::{List, Mapping, plain};
 use super::table::Table;
 use crate::PlanError;
 use csv::StringRecord;
+use std::collections::BTreeSet;
 
-// All words are in the form that `plain` gives them.
-const STATUS_COLUMNS: &str = "status state phase condition lifecycle powerstate connectionstate \
-    nodestatus nodestate podphase jobstate jobstatus taskstate taskstatus availability";
+// All words are in the form that `word` gives them. A column's name only has to end with one.
+const STATUS_COLUMNS: &str = "status state phase condition lifecycle availability zustand estado \
+    statut stato";
 
 /// Columns of machines in which "yes" means that it accepts no tasks, and those in which "no" does.
 const OUT_IF_YES: &str = "cordoned unschedulable drain drained draining disabled deactivated \
-    decommissioned retired offline closed down tainted";
+    decommissioned retired offline closed down tainted inactive";
 const OUT_IF_NO: &str = "active enabled schedulable online ready inservice eligible eligibility";
 
 const YES: &str = "true yes y 1 x ja eligible";
@@ -19,18 +20,26 @@ const NO: &str = "false no n 0 nein none ineligible";
 
 const OPEN: &str = "ready up ok online active running inservice inuse inproduction production prod \
     live healthy available enabled schedulable connected poweredon on idle alloc allocated mix \
-    mixed completing deployed operational eligible none";
+    mixed completing deployed installed operational eligible none green spot ondemand normal";
 const CLOSED: &str = "notready schedulingdisabled cordoned unschedulable drain drained draining \
     drng down offline disabled deactivated inactive decommissioned decommissioning retired dead \
     failed fail failing broken defective faulty disposed scrapped terminated stopped off \
-    poweredoff disconnected notresponding outofservice ineligible unreachable";
+    poweredoff deallocated disconnected notresponding outofservice ineligible unreachable";
 
+// `Error` and `OOMKilled` are in neither list: a pod that shows them may be about to restart.
 const LIVE: &str = "running run r pending pd queued waiting starting staging active ready healthy \
     unhealthy up deploying containercreating crashloopbackoff terminating killing configuring \
-    completing suspended requeued scheduled ok live none";
-const ENDED: &str = "completed complete cd succeeded success successful finished done failed error \
-    cancelled canceled killed terminated timeout evicted dead stopped exited ended lost gone \
-    dropped outofmemory oomkilled nodefail bootfail deadline preempted deleted aborted";
+    completing cg suspended requeued scheduled ok live none poweredon degraded";
+const ENDED: &str = "completed complete cd succeeded success successful finished done failed f \
+    cancelled canceled ca killed terminated timeout to evicted dead stopped exited ended lost gone \
+    dropped outofmemory nodefail bootfail deadline preempted deleted aborted poweredoff";
+
+/// Words that mark a column as a status, whatever its name is.
+const TELLING: &str =
+    "retired decommissioned cordoned notready drained completed succeeded finished";
+
+/// A question lists at most this many words.
+const SHOWN_MAX: usize = 12;
 
 /// What a cell says about its line. The greatest of a line's cells counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,63 +54,124 @@ fn among(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 
+/// A cell without case and separators. Other signs stay, because a tick or Slurm's `*` has meaning.
+fn word(cell: &str) -> String {
+    let signs = cell
+        .chars()
+        .filter(|c| !c.is_whitespace() && !"_-.<>".contains(*c));
+    signs.flat_map(char::to_lowercase).collect()
+}
+
 /// How the cells of a column are read.
 type Reader = fn(&str) -> Standing;
 
 fn of_word(word: &str, (is_in, is_out): (&str, &str)) -> Standing {
     match word {
         word if word.is_empty() || among(word, is_in) => Standing::In,
-        word if among(word, is_out) => Standing::Out,
+        word if among(word.trim_end_matches(['*', '~', '+']), is_out) => Standing::Out,
         _ => Standing::Unclear,
     }
 }
 
 fn of_machine(cell: &str) -> Standing {
-    let words = cell.split([',', ';', '+', '|']).map(plain);
-    let all = words.map(|word| of_word(&word, (OPEN, CLOSED)));
+    let words = cell.trim_start_matches("VM ").split([',', ';', '+', '|']);
+    let all = words.map(|part| of_word(&word(part), (OPEN, CLOSED)));
     all.max().unwrap_or(Standing::In)
 }
 
 fn of_task(cell: &str) -> Standing {
     // Slurm writes `CANCELLED by 1000`, and Mesos `TASK_FAILED`.
-    let word = plain(cell.split(" by ").next().unwrap_or_default());
+    let word = word(cell.split(" by ").next().unwrap_or_default());
     of_word(word.trim_start_matches("task"), (LIVE, ENDED))
 }
 
 /// Tasks of a list have no tolerations, so only a taint that is a mere preference leaves room.
 fn of_taints(cell: &str) -> Standing {
-    let text = plain(cell).replace("prefernoschedule", "");
-    match plain(cell).as_str() {
-        _ if text.contains("noschedule") || text.contains("noexecute") => Standing::Out,
-        word if word.contains("prefernoschedule") => Standing::In,
-        word => of_word(word, (NO, "")),
+    let word = word(cell);
+    let binding = word.replace("prefernoschedule", "");
+    if binding.contains("noschedule") || binding.contains("noexecute") {
+        return Standing::Out;
+    }
+    if binding == word {
+        of_word(&word, (NO, ""))
+    } else {
+        Standing::In
+    }
+}
+
+fn of_active(cell: &str) -> Standing {
+    // People tick only the active ones, or only write where it is not.
+    if cell.is_empty() {
+        Standing::Unclear
+    } else {
+        of_word(&word(cell), (YES, NO))
     }
 }
 
 fn reader(list: List, name: &str) -> Option<Reader> {
-    let is_status = among(name, STATUS_COLUMNS);
+    let ends = |words: &str| words.split(' ').any(|word| name.ends_with(word));
+    // `spec.unschedulable` is `unschedulable`, but `shutdown` is not `down`.
+    let is = |words: &str| {
+        among(
+            name.trim_start_matches("spec").trim_start_matches("is"),
+            words,
+        )
+    };
+    let mode = name.trim_start_matches("in").trim_end_matches("mode");
     match list {
-        List::Tasks if is_status => Some(of_task),
+        List::Tasks if ends(STATUS_COLUMNS) || name == "st" => Some(of_task),
         List::Tasks | List::Types => None,
-        List::Nodes if is_status => Some(of_machine),
-        List::Nodes if among(name, "taints taint") => Some(of_taints),
-        List::Nodes if among(name, OUT_IF_YES) => Some(|cell| of_word(&plain(cell), (NO, YES))),
-        List::Nodes if among(name, OUT_IF_NO) => Some(|cell| of_word(&plain(cell), (YES, NO))),
-        List::Nodes
-            if among(
-                name.trim_start_matches("in").trim_end_matches("mode"),
-                "maintenance quarantine",
-            ) =>
-        {
-            Some(|cell| of_word(&plain(cell), (NO, "")))
+        List::Nodes if ends(STATUS_COLUMNS) => Some(of_machine),
+        List::Nodes if ends("taints taint") => Some(of_taints),
+        List::Nodes if is(OUT_IF_YES) => Some(|cell| of_word(&word(cell), (NO, YES))),
+        List::Nodes if is(OUT_IF_NO) => Some(of_active),
+        List::Nodes if among(mode, "maintenance quarantine") => {
+            Some(|cell| of_word(&word(cell), (NO, "")))
         }
         List::Nodes => None,
     }
 }
 
 impl Table {
-    /// Marks the rows of machines that accept no tasks, and of tasks that have ended. If the user
-    /// names a column as `status`, unclear words count as that too.
+    /// The different cells of a column.
+    fn cells(&self, place: usize) -> BTreeSet<&str> {
+        self.rows
+            .iter()
+            .map(|row| row.cells.get(place).unwrap_or_default())
+            .collect()
+    }
+
+    /// The columns that say whether a line counts, each with its reader.
+    fn readers(&self, header: &StringRecord, named: Option<&str>) -> Vec<(usize, Reader)> {
+        let column = |(place, name): (usize, &str)| {
+            if named == Some(name) {
+                return reader(self.list, &plain(name)).or(reader(self.list, "status"));
+            }
+            let cells = self.cells(place);
+            let is_state_of_usa = |cell: &&str| {
+                cell.len() == 2
+                    && cell.bytes().all(|byte| byte.is_ascii_uppercase())
+                    && *cell != "UP"
+            };
+            if self.list == List::Nodes && cells.iter().all(is_state_of_usa) {
+                return None;
+            }
+            let is_telling = cells.iter().any(|cell| among(&word(cell), TELLING));
+            let by_cells = reader(self.list, "status").filter(|_| is_telling);
+            let read = reader(self.list, &plain(name)).or(by_cells)?;
+            // A word that all lines have tells none of them apart.
+            let is_uniform = self.rows.len() > 1 && cells.len() == 1;
+            let is_mute = is_uniform && cells.iter().all(|cell| read(cell) == Standing::Unclear);
+            (!is_mute).then_some(read)
+        };
+        let unread = header.iter().enumerate();
+        let unread = unread.filter(|(place, name)| named == Some(name) || !self.is_read(*place));
+        unread
+            .filter_map(|one| Some((one.0, column(one)?)))
+            .collect()
+    }
+
+    /// Marks the rows of machines that accept no tasks, and of tasks that have ended.
     pub(super) fn mark(
         &mut self,
         header: &StringRecord,
@@ -115,50 +185,47 @@ impl Table {
         if named == Some("") || named.is_none() && is_trace {
             return Ok(());
         }
-        for (place, name) in header.iter().enumerate() {
-            let guessed = reader(self.list, &plain(name)).filter(|_| !self.is_read(place));
-            let by_user = reader(self.list, "status").filter(|_| named == Some(name));
-            let Some(read) = guessed.or(by_user) else {
-                continue;
-            };
-            self.status_columns.push(place);
-            for index in 0..self.rows.len() {
-                let cell = self.rows[index].cells.get(place).unwrap_or_default();
-                let standing = read(cell);
-                if standing == Standing::Unclear && named.is_none() {
-                    return Err(self.ask_status(self.rows[index].line, name, cell));
-                }
-                self.rows[index].is_out |= standing != Standing::In;
+        let is_listed = |cell: &str| mapping.out_of_use.iter().any(|out| word(out) == word(cell));
+        for (place, read) in self.readers(header, named) {
+            let mut unclear = self.cells(place);
+            unclear.retain(|cell| read(cell) == Standing::Unclear);
+            // The user who lists one word of a column has seen the others.
+            let is_answered = named.is_some() || unclear.iter().any(|cell| is_listed(cell));
+            if !unclear.is_empty() && !is_answered {
+                return Err(self.ask_status(&header[place], &unclear));
+            }
+            self.consulted.push(place);
+            for row in &mut self.rows {
+                let cell = row.cells.get(place).unwrap_or_default();
+                row.is_out |= match read(cell) {
+                    Standing::In => false,
+                    Standing::Unclear => is_listed(cell),
+                    Standing::Out => true,
+                };
             }
         }
-        if self.list == List::Tasks
-            && self
-                .rows
-                .first()
-                .is_some_and(|_| self.rows.iter().all(|row| row.is_out))
-        {
+        let all_out = !self.rows.is_empty() && self.rows.iter().all(|row| row.is_out);
+        if self.list == List::Tasks && all_out {
             let question = "all of its tasks have ended. Are they the workload to plan with?";
             return Err(self.ask(question, &[("yes", "status=".to_owned())]));
         }
         Ok(())
     }
 
-    fn ask_status(&self, line: usize, name: &str, cell: &str) -> PlanError {
-        let question = match self.list {
-            List::Tasks => "Is that task over?",
-            _ => "Is that machine out of use?",
+    fn ask_status(&self, name: &str, words: &BTreeSet<&str>) -> PlanError {
+        let what = match self.list {
+            List::Tasks => "a task is over",
+            _ => "a machine is out of use",
         };
-        let answers = [
-            (
-                "yes, and so is every line with an unknown word",
-                format!("status={name}"),
-            ),
-            ("no, count all lines", "status=".to_owned()),
-        ];
-        self.ask(
-            &format!("'{name}' is '{cell}' on line {line}. {question}"),
-            &answers,
-        )
+        let flags = words.iter().take(SHOWN_MAX);
+        let flags: Vec<String> = flags
+            .map(|word| format!("\n  --out-of-use '{word}'"))
+            .collect();
+        let question = format!(
+            "which words in '{name}' mean that {what}? Add the flag for each:{}",
+            flags.concat()
+        );
+        self.ask(&question, &[("if none does", format!("status={name}"))])
     }
 
     /// A note for the user on the marked rows.

@@ -34,8 +34,8 @@ pub(super) struct Table {
     pub(super) names: Vec<String>,
     /// The index of the column with the number of machines or tasks that each row stands for.
     pub(super) count_column: Option<usize>,
-    /// The indices of the columns that [`Row::is_out`] comes from.
-    pub(super) status_columns: Vec<usize>,
+    /// The indices of further columns that were read, such as those of a status.
+    pub(super) consulted: Vec<usize>,
     /// Whether each requested column may be missing in the file. If it may, its cells may also be
     /// empty.
     pub(super) wanted: Vec<Kept>,
@@ -90,7 +90,7 @@ impl Table {
             passed_over: Vec::new(),
             names: Vec::new(),
             count_column: None,
-            status_columns: Vec::new(),
+            consulted: Vec::new(),
             wanted: wanted.iter().map(|(_, kept)| *kept).collect(),
             delimiter,
             attributes: Vec::new(),
@@ -255,7 +255,7 @@ impl Table {
 
     pub(super) fn is_read(&self, place: usize) -> bool {
         self.places.contains(&Some(place))
-            || self.status_columns.contains(&place)
+            || self.consulted.contains(&place)
             || self.attributes.iter().any(|(_, own)| *own == place)
     }
 
