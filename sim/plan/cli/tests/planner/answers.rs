@@ -96,7 +96,7 @@ fn a_workload_that_never_fits_is_an_answer() {
     let cluster = "
 machines: [ { name: a, count: 2, resources: 'cpus:4;mem:4096' } ]
 arrivals: [ { name: web, instances: 9, shape: 'cpus=1,mem=512' } ]";
-    let verdict = "No machine can be switched off: 1 of 9 tasks have no place even on all 2";
+    let verdict = "No machine can be switched off: 1 of 9 tasks has no place even on all 2";
     let files = [("c.yaml", cluster)];
     says("never", &files, "compact --cluster c.yaml", 2, &[verdict]);
     let drain = "compact --cluster c.yaml --drain --seed 3";
@@ -170,11 +170,12 @@ fn what_was_not_understood_is_part_of_the_answer() {
         page.contains("Alone, there is room for 1 of 2 kinds of tasks."),
         "{page}"
     );
-    let count = "Job,Cores,RAM_GiB,Copies\ndb,1,1,2\nweb,1,1,2\n";
+    // A column whose name suggests a count gets a question instead.
+    let count = "Job,Cores,RAM_GiB,Tier\ndb,1,1,2\nweb,1,1,2\n";
     let texts = [
         "Note: ",
-        "does not read 'Copies'",
-        "--column 'tasks.count=Copies'",
+        "does not read 'Tier'",
+        "--column 'tasks.count=Tier'",
     ];
     fit("count", count, &texts);
     let zone = "Job,Cores,RAM_GiB,Replicas,Constraints\ndb,1,1,2,zone:UNIQUE\n";
