@@ -43,6 +43,9 @@ pub fn rescue(nodes: &mut Nodes, file: &str) {
 
 fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
     let recording = archive::read_text(&release.join(format!("{name}.txt.gz")));
+    // With this default, a release accepted heads of up to twice the size. The limit is exact now.
+    let limit = |bytes: u32| format!("--max_request_head_bytes VALUE default: {bytes}");
+    let recording = recording.replace(&limit(256 << 10), &limit(512 << 10));
     probe::run(nodes, &probe::parse(&recording));
 }
 
