@@ -68,8 +68,7 @@ pub fn fields() -> [(&'static str, Value); 6] {
 /// The answer of `/version`.
 #[must_use]
 pub fn page() -> Value {
-    let exposed = (exposure::VERSION_KEY, json!(exposure::is_exposed()));
-    let fields = fields().into_iter().chain([exposed]);
+    let fields = fields().into_iter();
     Value::Object(
         fields
             .map(|(name, value)| (name.to_owned(), value))
@@ -85,7 +84,12 @@ fn date(seconds: i64) -> String {
 
 /// Answers `/version`.
 pub async fn answer(asked: reply::Parameters) -> Response {
-    reply::json(&page(), asked.jsonp())
+    let mut page = page();
+    // Otherwise the answer has only Mesos' keys.
+    if exposure::is_exposed() {
+        page[exposure::VERSION_KEY] = json!(true);
+    }
+    reply::json(&page, asked.jsonp())
 }
 
 #[cfg(test)]

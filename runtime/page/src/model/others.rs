@@ -167,7 +167,7 @@ pub struct Release {
     pub version: Arc<str>,
     /// Empty if the build has not recorded it.
     pub commit: Arc<str>,
-    /// Whether the node listens beyond loopback. Earlier releases do not report that.
+    /// Whether the node listens beyond loopback. `None` if it has not reported that.
     #[serde(skip)]
     pub is_exposed: Option<bool>,
 }

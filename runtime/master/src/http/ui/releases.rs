@@ -37,7 +37,7 @@ pub fn own() -> Release {
     Release {
         version: Arc::from(env!("CARGO_PKG_VERSION")),
         commit: Arc::from(version::commit()),
-        is_exposed: Some(exposure::is_exposed()),
+        is_exposed: None,
     }
 }
 
