@@ -1,6 +1,6 @@
 //! Replays every frozen release against the present binary.
 
-use crate::nodes::{MASTERS, Nodes, comes_true};
+use crate::nodes::{AGENTS, MASTERS, Nodes, SCHEDULERS, comes_true};
 use crate::{archive, present, probe, releases};
 use serde_json::Value;
 use std::fs;
@@ -50,7 +50,11 @@ fn replay(nodes: &mut Nodes, release: &Path, name: &str) {
 fn work_directories_open_whole_and_the_cluster_answers_as_before() {
     for release in all() {
         let mut nodes = unpack(&release, present());
-        nodes.start_all(present());
+        // A framework has a `reregistered_time` only if an agent reported it before it subscribed.
+        nodes.start(&[&MASTERS[..], &AGENTS].concat(), present());
+        let reported = "status 200 GET master-1 /frameworks => /frameworks/0/id>reported";
+        probe::run(&mut nodes, &probe::parse(reported));
+        nodes.start(&SCHEDULERS, present());
         replay(&mut nodes, &release, "contents");
         replay(&mut nodes, &release, "cluster");
     }
