@@ -35,6 +35,9 @@ pub struct Detector {
     /// All masters, as a leader last named them.
     named: Arc<[MasterInfo]>,
     next: usize,
+    /// The next master to ask who leads. If questions advanced `next`, the attempts to register
+    /// could skip the same masters in every round.
+    next_asked: usize,
     hint: Option<String>,
     failures: u32,
     /// The number of redirects in a row that were followed without a wait.
@@ -58,6 +61,7 @@ impl Detector {
             masters,
             named: Arc::default(),
             next,
+            next_asked: next,
             hint: None,
             failures: 0,
             redirects: 0,
@@ -72,7 +76,7 @@ impl Detector {
         if let Some(hint) = self.hint.take() {
             return hint;
         }
-        self.cycle()
+        cycle(&self.masters, &mut self.next)
     }
 
     /// A leader has named all masters. They are tried in addition to the configured ones, so that a
@@ -89,6 +93,7 @@ impl Detector {
             }
         }
         self.next %= self.masters.len();
+        self.next_asked %= self.masters.len();
     }
 
     /// Another master to ask who leads. The silent master is excluded: it was contacted at
@@ -97,14 +102,8 @@ impl Detector {
         let silent = self.named.iter().find(|master| Some(master.id) == id);
         let silent = silent.map(|master| master.address.clone());
         (0..self.masters.len())
-            .map(|_| self.cycle())
+            .map(|_| cycle(&self.masters, &mut self.next_asked))
             .find(|other| other != address && Some(other) != silent.as_ref())
-    }
-
-    fn cycle(&mut self) -> String {
-        let address = self.masters[self.next].clone();
-        self.next = (self.next + 1) % self.masters.len();
-        address
     }
 
     /// The master answered that it does not lead. Returns how long to wait before using
@@ -139,6 +138,12 @@ impl Detector {
         self.redirects = 0;
         self.hint = None;
     }
+}
+
+fn cycle(masters: &[String], next: &mut usize) -> String {
+    let address = masters[*next].clone();
+    *next = (*next + 1) % masters.len();
+    address
 }
 
 #[cfg(test)]
@@ -184,6 +189,14 @@ mod tests {
         };
         assert_eq!(detector.on_redirect(Some(&leader)), Duration::ZERO);
         assert_eq!(detector.target(), "z:1");
+    }
+
+    #[test]
+    fn questions_do_not_keep_a_node_from_trying_every_master() {
+        let mut detector = detector();
+        let first = detector.target();
+        detector.other(&first, None);
+        assert_ne!(detector.target(), first);
     }
 
     #[test]

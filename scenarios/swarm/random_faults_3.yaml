@@ -39,6 +39,7 @@ random:
   one_way: { per_minute: 6, of: [random master, random agent], for: [500ms, 12s] }
   halves: { per_minute: 3, for: [500ms, 8s] }
   relay: { per_minute: 2, for: [1s, 8s] }
+  strand: { per_minute: 1, for: [5s, 50s] }
   clog: { per_minute: 3, for: [500ms, 5s] }
   reset: { per_minute: 10, of: 3 agents }
   fail_sync: { per_minute: 1, for: [500ms, 5s] }

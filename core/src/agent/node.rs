@@ -167,6 +167,12 @@ impl AgentNode {
         }
     }
 
+    /// The agent's timeouts and limits.
+    #[must_use]
+    pub const fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// The agent's id, once a master has admitted it.
     #[must_use]
     pub fn agent_id(&self) -> Option<&AgentId> {

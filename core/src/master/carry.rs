@@ -93,6 +93,7 @@ impl MasterNode {
             }
             log::Effect::Demoted { ballot, why } => self.on_demoted(ballot, why, out),
             log::Effect::LeaderChanged { leader } => {
+                self.handover.on_leader_changed(out.now.mono);
                 self.leader = leader.and_then(|id| self.find(id));
                 out.notice(Notice::LeaderChanged { leader });
             }

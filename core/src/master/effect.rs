@@ -5,6 +5,7 @@ use crate::log;
 use crate::message::{agent, operator, scheduler};
 use crate::model::MasterInfo;
 use crate::registry::snapshot::Frozen;
+use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -75,5 +76,13 @@ pub enum Effect {
         through: log::Position,
         /// The registry.
         registry: Frozen,
+    },
+    /// Open a connection to the leading instance of a replicated scheduler, and close it again.
+    /// Send [`Input::NotListening`](super::Input::NotListening) if it is refused, or not accepted
+    /// within [`LISTENS_WITHIN`](super::LISTENS_WITHIN). This only speeds up an election, so the
+    /// driver may drop it.
+    CheckListening {
+        /// The address that the instance advertises.
+        address: String,
     },
 }

@@ -3,6 +3,7 @@ use crate::ids::{MasterId, Peer};
 use crate::log;
 use crate::message::{agent, operator, scheduler};
 use crate::model::MasterInfo;
+use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -76,5 +77,10 @@ pub enum Input {
         /// The encoded registry.
         #[serde(with = "crate::wire::bytes")]
         state: Arc<[u8]>,
+    },
+    /// An [`Effect::CheckListening`](super::Effect::CheckListening) has failed.
+    NotListening {
+        /// As in the effect.
+        address: String,
     },
 }

@@ -1,6 +1,7 @@
 //! How a leadership begins and ends.
 
 use super::alive::Alive;
+use super::effect::Effect;
 use super::elections::Elections;
 use super::leading::Leading;
 use super::node::MasterNode;
@@ -79,6 +80,11 @@ impl MasterNode {
             version: registry.version(),
             agents: registry.admitted().len() as u64,
         });
+        // The leaders of schedulers may have been lost together with the last leading master.
+        for record in registry.schedulers().values() {
+            let address = record.term().address.clone();
+            out.fx.push(Effect::CheckListening { address });
+        }
         let masters = self.members();
         self.state = MasterState::Leading(Box::new(Serving {
             registrar,
@@ -106,6 +112,7 @@ impl MasterNode {
     pub(super) fn on_demoted(&mut self, ballot: Ballot, why: Demotion, out: &mut Out<'_>) {
         self.stop_acting(out);
         self.state = MasterState::Following;
+        self.explain_demotion(why, out);
         out.notice(Notice::Demoted { ballot, why });
     }
 

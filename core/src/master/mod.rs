@@ -9,6 +9,7 @@ mod carry;
 mod config;
 mod effect;
 mod elections;
+mod handover;
 mod input;
 mod invariants;
 mod leadership;
@@ -23,6 +24,7 @@ mod state;
 
 pub use config::{Config, ConfigError};
 pub use effect::Effect;
+pub use elections::LISTENS_WITHIN;
 pub use input::Input;
 pub use invariants::INVARIANTS;
 pub use node::MasterNode;

@@ -4,6 +4,7 @@
 use super::addresses::Addresses;
 use super::config::Config;
 use super::effect::Effect;
+use super::handover::Handover;
 use super::input::Input;
 use super::invariants::INVARIANTS;
 use super::leading::{self, Leading};
@@ -44,6 +45,7 @@ pub struct MasterNode {
     pub(super) append_token: u64,
     pub(super) membership_epoch: u64,
     pub(super) addresses: Addresses,
+    pub(super) handover: Handover,
     pub(super) log_fx: Outbox<log::Effect>,
     pub(super) registrar_fx: Outbox<registry::Effect>,
     pub(super) leading_fx: Outbox<leading::Effect>,
@@ -82,6 +84,7 @@ impl MasterNode {
             rng: rng.fork("leading"),
             membership_epoch: log.membership().epoch(),
             addresses: Addresses::new(&config.log.bootstrap),
+            handover: Handover::default(),
             log,
             registry: Registry::default(),
             applied: Position::ZERO,
@@ -209,6 +212,7 @@ impl MasterNode {
     /// message is held until the registry records this master as the leader. Otherwise the agent is
     /// redirected.
     fn on_agent(&mut self, peer: Peer, message: agent::ToMaster, out: &mut Out<'_>) {
+        self.on_registration(out.now.mono, &message);
         match &mut self.state {
             MasterState::Leading(serving) => {
                 // Every agent's connection starts with one of these messages. To look at the
@@ -230,6 +234,9 @@ impl MasterNode {
             }
             _ => {
                 let leader = self.redirect();
+                if leader.is_some() {
+                    self.on_redirected(out.now.mono, &message);
+                }
                 out.send_to_agent(peer, agent::ToAgent::NotLeading { leader });
             }
         }
@@ -313,6 +320,7 @@ impl MasterNode {
 
     fn on_tick(&mut self, out: &mut Out<'_>) {
         let now = out.now;
+        self.tick_handover(out);
         if let Some(registrar) = self.state.registrar_mut() {
             registrar.tick(now, &mut self.registrar_fx);
         }
@@ -347,9 +355,7 @@ impl Machine for MasterNode {
         self.work_off_held(now);
         match input {
             Input::Tick => self.on_tick(out),
-            Input::FromMaster { from, message } => {
-                self.feed_log(now, log::Input::Received { from, message });
-            }
+            Input::FromMaster { from, message } => self.on_master(from, message, out),
             Input::LinkBroken { with } => {
                 if self.addresses.forget_stranger(with, self.log.membership()) {
                     self.push_links(out);
@@ -367,6 +373,11 @@ impl Machine for MasterNode {
             Input::SnapshotEncoded { through, state } => {
                 self.feed_log(now, log::Input::SnapshotTaken { through, state });
             }
+            Input::NotListening { address } => {
+                if let MasterState::Leading(serving) = &mut self.state {
+                    serving.elections.on_not_listening(&address, &self.registry);
+                }
+            }
             Input::Persisted { lane, up_to } => {
                 self.feed_log(now, log::Input::Persisted { lane, up_to });
             }
@@ -382,6 +393,7 @@ impl Machine for MasterNode {
             MasterState::Leading(serving) => Some(serving.deadline()),
             _ => None,
         };
-        [log, registrar, leading].into_iter().flatten().min()
+        let deadlines = [log, registrar, leading, self.handover.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 }

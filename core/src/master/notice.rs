@@ -2,6 +2,7 @@ use super::leading;
 use crate::ids::MasterId;
 use crate::log::{self, Ballot};
 use crate::registry::Ending;
+use alloc::format;
 use alloc::string::String;
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,28 @@ pub enum Notice {
         /// The operation and the reason, for operators to read.
         why: String,
     },
+    /// This follower campaigns against a living leader, because more agents reach it.
+    TakingOver {
+        /// The leader so far.
+        leader: MasterId,
+        /// How many agents reach this master and not the leader.
+        stranded: u32,
+    },
+    /// This master's leadership ends, because more agents reach another master.
+    HandedOver {
+        /// The master that takes over.
+        to: MasterId,
+        /// How many agents reach that master and not this one.
+        stranded: u32,
+    },
+}
+
+/// The subject and the verb of a sentence about stranded agents.
+fn agents_reach(count: u32) -> String {
+    match count {
+        1 => String::from("1 agent reaches"),
+        _ => format!("{count} agents reach"),
+    }
 }
 
 /// One line of a timeline, without the time.
@@ -96,6 +119,18 @@ impl fmt::Display for Notice {
                 "{operations} operations stored; registry version {version}"
             ),
             Notice::OperationRejected { why } => write!(f, "the registry rejected {why}"),
+            Notice::TakingOver { leader, stranded } => write!(
+                f,
+                "takes over from {leader}: {} this master but not {leader}, which has fewer \
+                 agents. Check the network between {leader} and the agents",
+                agents_reach(*stranded)
+            ),
+            Notice::HandedOver { to, stranded } => write!(
+                f,
+                "hands over to {to}: {} {to} but not this master, which has fewer agents. Check \
+                 the network between this master and the agents",
+                agents_reach(*stranded)
+            ),
         }
     }
 }

@@ -67,13 +67,16 @@ fn small_parts() -> [Part; 3] {
         ),
         part(
             "leadership",
-            35,
+            70,
             "Three masters and three instances of `tepui service`. The time is from the signal to \
              the leading instance until another one has stored a change. A stopped process keeps \
-             its connections open, like a host that falls silent.",
+             its connections open, like a host that falls silent. A lost host takes the leading \
+             master with it, so that master receives the same signal.",
             &[
                 ("kill", "after `kill -9`", Some(1_000)),
                 ("stop", "after SIGSTOP", Some(5_000)),
+                ("kill_host", "a lost host: both after `kill -9`", Some(300)),
+                ("stop_host", "a lost host: both after SIGSTOP", Some(5_000)),
             ],
         ),
     ]

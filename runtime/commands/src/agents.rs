@@ -91,6 +91,10 @@ pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, Strin
         };
         match answer {
             Ok(answer) if answer.status.is_success() => return Ok(answer.body.to_vec()),
+            Ok(answer) if answer.status == 503 => {
+                let asked = masters.called().unwrap_or_else(|| address.clone());
+                failures.push(crate::absence_at(&asked).await);
+            }
             Ok(answer) => failures.push(format!("{address} answers {} to {path}", answer.status)),
             Err(error) => failures.push(error),
         }

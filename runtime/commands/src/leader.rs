@@ -2,8 +2,10 @@
 //! although there is one: then the others are asked too.
 
 use crate::failure::{Failure, code};
-use crate::session::Session;
+use crate::session::{API, Session};
 use std::time::Duration;
+use tepui_base::http::client;
+use tepui_page::time::Moment;
 use tepui_page::view::{Masters, Overview};
 
 /// How long another master may take to answer.
@@ -39,15 +41,18 @@ pub fn overview(session: &mut Session<'_, '_>) -> Result<State, Failure> {
         }
         let body = session.get("overview")?;
         let view: Overview = session.parsed(&body)?;
-        if view.masters.leader.is_some() {
-            let absence = None;
+        let has_leader = view.masters.leader.is_some();
+        absence = if has_leader { None } else { search(session)? };
+        // A master reports this time once it has waited for an election.
+        let has_waited = view.masters.since != Moment(0);
+        let is_stuck = |absence: &Absence| has_waited && absence.masters.are_too_few();
+        if has_leader || absence.as_ref().is_some_and(is_stuck) {
             return Ok(State {
                 body,
                 view,
                 absence,
             });
         }
-        absence = search(session)?;
     }
     let body = session.get("overview")?;
     let view = session.parsed(&body)?;
@@ -96,27 +101,17 @@ fn search(session: &mut Session<'_, '_>) -> Result<Option<Absence>, Failure> {
         }
     }
     session.target.masters = before.0;
-    let failure = Failure::new(code::NO_MASTER, absence(&masters));
+    let text = format!("no master leads: {}", masters.absence());
+    let failure = Failure::new(code::NO_MASTER, text);
     Ok(Some(Absence { failure, masters }))
 }
 
-fn absence(masters: &Masters) -> String {
-    let voting = masters.items.iter().filter(|row| row.master.votes);
-    let silent = voting.clone().filter(|row| !row.master.answers);
-    let silent: Vec<&str> = silent.map(|row| &*row.master.address).collect();
-    let (total, quorum) = (voting.count(), masters.quorum as usize);
-    // One has answered, or there would be no list of them.
-    let answering = (total - silent.len()).max(1);
-    let verb = if answering == 1 { "answers" } else { "answer" };
-    let mut text = format!("no master leads: {answering} of {} {verb}", total.max(1));
-    if answering < quorum {
-        text += &format!(", {quorum} are needed");
+/// Why no master leads, as the master at `address` reports it.
+pub async fn absence_at(address: &str) -> String {
+    let page = client::get(address, &format!("{API}masters")).await.ok();
+    let masters = page.and_then(|page| serde_json::from_slice::<Masters>(&page.body).ok());
+    match masters.filter(Masters::are_too_few) {
+        Some(masters) => format!("no master leads: {}", masters.absence()),
+        None => format!("{address} answers: no master leads"),
     }
-    if !silent.is_empty() {
-        text += &format!(". Silent: {}", silent.join(", "));
-        if masters.items.iter().all(|row| row.master.position == 0) {
-            text += ". A new cluster begins when all of its masters answer";
-        }
-    }
-    text
 }

@@ -57,6 +57,7 @@ mod world;
 pub use agents::leader_page;
 pub use command::{Command, run};
 pub use failure::{EXIT_CODES, code};
+pub use leader::absence_at;
 pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;
 pub use world::{Reply, Request, Screen, Surroundings, Unreachable, World};

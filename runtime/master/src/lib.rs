@@ -9,6 +9,7 @@
 pub mod cli;
 pub mod counters;
 pub mod http;
+mod listening;
 pub mod node;
 pub mod version_1;
 #[cfg(feature = "zookeeper")]

@@ -6,6 +6,7 @@ use crate::http::masters::Masters;
 use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
 use crate::http::ui::Mirror;
+use crate::listening;
 use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -36,6 +37,8 @@ pub type Wakers = Arc<Mutex<BTreeMap<MasterId, Arc<Notify>>>>;
 /// Performs a master's effects.
 #[derive(Debug)]
 pub struct MasterPorts {
+    /// Where the results of checks go.
+    pub node: Handle<MasterNode>,
     /// The file to which the log's records are appended.
     pub journal: Wal,
     /// The file with the latest snapshot. Each one replaces the one before.
@@ -133,6 +136,9 @@ impl Ports<MasterNode> for MasterPorts {
                 write,
             } => self.snapshot.replace(sequence, write),
             Effect::EncodeSnapshot { through, registry } => return self.encode(through, registry),
+            Effect::CheckListening { address } => {
+                tokio::spawn(listening::check(address, self.node.clone()));
+            }
             Effect::Membership(members) => {
                 let members = members.iter();
                 self.masters
@@ -224,6 +230,8 @@ fn tell(notice: &Notice) {
         Notice::Demoted { .. }
         | Notice::RegistrarEnded { .. }
         | Notice::SteppingDown { .. }
+        | Notice::TakingOver { .. }
+        | Notice::HandedOver { .. }
         | Notice::OperationRejected { .. }
         | Notice::Log(
             log::Notice::Suspecting { .. }

@@ -9,14 +9,14 @@ use tepui_testkit::node::Node;
 
 const MASTERS: usize = 3;
 
-/// Runs [`cut_and_heal`] on masters with a network namespace each.
-fn in_namespaces(ways: &[(usize, usize)]) {
+/// Runs `test` on masters with a network namespace each.
+fn in_namespaces(test: impl FnOnce(Cluster) -> std::io::Result<()>) {
     let network = match Network::new() {
         Ok(network) => network,
         Err(error) => return skip(format!("needs root and the program ip: {error}")),
     };
     let hub = network.hub().clone();
-    let test = || cut_and_heal(Cluster::new(MASTERS, Some(network)), ways);
+    let test = || test(Cluster::new(MASTERS, Some(network)));
     hub.enter(test).unwrap();
 }
 
@@ -74,10 +74,31 @@ fn cut_and_heal(mut cluster: Cluster, ways: &[(usize, usize)]) -> std::io::Resul
 fn masters_that_were_cut_off_from_each_other_link_again() {
     let all = (0..MASTERS).flat_map(|from| (0..MASTERS).map(move |to| (from, to)));
     let ways: Vec<_> = all.filter(|(from, to)| from != to).collect();
-    in_namespaces(&ways);
+    in_namespaces(|cluster| cut_and_heal(cluster, &ways));
 }
 
 #[test]
 fn links_that_are_dead_in_one_direction_are_given_up_as_well() {
-    in_namespaces(&[(0, 1), (0, 2)]);
+    in_namespaces(|cluster| cut_and_heal(cluster, &[(0, 1), (0, 2)]));
+}
+
+/// Cuts the only agent off from the leader, which would mark it unreachable after 15 s.
+fn strand(mut cluster: Cluster) -> std::io::Result<()> {
+    cluster.start_masters(&["--agent_ping_timeout=3secs"]);
+    cluster.add_agent(&[]);
+    let first = cluster.until_agents();
+    let ways = [(first, MASTERS), (MASTERS, first)];
+    cluster.network.as_mut().unwrap().cut(&ways)?;
+    until("another master leads", || {
+        (cluster.leader() != first).then_some(())
+    });
+    cluster.until_agents();
+    let logs = cluster.logs();
+    assert!(!logs.contains("unreachable"), "{logs}");
+    Ok(())
+}
+
+#[test]
+fn a_leader_that_no_agent_reaches_hands_over() {
+    in_namespaces(strand);
 }

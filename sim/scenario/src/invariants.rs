@@ -83,6 +83,11 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
          (checked where a scenario names it)",
     ),
     (
+        "masters.leader-reaches-agents",
+        "a leader is replaced if most agents are cut off from it, and reach another master that \
+         reaches all masters: within 40 s, and 10 s more for each master",
+    ),
+    (
         "registry.replicas-agree",
         "replicas of the registry are equal at equal positions",
     ),

@@ -116,6 +116,9 @@ pub struct Random {
     /// A process is restarted with the previous release, or with the present release if it runs the
     /// previous one.
     pub upgrade: Option<Rate>,
+    /// Agents are cut off from the leader, in one direction or both, and still reach the other
+    /// masters. Without `of`, these are all agents in half of the cases, and else a random share.
+    pub strand: Option<Rate>,
 }
 
 /// How often one kind of fault happens, to which nodes, and for how long.
@@ -173,6 +176,7 @@ impl Random {
             ("teardown", &self.teardown),
             ("drift", &self.drift),
             ("upgrade", &self.upgrade),
+            ("strand", &self.strand),
         ];
         let given = all.into_iter();
         given

@@ -27,7 +27,7 @@ fn reach(name: &str, seeds: u64, probes: &[&str]) {
 
 #[test]
 fn the_leadership_moves_in_time() {
-    for name in ["kill", "silence", "both_leaders"] {
+    for name in ["kill", "silence", "both_leaders", "lost_host"] {
         run(&format!("ledger/{name}"), 4);
     }
 }

@@ -123,6 +123,12 @@ impl Network {
         self.slow_count = 0;
     }
 
+    /// Whether any node is slowed down, or any rule for single messages applies.
+    #[must_use]
+    pub fn is_disturbed(&self) -> bool {
+        self.slow_count > 0 || !self.rules.is_empty()
+    }
+
     /// Draws how long one message takes from one node to another.
     pub fn latency(&mut self, from: NodeIndex, to: NodeIndex) -> Duration {
         let base = self.config.latency.draw(&mut self.rng);

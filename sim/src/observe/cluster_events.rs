@@ -126,6 +126,14 @@ impl Observer {
                     self.note(at, node, &format!("steps down: {why}"));
                 }
             }
+            MasterNotice::TakingOver { .. } => {
+                self.probe("master.taking-over");
+                self.note(at, node, &notice.to_string());
+            }
+            MasterNotice::HandedOver { .. } => {
+                self.probe("master.handed-over");
+                self.note(at, node, &notice.to_string());
+            }
             MasterNotice::Cluster(notice) => self.on_cluster_notice(at, node, notice),
             MasterNotice::OperationRejected { why } => {
                 self.probe("master.operation-rejected");

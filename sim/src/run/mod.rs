@@ -19,6 +19,7 @@ mod requests;
 mod rolling;
 mod steady;
 mod steps;
+mod stranded;
 mod targets;
 mod wording;
 mod workload;
@@ -82,6 +83,8 @@ enum Planned {
     Roll(rolling::Rolling),
     /// The next check whether there is a new leader to cut off.
     Relay(relay::Relay),
+    /// The next check whether most agents are cut off from the leader.
+    Stranded,
     /// Slows down the next one of several nodes, by this latency.
     ClogOne(NodeIndex, Duration),
     /// A client of the log appends a value.
@@ -118,6 +121,7 @@ pub struct Run<'a> {
     clients: workload::Clients,
     operators: operators::Operators,
     masters: masters::Masters,
+    stranded: stranded::Stranded,
     converged_at: Option<SimTime>,
     /// How often each kind of fault happened.
     kinds: BTreeMap<&'static str, u64>,
@@ -142,6 +146,7 @@ impl<'a> Run<'a> {
             clients: workload::Clients::default(),
             operators: operators::Operators::default(),
             masters: masters::Masters::default(),
+            stranded: stranded::Stranded::default(),
             converged_at: None,
             kinds: BTreeMap::new(),
             drifted: BTreeMap::new(),
@@ -213,6 +218,7 @@ impl<'a> Run<'a> {
             Planned::Undo(undo) => self.undo(undo),
             Planned::Roll(rolling) => self.roll(rolling),
             Planned::Relay(relay) => self.on_relay(relay),
+            Planned::Stranded => self.check_stranded(),
             Planned::ClogOne(node, delay) => {
                 if !self.healing {
                     self.world.net.clog(node, delay);

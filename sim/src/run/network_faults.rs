@@ -13,17 +13,26 @@ impl Run<'_> {
         let Some(groups) = self.groups(partition) else {
             return false;
         };
+        let cuts = self.announce_cuts(&groups);
+        self.later(lasts, Undo::Heal(cuts));
+        true
+    }
+
+    /// As [`Self::cut_all`], with a line in the timeline.
+    pub(super) fn announce_cuts(
+        &mut self,
+        groups: &[(Vec<NodeIndex>, Vec<NodeIndex>)],
+    ) -> Vec<Cut> {
         let words: Vec<String> = groups
             .iter()
             .map(|(from, to)| format!("{} -/-> {}", self.names(from), self.names(to)))
             .collect();
         self.announce(&format!("partition: {}", words.join("; ")));
-        let cuts = self.cut_all(&groups);
-        self.later(lasts, Undo::Heal(cuts));
-        true
+        self.cut_all(groups)
     }
 
     pub(super) fn cut_all(&mut self, groups: &[(Vec<NodeIndex>, Vec<NodeIndex>)]) -> Vec<Cut> {
+        self.watch_stranded();
         let partitions = &mut self.world.net.partitions;
         let cuts = groups.iter();
         cuts.filter_map(|(from, to)| partitions.cut(from, to))
@@ -168,7 +177,7 @@ fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
     (!list.is_empty()).then_some(list)
 }
 
-fn directed(
+pub(super) fn directed(
     inside: &[NodeIndex],
     outside: &[NodeIndex],
     direction: Direction,

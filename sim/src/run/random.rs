@@ -67,18 +67,16 @@ impl Run<'_> {
     fn break_something(&mut self, kind: &str, rate: &Rate) {
         let lasts = rate.lasts.map_or(LASTS, |(low, high)| (low.0, high.0));
         let lasts = self.world.streams.faults.between(lasts.0, lasts.1);
-        if kind == "masters" {
-            return self.random_masters();
-        }
-        if REQUESTS.contains(&kind) {
-            return self.random_request(kind, rate, lasts);
-        }
-        if LIVES.contains(&kind) {
-            return self.random_life(kind, rate, lasts);
-        }
-        if kind == "relay" {
-            self.world.counts.faults += 1;
-            return self.random_relay(lasts);
+        match kind {
+            "masters" => return self.random_masters(),
+            "relay" => {
+                self.world.counts.faults += 1;
+                return self.random_relay(lasts);
+            }
+            "strand" => return self.random_strand(rate, lasts),
+            _ if REQUESTS.contains(&kind) => return self.random_request(kind, rate, lasts),
+            _ if LIVES.contains(&kind) => return self.random_life(kind, rate, lasts),
+            _ => {}
         }
         let target = rate.of.clone().unwrap_or(Target::Random(1, Role::Master));
         let nodes = self.resolve(&target);

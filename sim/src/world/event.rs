@@ -236,6 +236,11 @@ pub enum Delivery {
     },
     /// An agent is shut down for good.
     Shutdown,
+    /// A master could not connect to an instance of a replicated scheduler.
+    NotListening {
+        /// The instance's address.
+        address: String,
+    },
     /// A snapshot of the registry, or of the state machine of a `log` cluster, is encoded.
     SnapshotTaken {
         /// The last position of the log that the snapshot covers.

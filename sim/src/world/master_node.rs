@@ -3,11 +3,11 @@
 use super::log_node::{lane_number, lane_of};
 use super::{Delivery, Payload, World};
 use crate::machine::SimNode;
-use crate::node::NodeIndex;
+use crate::node::{NodeIndex, Process};
 use std::time::Duration;
 use tepui_core::log::Fatal;
 use tepui_core::machine::Machine as _;
-use tepui_core::master::{Effect, Input, Notice};
+use tepui_core::master::{Effect, Input, LISTENS_WITHIN, Notice};
 use tepui_core::message::operator::{Answer, Refusal, RequestId};
 
 /// The longest time that the encoding of a snapshot takes.
@@ -25,6 +25,7 @@ impl World {
             },
             Delivery::Disconnected { peer } => Input::Disconnected { peer },
             Delivery::SnapshotTaken { through, state } => Input::SnapshotEncoded { through, state },
+            Delivery::NotListening { address } => Input::NotListening { address },
             Delivery::ChangeMasters { token, change } => Input::ChangeMasters { token, change },
             Delivery::Operator { id, request } => {
                 self.observer.on_operator_request(id, &request);
@@ -88,6 +89,21 @@ impl World {
             .on_operator_answer(self.now, index, id, answer, &told);
     }
 
+    /// The address of a simulated instance is the name of its node.
+    fn check_listening(&mut self, master: NodeIndex, address: String) {
+        let Some(instance) = self.observer.find(&address) else {
+            return;
+        };
+        let (node, cuts) = (self.node(instance), &self.net.partitions);
+        let is_cut = cuts.blocks(master, instance) || cuts.blocks(instance, master);
+        let takes = match node.process {
+            _ if is_cut || !node.host_up => LISTENS_WITHIN,
+            Process::Down => (2 * self.net.latency(master, instance)).min(LISTENS_WITHIN),
+            Process::Up | Process::Paused => return,
+        };
+        self.plan_local(self.now + takes, master, Delivery::NotListening { address });
+    }
+
     fn on_master_effect(&mut self, index: NodeIndex, effect: Effect) {
         match effect {
             Effect::ToMaster { to, message } => {
@@ -130,6 +146,7 @@ impl World {
                 let state = registry.encode();
                 self.plan_local(at, index, Delivery::SnapshotTaken { through, state });
             }
+            Effect::CheckListening { address } => self.check_listening(index, address),
             Effect::Membership(_) => {}
             Effect::Notice(Notice::Log(notice)) => {
                 self.observer.on_log_notice(self.now, index, &notice);

@@ -16,6 +16,10 @@ use core::time::Duration;
 /// All instances notice a change of master at about the same time.
 const RESUME_WITHIN: Duration = Duration::from_millis(600);
 
+/// The same if the stored leader's address accepts no connection. It has most likely ended, but a
+/// firewall may also keep the masters from its port.
+const RESUME_UNREACHED_WITHIN: Duration = Duration::from_millis(120);
+
 /// A leader may be silent for this many times longer if no other instance could replace it.
 const ALONE_FACTOR: u32 = 10;
 
@@ -23,7 +27,7 @@ const ALONE_FACTOR: u32 = 10;
 #[derive(Clone, Debug)]
 enum Seat {
     /// This master is new, and the stored leader has not joined it yet.
-    Reserved { until: Time },
+    Reserved { since: Time, lasts: Duration },
     /// No connected instance leads. The stored leader may continue if it joins first.
     Vacant,
     /// The election of the instance on this connection is being stored.
@@ -46,11 +50,11 @@ impl Election {
     /// Call this when the first instance joins.
     pub(super) fn new(name: &str, cx: &Context<'_>) -> Election {
         let record = cx.registry().schedulers().get(name);
-        let until = cx.now().mono + RESUME_WITHIN;
+        let (since, lasts) = (cx.now().mono, RESUME_WITHIN);
         Election {
             name: String::from(name),
             members: Members::default(),
-            seat: record.map_or(Seat::Vacant, |_| Seat::Reserved { until }),
+            seat: record.map_or(Seat::Vacant, |_| Seat::Reserved { since, lasts }),
             announced: record.map(|record| record.term().address.clone()),
         }
     }
@@ -67,10 +71,17 @@ impl Election {
         }
     }
 
-    pub(super) const fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self) -> Option<Time> {
         match self.seat {
-            Seat::Reserved { until } => Some(until),
+            Seat::Reserved { since, lasts } => Some(since + lasts),
             Seat::Vacant | Seat::Electing { .. } | Seat::Taken { .. } => None,
+        }
+    }
+
+    /// The stored leader's address accepts no connection.
+    pub(super) fn on_not_listening(&mut self) {
+        if let Seat::Reserved { lasts, .. } = &mut self.seat {
+            *lasts = RESUME_UNREACHED_WITHIN;
         }
     }
 

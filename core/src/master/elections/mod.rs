@@ -25,11 +25,16 @@ use crate::message::replicated::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, PING_INTERVA
 use crate::message::scheduler::{self, Call};
 use crate::registry::{self, Operation, SCHEDULERS_MAX, SchedulerChange};
 use crate::time::Time;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
+use core::time::Duration;
 use election::Election;
 use members::{MEMBERS_MAX, Member};
+
+/// How long the leading instance of a scheduler may take to accept a new master's connection. Its
+/// kernel accepts it, also while the process is busy.
+pub const LISTENS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The instances of all replicated schedulers that are connected to this master.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +42,8 @@ pub(super) struct Elections {
     by_name: BTreeMap<String, Election>,
     /// When the next interval of silence is counted; `None` while no instance is connected.
     count_at: Option<Time>,
+    /// The schedulers whose stored leader accepted no connection, until an instance joins.
+    not_listening: BTreeSet<String>,
 }
 
 impl Elections {
@@ -80,6 +87,18 @@ impl Elections {
                 self.on_tick(cx);
             }
             input => cx.pass(input),
+        }
+    }
+
+    /// No connection could be opened to `address`, so a stored leader there is hardly waited for.
+    pub(super) fn on_not_listening(&mut self, address: &str, registry: &registry::Registry) {
+        let records = registry.schedulers().iter();
+        for (name, _) in records.filter(|(_, record)| record.term().address == address) {
+            if let Some(election) = self.by_name.get_mut(name) {
+                election.on_not_listening();
+            } else {
+                self.not_listening.insert(name.clone());
+            }
         }
     }
 
@@ -212,6 +231,9 @@ impl Elections {
         }
         let election = self.by_name.entry(String::from(name));
         let election = election.or_insert_with(|| Election::new(name, cx));
+        if self.not_listening.remove(name) {
+            election.on_not_listening();
+        }
         if election.members().len() >= MEMBERS_MAX {
             let why = format!("'{name}' has {MEMBERS_MAX} instances: stop one of them first");
             return Err(Reject::Busy(why));

@@ -125,7 +125,7 @@ pub struct Leading {
     /// The agents' and frameworks' connections.
     peers: BTreeMap<Peer, Owner>,
     timers: Timers<Timer>,
-    /// The earliest time at which the next agent may be marked unreachable, if the rate is limited.
+    /// The earliest time at which the next agent may be marked unreachable.
     removal_permit_at: Time,
     /// The time of the last tick that marked silent agents unreachable, and how many it marked.
     given_up: (Time, usize),

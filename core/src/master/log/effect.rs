@@ -51,6 +51,9 @@ pub enum Input {
     /// The owner cannot lead. A leader or candidate gives up, as if another master were elected,
     /// and does not campaign again before an election timeout has passed. A follower ignores this.
     StepDown,
+    /// The owner requests to replace a living leader. Ignored unless this replica votes, receives
+    /// the leader's heartbeats, and has caught up with it.
+    TakeOver,
     /// The owner requests a change of the masters. Answered at once by [`Effect::Changed`]. The
     /// owner repeats the request until the answer is final.
     Change {

@@ -175,6 +175,14 @@ impl Membership {
         term.is_some_and(|term| term.removed.is_some())
     }
 
+    /// The numbers of all masters that were removed.
+    pub fn removed(&self) -> impl Iterator<Item = MasterId> + '_ {
+        self.terms
+            .keys()
+            .copied()
+            .filter(|id| self.was_removed(*id))
+    }
+
     /// Whether the cluster consisted of exactly `masters` in this or an earlier epoch. `masters`
     /// must be sorted.
     #[must_use]

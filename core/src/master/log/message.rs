@@ -49,7 +49,8 @@ pub enum Message {
     /// Asks whether the receiver would vote for the sender. By its answer, the receiver promises
     /// nothing.
     PreVote {
-        /// The number of the pre-vote; the answer echoes it.
+        /// The number of the pre-vote; the answer echoes it. The highest bit marks the
+        /// messages of a hand-over.
         attempt: u64,
         /// The last position that the sender has learned.
         learned_through: Position,

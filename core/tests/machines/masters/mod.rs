@@ -3,6 +3,7 @@
 
 mod allocation;
 mod cluster;
+mod handover;
 mod leadership;
 mod registry;
 mod replicated;

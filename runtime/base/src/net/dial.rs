@@ -64,7 +64,8 @@ pub async fn connect(address: &str, hello: impl Into<Hello>) -> io::Result<TcpSt
 
 /// Connects to the current address of `target`.
 async fn reach(target: &Target, kind: Kind) -> io::Result<TcpStream> {
-    connect(&target.find().await?, kind).await
+    let found = target.find().await;
+    connect(&found.inspect_err(|error| target.warn(error))?, kind).await
 }
 
 /// Both halves of a connected stream.

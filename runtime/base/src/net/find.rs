@@ -24,8 +24,16 @@ pub struct Masters {
     addresses: Vec<String>,
     #[cfg(feature = "zookeeper")]
     zookeeper: Option<Address>,
+    last: Arc<Mutex<Last>>,
+}
+
+/// The results of the last searches.
+#[derive(Debug, Default)]
+struct Last {
     /// The address of the last connection.
-    called: Arc<Mutex<Option<String>>>,
+    called: Option<String>,
+    /// The error that was logged since then.
+    logged: String,
 }
 
 /// A master to connect to.
@@ -34,7 +42,7 @@ pub struct Target {
     address: String,
     #[cfg(feature = "zookeeper")]
     zookeeper: Option<Address>,
-    called: Arc<Mutex<Option<String>>>,
+    last: Arc<Mutex<Last>>,
 }
 
 impl FromStr for Masters {
@@ -65,7 +73,7 @@ impl Masters {
             addresses,
             #[cfg(feature = "zookeeper")]
             zookeeper: None,
-            called: Arc::default(),
+            last: Arc::default(),
         }
     }
 
@@ -75,7 +83,7 @@ impl Masters {
         Ok(Masters {
             addresses: vec![address.to_string()],
             zookeeper: Some(address),
-            called: Arc::default(),
+            last: Arc::default(),
         })
     }
 
@@ -102,7 +110,7 @@ impl Masters {
                 .clone()
                 .filter(|asked| asked.to_string() == address),
             address,
-            called: Arc::clone(&self.called),
+            last: Arc::clone(&self.last),
         }
     }
 
@@ -110,7 +118,7 @@ impl Masters {
     /// address.
     #[must_use]
     pub fn called(&self) -> Option<String> {
-        self.called.lock().clone()
+        self.last.lock().called.clone()
     }
 }
 
@@ -122,7 +130,7 @@ impl Target {
             address,
             #[cfg(feature = "zookeeper")]
             zookeeper: None,
-            called: Arc::default(),
+            last: Arc::default(),
         }
     }
 
@@ -132,9 +140,20 @@ impl Target {
     /// When ZooKeeper has no leader's address, or does not answer.
     pub async fn find(&self) -> io::Result<String> {
         let found = self.ask().await?;
-        let mut called = self.called.lock();
-        *called = Some(found.clone());
+        *self.last.lock() = Last {
+            called: Some(found.clone()),
+            logged: String::new(),
+        };
         Ok(found)
+    }
+
+    /// Logs an error of [`Target::find`], unless the last attempt had the same one.
+    pub(super) fn warn(&self, error: &io::Error) {
+        let (error, mut last) = (error.to_string(), self.last.lock());
+        if error != last.logged {
+            tracing::warn!("{error}");
+            last.logged = error;
+        }
     }
 
     #[cfg(feature = "zookeeper")]

@@ -218,6 +218,19 @@ fn without_a_leader_commands_say_who_is_silent() {
 }
 
 #[test]
+fn commands_do_not_wait_for_an_election_that_cannot_take_place() {
+    let mut place = leaderless(Size::Small);
+    place.fake.cluster.about.elected_at = Moment(1);
+    for master in &mut place.fake.cluster.masters {
+        master.position = 0;
+    }
+    place.fake.on_sleep = Some(|_, _| panic!("the command waits"));
+    let ran = place.run(&["status"]);
+    let text = "1 of 3 answers, and a new cluster needs all 3 to begin (then any 2). Silent: ";
+    assert!(ran.code == 4 && ran.errors.contains(text), "{}", ran.errors);
+}
+
+#[test]
 fn a_master_that_has_just_started_is_given_time() {
     let mut place = leaderless(Size::Small);
     place.fake.on_sleep = Some(|fake, _| fake.cluster.about.leader = Some("3".into()));

@@ -4,6 +4,7 @@ mod agreement;
 mod alone;
 mod disk;
 mod members;
+mod numbers;
 pub mod owner;
 mod texts;
 mod tuning;
@@ -14,7 +15,7 @@ use crate::http::leader::Leader;
 use crate::http::operator::{Events, Requests};
 use crate::http::registry_size::RegistrySize;
 use crate::http::scheduler::{SchedulerHttp, Streams};
-use crate::http::ui::Mirror;
+use crate::http::ui::{Mirror, absence};
 use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
 use crate::version_1::OldCallers;
 use clap::Args;
@@ -60,11 +61,19 @@ pub struct Flags {
     /// The port to listen on.
     #[arg(long, env = "TEPUI_PORT", default_value_t = 5050)]
     pub(crate) port: u16,
-    /// This master's number in --masters.
-    #[arg(long, env = "TEPUI_ID", default_value_t = 1)]
+    /// This master's number in --masters. A list without numbers needs none: the master finds its
+    /// own address there [default: 1].
+    #[arg(long = "id", env = "TEPUI_ID", value_name = "ID")]
+    given_id: Option<u32>,
+    /// All masters: 1=host:port,2=host:port,3=host:port. Without the numbers, they are numbered in
+    /// their order, which must be the same for all. A single master needs no list.
+    #[arg(long = "masters", env = "TEPUI_MASTERS", value_name = "MASTERS")]
+    #[arg(value_delimiter = ',', value_parser = numbers::listed)]
+    listed: Vec<numbers::Listed>,
+    /// This and `masters` are set by [`Flags::numbered`].
+    #[arg(skip)]
     pub(crate) id: u32,
-    /// All masters: 1=host:port,2=host:port,3=host:port. A single master needs no list.
-    #[arg(long, env = "TEPUI_MASTERS", value_delimiter = ',', value_parser = member)]
+    #[arg(skip)]
     pub(crate) masters: Vec<Member>,
     /// How many masters are a majority. Tepui computes it from --masters, and does not start with
     /// another value.
@@ -196,6 +205,7 @@ const BROKEN_MAX: usize = 64;
 /// When a flag is wrong, or the node cannot start or go on.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
+    let flags = &flags.numbered()?;
     let config = flags.config()?;
     logging::start(&flags.logging, &flags.name())?;
     process::block_on_apart(2, |serving| serve(flags, config, serving))
@@ -321,7 +331,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
     let listener = listen_on(&serving, flags)?;
     let progress = Arc::new(Notify::new());
     let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
-    let (disk, saved_masters) = flags.open_disk(&rng, &progress)?;
+    let (disk, saved) = flags.open_disk(&rng, &progress)?;
     let (node, inputs) = Handle::queue();
     let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
     let wakers = Wakers::default();
@@ -330,7 +340,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
     let cluster = myself.cluster.clone();
     let links = MasterLinks::new(myself, broken);
     let streams = Streams::new(&rng, flags.limits.backlog_bytes);
-    let ports = ports(lanes, links, saved_masters, &cluster, &wakers, streams);
+    let ports = ports(&node, lanes, links, saved, &cluster, &wakers, streams);
     let peers = MasterPeers {
         node: node.clone(),
         agents: ports.agents.clone(),
@@ -346,7 +356,7 @@ async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCo
     if let Some(bridge) = flags.bridge()? {
         serving.spawn(bridge.run(ports.leader.clone()));
     }
-    let served = served(flags, &config, (&node, &ports, clock), &names)?;
+    let served = served(flags, &config, (&node, &ports, clock), &names, &serving)?;
     flags.keep_timeline(&ports, &serving);
     let mut node_loop = NodeLoop::built(ports, |fx| {
         let node = MasterNode::recover(config, &rng, clock.now(), recovered, fx);
@@ -395,6 +405,7 @@ fn served(
     config: &Config,
     (node, ports, clock): (&Handle<MasterNode>, &MasterPorts, Clock),
     names: &InboundNames,
+    serving: &Runtime,
 ) -> Result<Served, Failure> {
     let bodies = flags.limits.bodies();
     let api = SchedulerHttp {
@@ -416,8 +427,10 @@ fn served(
         clock,
         logging: Verbosity::default(),
         registry_size: RegistrySize::default(),
+        absence: absence::Absence::default(),
         bodies,
     };
+    serving.spawn(absence::watch(pages.clone()));
     let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
     Ok(flags.limits.serve(router, flags.guard()?))
 }
@@ -445,6 +458,7 @@ async fn accept_all(
 /// The [`MasterPorts`] that carry out what the master's state machine requests. Nothing is
 /// connected yet.
 fn ports(
+    node: &Handle<MasterNode>,
     (journal, snapshot): (Wal, ReplacedFile),
     masters: MasterLinks<tepui_core::log::Message>,
     saved_masters: SavedMasters,
@@ -453,6 +467,7 @@ fn ports(
     streams: Streams,
 ) -> MasterPorts {
     MasterPorts {
+        node: node.clone(),
         journal,
         snapshot,
         encoded: Arc::default(),

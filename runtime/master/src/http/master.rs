@@ -44,6 +44,8 @@ pub struct MasterHttp {
     pub node: Handle<MasterNode>,
     /// The current leader.
     pub leader: Leader,
+    /// Which masters answer while none leads.
+    pub absence: super::ui::absence::Absence,
     /// Facts that never change.
     pub about: Arc<About>,
     /// Counters for the metrics.

@@ -50,6 +50,9 @@ pub struct Masters {
     pub masters: Vec<Master>,
     /// The `--masters` flag with which every master must be started from now on.
     pub flag: String,
+    /// The numbers of the masters that were removed. `None` from a leader of an earlier release.
+    #[serde(default)]
+    pub removed: Option<Vec<u32>>,
 }
 
 /// A requested change of the masters.
@@ -115,6 +118,7 @@ impl Masters {
             epoch: log.membership().epoch(),
             quorum: log.membership().quorum(),
             flag: format!("--masters={}", Masters::list(node)),
+            removed: Some(log.membership().removed().map(|id| id.0).collect()),
             masters: masters.into_iter().map(one).collect(),
         }
     }

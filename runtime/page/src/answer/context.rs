@@ -124,8 +124,9 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn without_leader(&self) -> Response {
-        let next = "Tasks go on, but nothing can be shown or changed. See which masters answer.";
-        let message = self.message(503, "No master leads.", next);
+        let masters = crate::view::masters(self.cluster).absence();
+        let next = format!("{masters}. Tasks go on, but nothing can be shown or changed.");
+        let message = self.message(503, "No master leads.", &next);
         match self.request.method {
             Method::Get => message.until_a_master_leads(),
             Method::Post => message,

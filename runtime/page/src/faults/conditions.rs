@@ -109,13 +109,10 @@ fn path(path: Safe<String>) -> String {
 
 fn no_leader(cluster: &Cluster, _: Moment, found: &mut Finder) {
     if cluster.about.leader.is_none() {
-        let answering = cluster
-            .masters
-            .iter()
-            .filter(|master| master.answers)
-            .count();
-        let quorum = cluster.about.quorum;
-        let text = format!("No master leads: {answering} answer, {quorum} are needed");
+        let text = format!(
+            "No master leads: {}",
+            crate::view::masters(cluster).absence()
+        );
         found.add(1, None, text, (path(link::to(&["masters"])), &["masters"]));
     }
 }

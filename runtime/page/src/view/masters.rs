@@ -14,6 +14,54 @@ pub struct Masters {
     pub at: Arc<str>,
 }
 
+impl Masters {
+    fn voting(&self) -> impl Iterator<Item = &Master> {
+        let masters = self.items.iter().map(|row| &row.master);
+        masters.filter(|master| master.votes)
+    }
+
+    /// Whether no master has ever led. Then a majority is not enough: masters with empty disks
+    /// cannot tell a new cluster from one whose only copy is on a master that is silent.
+    fn is_new(&self) -> bool {
+        self.voting().all(|master| master.position == 0)
+    }
+
+    /// How many masters must answer before one can be elected.
+    fn needed(&self) -> usize {
+        match self.is_new() {
+            true => self.voting().count(),
+            false => self.quorum as usize,
+        }
+    }
+
+    /// Whether so few masters answer that none can be elected.
+    #[must_use]
+    pub fn are_too_few(&self) -> bool {
+        self.voting().filter(|master| master.answers).count() < self.needed()
+    }
+
+    /// How many masters answer, and which do not. It continues the words "no master leads:".
+    #[must_use]
+    pub fn absence(&self) -> String {
+        let silent = self.voting().filter(|master| !master.answers);
+        let silent: Vec<&str> = silent.map(|master| &*master.address).collect();
+        let (total, quorum) = (self.voting().count().max(1), self.quorum as usize);
+        // One has answered, or there would be no list of them.
+        let answering = (total - silent.len()).max(1);
+        let verb = if answering == 1 { "answers" } else { "answer" };
+        let mut text = format!("{answering} of {total} {verb}");
+        if answering < self.needed() && self.needed() > quorum {
+            text += &format!(", and a new cluster needs all {total} to begin (then any {quorum})");
+        } else if answering < quorum {
+            text += &format!(", {quorum} are needed");
+        }
+        if !silent.is_empty() {
+            text += &format!(". Silent: {}", silent.join(", "));
+        }
+        text
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MasterRow {
     #[serde(flatten)]

@@ -39,7 +39,7 @@ impl Cluster<'_> {
             }
         }
         let masters = self.masters().await?;
-        show(&masters, self.asked.json);
+        show(&masters, self.asked.json).await;
         Ok(())
     }
 

@@ -3,10 +3,12 @@
 
 mod change;
 mod rescue;
+mod show;
 
 use clap::CommandFactory;
 use clap::{Args, Subcommand};
 use parking_lot::Mutex;
+use show::show;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,7 +20,6 @@ use tepui_base::net::address;
 use tepui_commands::daily;
 use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
-use tepui_show::say;
 use tokio::task::JoinSet;
 
 use tepui_master::cli::{Member, member};
@@ -60,7 +61,7 @@ pub struct Asked {
 
 #[derive(Clone, Debug, Subcommand)]
 enum Command {
-    /// Ask each master itself, also while none leads.
+    /// List the masters, their releases, and the --masters to start them with. Waits for a leader.
     List {
         #[command(flatten)]
         asked: Asked,
@@ -155,7 +156,7 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
     match command {
         Command::List { asked } => {
             let masters = Cluster::new(asked).masters().await?;
-            show(&masters, asked.json);
+            show(&masters, asked.json).await;
         }
         Command::Add { masters, asked } => {
             let mut cluster = Cluster::new(asked);
@@ -195,9 +196,11 @@ async fn ask(command: &Command) -> Result<ExitCode, Failure> {
             }
             // If the new master is a member, this continues an interrupted 'replace', and the old
             // one may be gone.
-            if !has(&known, new.id) {
+            let was_removed = known.removed.as_ref().is_none_or(|all| all.contains(old));
+            if !has(&known, new.id) || !was_removed {
                 require(&known, *old)?;
             }
+            require_same_address(&known, new)?;
             let changes = vec![change::add(new), change::remove(*old)];
             cluster.change(changes).await?;
         }
@@ -256,30 +259,45 @@ struct Question {
     address: String,
     path: String,
     json: Option<Vec<u8>>,
-    /// Why the latest request got no answer, for the message when the command gives up.
-    last: Arc<Mutex<String>>,
+    last: Arc<Mutex<Unanswered>>,
+}
+
+/// Why the requests got no answer, for the messages when the command waits or gives up.
+#[derive(Default)]
+struct Unanswered {
+    why: String,
+    /// The master that gave `why`. Its answer explains more than the silence of the others.
+    by: Option<String>,
 }
 
 impl Question {
+    fn note(&self, new: Unanswered) {
+        let mut last = self.last.lock();
+        if new.by.is_some() || last.by.as_ref().is_none_or(|by| *by == self.address) {
+            *last = new;
+        }
+    }
+
     async fn answered(self) -> Result<Vec<u8>, String> {
         loop {
             let answer = match &self.json {
                 Some(json) => client::post(&self.address, &self.path, json).await,
                 None => client::get(&self.address, &self.path).await,
             };
-            let why = match answer {
+            let (why, by) = match answer {
                 Ok(answer) if answer.status.is_success() => return Ok(answer.body.to_vec()),
                 // No master leads now, or the leader has just ended.
-                Ok(answer) if answer.status.is_server_error() => {
-                    format!("{} answers: no master leads", self.address)
-                }
+                Ok(answer) if answer.status.is_server_error() => (
+                    tepui_commands::absence_at(&self.address).await,
+                    Some(self.address.clone()),
+                ),
                 Ok(answer) => {
                     let why = String::from_utf8_lossy(&answer.body);
                     return Err(format!("{} refuses: {why}", self.address));
                 }
-                Err(why) => why,
+                Err(why) => (why, None),
             };
-            *self.last.lock() = why;
+            self.note(Unanswered { why, by });
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -297,7 +315,7 @@ impl Cluster<'_> {
     /// answer of another. Returns the leader's first answer. The leader may receive the request
     /// several times, so it must be safe to repeat.
     async fn ask(&mut self, path: &str, json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
-        let last = Arc::new(Mutex::new(String::new()));
+        let last = Arc::new(Mutex::new(Unanswered::default()));
         let mut asking = JoinSet::new();
         for address in &self.addresses {
             let question = Question {
@@ -313,7 +331,7 @@ impl Cluster<'_> {
                 answer = asking.join_next() => return answer,
                 () = tokio::time::sleep(PATIENCE) => {}
             }
-            let last = last.lock().clone();
+            let last = last.lock().why.clone();
             eprintln!("tepui: waiting for an answer of the masters: {last}");
             asking.join_next().await
         };
@@ -324,7 +342,7 @@ impl Cluster<'_> {
                  run with --master=HOST:PORT,HOST:PORT. If a majority of them is lost for ever, \
                  see 'tepui masters rescue --help'",
                 self.asked.timeout,
-                last.lock()
+                last.lock().why
             ))),
         }
     }
@@ -340,31 +358,4 @@ impl Cluster<'_> {
         }
         Ok(masters)
     }
-}
-
-fn show(masters: &Masters, json: bool) {
-    if json {
-        say::line(format_args!(
-            "{}",
-            serde_json::to_string(masters).expect("plain data")
-        ));
-        return;
-    }
-    for master in &masters.masters {
-        let state = match (master.leads, master.answers) {
-            (true, _) => "leads",
-            (false, true) => "follows",
-            (false, false) => "does not answer",
-        };
-        say::line(format_args!(
-            "{:>4}  {:<24} {state}",
-            master.id, master.address
-        ));
-    }
-    say::line(format_args!(
-        "{} of {} must run. Start each master with: {}",
-        masters.quorum,
-        masters.masters.len(),
-        masters.flag
-    ));
 }

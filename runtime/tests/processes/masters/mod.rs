@@ -2,6 +2,7 @@
 
 mod cluster;
 mod followers;
+mod founding;
 mod moves;
 mod rescue;
 mod strangers;

@@ -90,7 +90,10 @@ fn a_dead_master_is_replaced_and_disturbs_nobody_when_it_returns() {
     masters.set_weight("before");
     masters.kill(2);
     masters.start(4, &[1, 2, 3, 4]);
-    masters.masters(&["replace", "2", &masters.member(4), &masters.asked()]);
+    // The second command finds its work done.
+    for _ in 0..2 {
+        masters.masters(&["replace", "2", &masters.member(4), &masters.asked()]);
+    }
 
     masters.start(2, &[1, 2, 3]);
     let (status, log) = masters.ended(2);
@@ -162,9 +165,11 @@ fn mistyped_numbers_and_addresses_change_nothing() {
     let mut masters = Masters::new(2);
     masters.start(1, &[1]);
     let (moved, new) = ("1=127.0.0.1:1", masters.member(2));
+    let known = masters.member(1);
     for (wrong, why) in [
         (&["remove", "9"][..], "there is no master 9"),
         (&["replace", "9", &new], "there is no master 9"),
+        (&["replace", "9", &known], "there is no master 9"),
         (&["replace", "1", moved], "is one of this cluster's already"),
         (&["add", moved], "is one of this cluster's already"),
     ] {

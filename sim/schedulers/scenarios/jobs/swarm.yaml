@@ -17,6 +17,7 @@ random:
   isolate: { per_minute: 2, of: random agent, for: [1s, 45s] }
   one_way: { per_minute: 2, of: [leader of jobs, random agent], for: [1s, 15s] }
   halves: { per_minute: 2, for: [1s, 20s] }
+  strand: { per_minute: 1, for: [5s, 45s] }
   reset: { per_minute: 6, of: [leader of jobs, random agent] }
   torn: { per_minute: 1, of: random agent }
   crash_executor: { per_minute: 4 }

@@ -19,6 +19,7 @@ random:
   isolate: { per_minute: 4, of: random agent, for: [1s, 30s] }
   one_way: { per_minute: 2, of: [leader of services, random agent], for: [1s, 15s] }
   halves: { per_minute: 2, for: [1s, 15s] }
+  strand: { per_minute: 1, for: [5s, 45s] }
   reset: { per_minute: 6, of: [leader of services, random agent] }
   slow_disk: { per_minute: 3, of: leader }
   torn: { per_minute: 1, of: random agent }

@@ -10,12 +10,30 @@ use crate::ids::AgentId;
 use crate::master::arena::AgentIndex;
 use crate::message::agent::ToAgent;
 use crate::registry::Operation;
+use crate::time::Time;
 use core::time::Duration;
 
 /// How many silent agents are marked unreachable in one tick. The others follow in the next ticks.
 const GIVEN_UP_PER_TICK: usize = 1_024;
 
 impl Leading {
+    /// How many agents have registered with this leader, and are not marked unreachable.
+    pub(in crate::master) fn agents_registered(&self) -> usize {
+        self.agents.len()
+    }
+
+    /// How many agents are connected, and have missed no ping since their last answer.
+    pub(in crate::master) fn agents_answering(&self) -> usize {
+        let agents = self.agents.iter();
+        let answering = agents.filter(|(_, agent)| agent.peer.is_some() && agent.ping.missed == 0);
+        answering.count()
+    }
+
+    /// Marks no agent unreachable before `until`.
+    pub(in crate::master) fn postpone_unreachable(&mut self, until: Time) {
+        self.removal_permit_at = self.removal_permit_at.max(until);
+    }
+
     pub(super) fn send_ping(&mut self, index: AgentIndex, out: &mut Out<'_>) {
         self.agents.on_pinged(index);
         if let Some(peer) = self.agents[index].peer {

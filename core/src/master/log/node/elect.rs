@@ -19,6 +19,29 @@ impl Node {
     /// Starts phase one, at a higher ballot than any seen before. This master's own replica is
     /// asked like the others.
     pub(super) fn campaign(&mut self, out: &mut Out<'_>) {
+        let message = self.begin_campaign(out);
+        out.send_all(&self.replica.membership, message);
+    }
+
+    /// Campaigns against a living leader. The other followers receive the prepare only when it is
+    /// repeated, so that the leader stops before this master begins.
+    pub(super) fn take_over(&mut self, out: &mut Out<'_>) {
+        let follows = self.is_current() && self.election.hears_leader(out.now, &self.config);
+        // A higher promise shows that another master is taking over already.
+        let is_first = self.replica.promised <= self.election.following();
+        if !follows || !is_first || !self.may_campaign() {
+            return;
+        }
+        let leader = self.election.following().proposer;
+        self.election.suspect();
+        self.set_leader(None, out);
+        let message = self.begin_campaign(out);
+        out.send(leader, message.clone());
+        out.send(out.me, message);
+    }
+
+    /// Chooses the ballot, and returns the prepare to send.
+    fn begin_campaign(&mut self, out: &mut Out<'_>) -> Message {
         assert!(self.coordinator.is_none(), "one coordinator at a time");
         assert!(self.replica.votes(), "only voters campaign");
         let highest = self.election.highest().max(self.replica.promised);
@@ -36,8 +59,7 @@ impl Node {
             lives: Lives::default(),
         });
         out.notice(Notice::Campaigning { ballot });
-        let message = Message::Prepare { ballot, first };
-        out.send_all(&self.replica.membership, message);
+        Message::Prepare { ballot, first }
     }
 
     pub(super) fn on_promise(&mut self, from: MasterId, promise: Promise, out: &mut Out<'_>) {

@@ -307,6 +307,7 @@ impl Node {
             Input::Append { token, value } => self.on_append(token, value, out),
             Input::Change { token, change } => self.on_change(token, &change, out),
             Input::StepDown => self.step_down(out),
+            Input::TakeOver => self.take_over(out),
             Input::SnapshotTaken { through, state } => {
                 self.on_snapshot_taken(through, state, out);
             }

@@ -6,6 +6,7 @@
 //! [`acts`] change the cluster, [`files`] are read from agents, and [`stream`] tells pages that
 //! something changed.
 
+pub mod absence;
 mod acts;
 pub mod audit;
 mod disks;
@@ -13,7 +14,7 @@ mod files;
 mod forward;
 mod mirror;
 mod questions;
-mod releases;
+pub mod releases;
 mod schedulers;
 mod stream;
 pub mod timeline;
@@ -23,6 +24,7 @@ pub use mirror::Mirror;
 
 use super::leader::LeaderView;
 use super::master::MasterHttp;
+use absence::leader_soon;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, Request, State};
@@ -47,9 +49,6 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long a request waits for the end of an election.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The paths that are answered while no master leads.
 const WITHOUT_LEADER: [&str; 3] = [
@@ -182,16 +181,6 @@ async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -
     }
 }
 
-/// The leader. A master that was just started, or whose leader has just died, waits for a moment.
-async fn leader_soon(master: &MasterHttp) -> LeaderView {
-    let mut leader = master.leader.subscribe();
-    let known = leader.wait_for(|view| *view != LeaderView::Unknown);
-    let known = tokio::time::timeout(ELECTION_PATIENCE, known).await;
-    known.map_or(LeaderView::Unknown, |view| {
-        view.map_or(LeaderView::Unknown, |view| view.clone())
-    })
-}
-
 impl Asked {
     fn answer(&self, cluster: &Cluster, given: Option<&Given>) -> Answer {
         let accepted = self.head.headers.get(header::ACCEPT);
@@ -280,18 +269,19 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
 
 /// Shows the masters while none leads.
 async fn without_leader(master: &MasterHttp, asked: &Asked) -> Response {
-    let path = asked.head.uri.path();
-    if path.starts_with("/tepui/v1") && !WITHOUT_LEADER.contains(&path) {
-        let error = serde_json::json!({ "error": "No master leads.", "next": "Try again." });
-        return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(error)).into_response();
-    }
-    let cluster = master.node.inspect(mirror::copy::without_leader).await;
-    let Some(mut cluster) = cluster else {
+    let Some(cluster) = absence::cluster(master).await else {
         return ending();
     };
-    cluster.about.name = Arc::from(master.about.cluster.as_str());
-    // Since when none leads is not known. It is at least this long.
-    cluster.about.elected_at = Moment(now().0.saturating_sub(ELECTION_PATIENCE.as_millis() as u64));
+    let path = asked.head.uri.path();
+    if path.starts_with("/tepui/v1") && !WITHOUT_LEADER.contains(&path) {
+        let masters = tepui_page::view::masters(&cluster);
+        let next = match masters.are_too_few() {
+            true => format!("{}.", masters.absence()),
+            false => String::from("Try again."),
+        };
+        let error = serde_json::json!({ "error": "No master leads.", "next": next });
+        return (StatusCode::SERVICE_UNAVAILABLE, axum::Json(error)).into_response();
+    }
     match asked.answer(&cluster, None) {
         Answer::Done(response) => sent(response),
         Answer::Needs(_) => (

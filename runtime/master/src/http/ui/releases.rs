@@ -32,7 +32,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 10;
 const TEXT_CHARS_MAX: usize = 64;
 
 /// The release of this process.
-pub fn own() -> Release {
+pub(super) fn own() -> Release {
     Release {
         version: Arc::from(env!("CARGO_PKG_VERSION")),
         commit: Arc::from(version::commit()),
@@ -50,7 +50,7 @@ struct Asked {
 
 /// Asks the nodes, and collects their answers. Nodes are identified by their addresses.
 #[derive(Debug, Default)]
-pub struct Releases {
+pub(super) struct Releases {
     asked: HashMap<Arc<str>, Asked>,
     requests: JoinSet<(Arc<str>, Option<Release>)>,
     answers: Vec<(Arc<str>, Option<Release>)>,
@@ -132,6 +132,16 @@ impl Releases {
         }
         changes
     }
+}
+
+/// Requests the releases of these nodes, all at once. Returns those that arrive in time.
+pub async fn of_all(addresses: Vec<Arc<str>>, patience: Duration) -> Vec<(Arc<str>, Release)> {
+    let ask = |address: Arc<str>| async move {
+        let release = timeout(patience, request(&address)).await.ok()??;
+        Some((address, release))
+    };
+    let requests: JoinSet<_> = addresses.into_iter().map(ask).collect();
+    requests.join_all().await.into_iter().flatten().collect()
 }
 
 async fn request(address: &str) -> Option<Release> {

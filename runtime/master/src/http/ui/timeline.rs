@@ -221,6 +221,7 @@ fn event_of(notice: &Notice, me: impl Fn() -> u32) -> Option<Event> {
         Notice::SteppingDown { why } => {
             master(format!("Master {} gives up its leadership: {why}.", me()))
         }
+        Notice::TakingOver { .. } => master(format!("Master {} {notice}.", me())),
         Notice::Cluster(notice) => of_agent(notice)
             .map(|(id, text)| Event {
                 agent_id: Some(Arc::from(id)),

@@ -1,18 +1,28 @@
-//! Kills or stops the leading instance, and waits until another one has stored a change.
+//! Kills or stops the leading instance, alone or together with the leading master, and waits until
+//! another instance has stored a change.
 
 use super::instance::{Instance, take_leader};
-use super::{Plan, Times, real_cluster};
+use super::{PATIENCE, Plan, Times, real_cluster};
 use nix::sys::signal::Signal;
 use serde_json::json;
+use std::time::Instant;
 
 const INSTANCES: usize = 3;
 
+/// The name of each duration, its signal, and whether the leading master receives it too.
+const FAULTS: [(&str, Signal, bool); 4] = [
+    ("kill", Signal::SIGKILL, false),
+    ("stop", Signal::SIGSTOP, false),
+    ("kill_host", Signal::SIGKILL, true),
+    ("stop_host", Signal::SIGSTOP, true),
+];
+
 pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let cluster = real_cluster(folder.path(), 0).await?;
+    let mut cluster = real_cluster(folder.path(), 0).await?;
     let masters = cluster.masters().join(",");
     let mut instances = Vec::new();
-    for (name, signal) in [("kill", Signal::SIGKILL), ("stop", Signal::SIGSTOP)] {
+    for (name, signal, with_master) in FAULTS {
         for round in 0..plan.rounds {
             times.stage = "starting instances";
             while instances.len() < INSTANCES {
@@ -20,11 +30,24 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
             }
             times.stage = "waiting for a new leader";
             let leader = take_leader(&mut instances).await;
-            let start = leader.signal(signal)?;
-            let path = format!("/v2/apps/{name}-{round}");
+            let (master, _) = cluster.wait_for_leader(PATIENCE).await?;
+            let start = Instant::now();
+            // The master is first, so that it cannot elect another instance before its end.
+            if with_master {
+                let sent = cluster.signal(master, signal);
+                sent.map_err(|error| error.to_string())?;
+            }
+            leader.signal(signal)?;
+            let path = format!("/v2/apps/{}-{round}", name.replace('_', "-"));
             let app = json!({ "cmd": "true", "instances": 0 });
             instances[0].api.put_until_stored(&path, &app).await?;
             times.add(name, start.elapsed());
+            if with_master {
+                times.stage = "starting the master again";
+                let restarted = cluster.kill(master).and_then(|_| cluster.restart(master));
+                restarted.map_err(|error| error.to_string())?;
+                cluster.wait_for_replicas(PATIENCE).await?;
+            }
         }
     }
     Ok(())

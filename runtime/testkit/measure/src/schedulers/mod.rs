@@ -19,6 +19,9 @@ use std::time::Duration;
 use tepui_core::message::agent::ToAgent;
 use tokio::sync::watch;
 
+/// How long a cluster may take to start.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 /// What is measured.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Plan {
@@ -43,7 +46,7 @@ enum Part {
     ScaleSimulated,
     /// Many apps with ten instances each.
     Large,
-    /// The leading instance is killed or stopped.
+    /// The leading instance is killed or stopped, alone or with the leading master.
     Leadership,
     /// Many jobs are due in the same second.
     Burst,
@@ -96,7 +99,6 @@ pub async fn measure(plan: Plan) -> Report {
 
 /// Starts three masters and these many real agents, and waits until the agents are registered.
 async fn real_cluster(folder: &Path, agents: usize) -> Result<Cluster, String> {
-    const PATIENCE: Duration = Duration::from_secs(60);
     let cluster = Cluster::start(cluster::Plan {
         binary: own_binary().to_owned(),
         folder: folder.to_owned(),

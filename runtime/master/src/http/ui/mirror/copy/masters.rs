@@ -97,7 +97,8 @@ pub fn without_leader(node: &MasterNode) -> Cluster {
     cluster.masters = masters(&known, &positions(node, &known));
     // Only a leader asks the others whether they answer.
     for master in &mut cluster.masters {
-        master.answers |= *master.id == *me;
+        master.answers = *master.id == *me;
+        master.leads = false;
     }
     cluster
 }

@@ -1,0 +1,106 @@
+//! How the leader answers followers that count stranded agents.
+
+use super::stranded::Registrations;
+use super::{ATTEMPT, COUNT_EVERY};
+use crate::ids::MasterId;
+use crate::log::{Demotion, Message};
+use crate::master::effect::Effect;
+use crate::master::node::MasterNode;
+use crate::master::notice::Notice;
+use crate::master::out::Out;
+use crate::master::state::MasterState;
+use crate::message::agent;
+use crate::time::Time;
+use core::time::Duration;
+
+/// How long no agent is marked unreachable after a warning. A stranded agent is redirected again
+/// within this time.
+const POSTPONED_BY: Duration = ATTEMPT.saturating_mul(2);
+
+/// After this time warnings postpone nothing more: no follower is able to take over.
+const POSTPONED_MAX: Duration = Duration::from_secs(60);
+
+/// A follower that takes over does so within this time after the leader's answer.
+const TAKES_OVER_WITHIN: Duration = Duration::from_millis(100);
+
+/// What the leader stores about its followers' counts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Warned {
+    /// When the last warning arrived.
+    at: Option<Time>,
+    /// The agents that have sent their registration to this leader, while it received warnings.
+    registrations: Registrations,
+    /// The first and the last time of the latest series of postponements.
+    postponed: Option<(Time, Time)>,
+    /// The last request that was answered: its sender, its count, and when it arrived.
+    answered: Option<(MasterId, u32, Time)>,
+}
+
+impl MasterNode {
+    /// Call this for each message of an agent. Only a leader has received warnings.
+    pub(in crate::master) fn on_registration(&mut self, now: Time, message: &agent::ToMaster) {
+        let warned = &mut self.handover.warned;
+        if warned.at.is_some_and(|at| now.since(at) < POSTPONED_BY) {
+            warned.registrations.record(now, message, &self.registry);
+        }
+    }
+
+    /// A follower has recently redirected this many agents.
+    pub(super) fn on_warning(&mut self, now: Time, redirected: u32) {
+        let kept = 2 * self.round();
+        let MasterState::Leading(serving) = &mut self.state else {
+            return;
+        };
+        let warned = &mut self.handover.warned;
+        warned.at = Some(now);
+        warned.registrations.forget(now, kept);
+        if serving.leading.agents_answering() >= redirected as usize {
+            return;
+        }
+        let series = warned.postponed;
+        let series = series.filter(|(_, last)| now.since(*last) < POSTPONED_MAX);
+        let first = series.map_or(now, |(first, _)| first);
+        warned.postponed = Some((first, now));
+        // With short ping timeouts, the agents would be unreachable before the hand-over.
+        let until = (now + POSTPONED_BY).min(first + POSTPONED_MAX);
+        serving.leading.postpone_unreachable(until);
+    }
+
+    /// A follower requests the leadership. `attempt` contains its count of stranded agents.
+    pub(super) fn on_request(&mut self, from: MasterId, attempt: u64, out: &mut Out<'_>) {
+        let (stranded, warned) = (attempt as u32, &mut self.handover.warned);
+        // Agents that this leader refuses, or is too busy to answer, are redirected again and again
+        // too. Another leader would not help them, and without an answer no follower takes over.
+        if 2 * warned.registrations.repeated() >= stranded as usize {
+            return;
+        }
+        // Two followers that take over together would cause two elections.
+        let (now, answered) = (out.now.mono, warned.answered);
+        if answered.is_some_and(|(_, _, at)| now.since(at) < TAKES_OVER_WITHIN) {
+            return;
+        }
+        warned.answered = Some((from, stranded, now));
+        let leading = self.leading();
+        let message = Message::PreVoteReply {
+            attempt,
+            granted: leading.is_some_and(|leading| leading.agents_answering() < stranded as usize),
+            leader: Some(self.log.me()),
+            highest: self.log.promised(),
+            begin: self.log.begin(),
+            learned_through: self.log.learned_through(),
+        };
+        out.fx.push(Effect::ToMaster { to: from, message });
+    }
+
+    /// Reports the reason if the leadership has ended by a hand-over.
+    pub(in crate::master) fn explain_demotion(&mut self, why: Demotion, out: &mut Out<'_>) {
+        let warned = core::mem::take(&mut self.handover.warned);
+        if let Demotion::Superseded { by } = why
+            && let Some((to, stranded, at)) = warned.answered
+            && to == by.proposer
+            && out.now.mono.since(at) <= COUNT_EVERY
+        {
+            out.notice(Notice::HandedOver { to, stranded });
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Moves the leadership to a master that more agents reach.
+//!
+//! A leader cannot tell dead agents from agents that only it does not reach. A follower can: it
+//! counts the [stranded] agents, and sends their number to all masters. It takes
+//! over once the leader and a quorum have answered, if one of these holds:
+//!
+//! - The leader agrees, because fewer agents answer its pings.
+//! - More agents are stranded than the leader can have, by the registry. This needs no missed ping,
+//!   and works with a leader of a release that never agrees.
+//!
+//! Either way more agents reach the new leader than the old one, so the leadership does not move
+//! back. Agents that reach no master are never counted. Safety does not depend on any of this: a
+//! takeover is a campaign with a higher ballot.
+//!
+//! Counting takes some seconds. Meanwhile the follower warns the [leader], which then postpones
+//! marking agents unreachable.
+
+mod leader;
+mod stranded;
+
+use super::effect::Effect;
+use super::node::MasterNode;
+use super::notice::Notice;
+use super::out::Out;
+use crate::ids::MasterId;
+use crate::log::{self, Message, Votes};
+use crate::message::agent;
+use crate::time::{Time, doubled};
+use core::time::Duration;
+use leader::Warned;
+use stranded::Registrations;
+
+/// A request for a hand-over is a pre-vote whose number has this bit, and the count of stranded
+/// agents in its low bits. Masters of earlier releases answer it as any other pre-vote.
+const REQUEST: u64 = 1 << 63;
+
+/// A warning has this bit too, and the count of all recently redirected agents.
+const WARNING: u64 = REQUEST | 1 << 62;
+
+/// Redirects do not count for this long after a change of the leader: all agents look for it then.
+const SETTLES_WITHIN: Duration = Duration::from_secs(3);
+
+/// The longest pause between two counts of a follower that has recently redirected any agent.
+const COUNT_EVERY: Duration = Duration::from_secs(1);
+
+/// The longest time that an agent spends on one master before it tries the next, by default.
+const ATTEMPT: Duration = Duration::from_secs(5);
+
+/// The first and the longest wait after a takeover that did not bring the agents back.
+const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(3600));
+
+/// A follower's request for the leadership.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    stranded: u32,
+    /// Whether the registry proves that the leader reaches fewer agents.
+    is_proven: bool,
+    answered: Votes,
+    may_take_over: bool,
+}
+
+/// What a master stores about hand-overs, as a follower and as the leader.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Handover {
+    leader_since: Time,
+    redirected: Registrations,
+    /// Whether an agent was redirected since the last count.
+    has_news: bool,
+    count_at: Option<Time>,
+    /// Since when any agent is stranded.
+    stranded_since: Option<Time>,
+    request: Option<Request>,
+    /// How many agents were stranded at this master's last takeover, until as many have registered.
+    expected: Option<u32>,
+    /// Takeovers since the last one that brought the agents back.
+    attempts: u32,
+    retry_at: Time,
+    warned: Warned,
+}
+
+impl Handover {
+    pub(super) const fn deadline(&self) -> Option<Time> {
+        self.count_at
+    }
+
+    /// Redirects to one leader prove nothing about the next.
+    pub(super) fn on_leader_changed(&mut self, now: Time) {
+        self.leader_since = now;
+        self.redirected = Registrations::default();
+        self.count_at = None;
+        self.stranded_since = None;
+        self.request = None;
+    }
+}
+
+impl MasterNode {
+    /// Call this when an agent's message is answered with the address of another master.
+    pub(super) fn on_redirected(&mut self, now: Time, message: &agent::ToMaster) {
+        let handover = &mut self.handover;
+        let has_settled = now.since(handover.leader_since) >= SETTLES_WITHIN;
+        if has_settled && handover.redirected.record(now, message, &self.registry) {
+            handover.has_news = true;
+            handover.count_at.get_or_insert(now + COUNT_EVERY);
+        }
+    }
+
+    pub(super) fn tick_handover(&mut self, out: &mut Out<'_>) {
+        let now = out.now.mono;
+        if let (Some(expected), Some(leading)) = (self.handover.expected, self.leading())
+            && leading.agents_registered() >= expected as usize
+        {
+            let handover = &mut self.handover;
+            (handover.expected, handover.attempts, handover.retry_at) = (None, 0, now);
+        }
+        if self.handover.count_at.is_some_and(|at| at <= now) {
+            self.handover.request = self.count_stranded(now);
+            self.send_counts(out);
+        }
+    }
+
+    /// A stranded agent returns to each master within this time.
+    fn round(&self) -> Duration {
+        ATTEMPT * self.log.membership().count() as u32
+    }
+
+    /// Returns the request to send, if one is due.
+    fn count_stranded(&mut self, now: Time) -> Option<Request> {
+        let (round, membership) = (self.round(), self.log.membership());
+        let handover = &mut self.handover;
+        handover.redirected.forget(now, 2 * round);
+        let census = handover.redirected.count(&self.registry);
+        // The pause varies, so that the requests of two followers do not coincide again and again.
+        let next = now + self.rng.between(COUNT_EVERY / 2, COUNT_EVERY);
+        handover.count_at = (handover.redirected.agents() > 0).then_some(next);
+        if census.stranded == 0 {
+            handover.stranded_since = None;
+            return None;
+        }
+        // The fewer agents reach this master, the longer it waits, so that a master that all of
+        // them reach is first.
+        let wait = round * census.others / census.others.saturating_add(census.stranded);
+        let since = *handover.stranded_since.get_or_insert(now);
+        if now < since + wait || now < handover.retry_at {
+            return None;
+        }
+        // Agents do not report that they reach the leader again. Only a new redirect shows that the
+        // fault still lasts.
+        let lasts = now.since(census.latest) <= COUNT_EVERY;
+        let mut answered = Votes::default();
+        membership.vote(&mut answered, self.log.me());
+        Some(Request {
+            stranded: census.stranded,
+            is_proven: lasts && census.stranded > census.others,
+            answered,
+            may_take_over: false,
+        })
+    }
+
+    fn send_counts(&mut self, out: &mut Out<'_>) {
+        let learned_through = self.log.learned_through();
+        let mut send = |to, attempt| {
+            let message = Message::PreVote {
+                attempt,
+                learned_through,
+            };
+            out.fx.push(Effect::ToMaster { to, message });
+        };
+        let has_news = core::mem::take(&mut self.handover.has_news);
+        if let Some(leader) = self.redirect().filter(|_| has_news) {
+            let redirected = self.handover.redirected.agents();
+            send(leader.id, WARNING | redirected as u64);
+        }
+        if let Some(request) = self.handover.request {
+            for to in self.log.membership().others(self.log.me()) {
+                send(to, REQUEST | u64::from(request.stranded));
+            }
+        }
+    }
+
+    /// Handles the messages of a hand-over, and passes all others to the log.
+    pub(super) fn on_master(&mut self, from: MasterId, message: Message, out: &mut Out<'_>) {
+        match message {
+            Message::PreVote { attempt, .. }
+                if attempt >= REQUEST
+                    && self.leading().is_some()
+                    && self.log.membership().contains(from) =>
+            {
+                if attempt >= WARNING {
+                    self.on_warning(out.now.mono, attempt as u32);
+                } else {
+                    self.on_request(from, attempt, out);
+                }
+            }
+            // A leader of an earlier release answers warnings too.
+            Message::PreVoteReply { attempt, .. } if attempt >= WARNING => {}
+            Message::PreVoteReply {
+                attempt, granted, ..
+            } if attempt >= REQUEST => self.on_reply(from, attempt as u32, granted, out),
+            message => self.feed_log(out.now, log::Input::Received { from, message }),
+        }
+    }
+
+    fn on_reply(&mut self, from: MasterId, stranded: u32, granted: bool, out: &mut Out<'_>) {
+        let (membership, handover) = (self.log.membership(), &mut self.handover);
+        let open = handover.request.as_mut();
+        let open = open.filter(|request| request.stranded == stranded);
+        let (Some(request), Some(leader)) = (open, self.log.leader()) else {
+            return;
+        };
+        membership.vote(&mut request.answered, from);
+        request.may_take_over |= from == leader && (granted || request.is_proven);
+        // Without a quorum this master would end the leadership, and could not begin its own.
+        if !request.may_take_over || !membership.is_quorum(request.answered) {
+            return;
+        }
+        handover.request = None;
+        self.feed_log(out.now, log::Input::TakeOver);
+        // The log does not campaign while it lacks a vote or entries.
+        if self.log.proposing().is_none() {
+            return;
+        }
+        let handover = &mut self.handover;
+        // A leader of an earlier release may have refused these agents, as this master will.
+        handover.retry_at = out.now.mono + doubled(RETRY.0, handover.attempts, RETRY.1);
+        handover.attempts = handover.attempts.saturating_add(1);
+        handover.expected = Some(stranded);
+        out.notice(Notice::TakingOver { leader, stranded });
+    }
+}

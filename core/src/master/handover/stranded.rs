@@ -1,0 +1,125 @@
+//! Counts the agents that reach a follower but not the leader.
+//!
+//! An agent without a leader sends its registration to each master in turn, and followers redirect
+//! it. So an agent that a follower redirects again and again does not reach the leader.
+
+use crate::ids::AgentId;
+use crate::message::agent::{AgentRun, ToMaster};
+use crate::registry::Registry;
+use crate::time::Time;
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+/// How often an agent must have been redirected to count as stranded. One redirect is normal, and
+/// two happen when a new leader is slow to register a large cluster.
+const REDIRECTS_MIN: u32 = 3;
+
+/// The shortest time between the first and the last of these redirects. An agent whose connections
+/// are refused tries all masters several times a second.
+const STRANDED_AFTER: Duration = Duration::from_secs(10);
+
+/// The most agents that are recorded. Further ones are not counted.
+const AGENTS_MAX: usize = 1 << 17;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Identity {
+    Id(AgentId),
+    /// An agent that has no id yet.
+    Nonce(u64),
+}
+
+/// The registrations of one run of an agent.
+#[derive(Clone, Copy, Debug)]
+struct Attempts {
+    run: AgentRun,
+    count: u32,
+    first: Time,
+    last: Time,
+}
+
+impl Attempts {
+    fn is_stranded(&self) -> bool {
+        self.count >= REDIRECTS_MIN && self.last.since(self.first) >= STRANDED_AFTER
+    }
+}
+
+/// The result of a count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Census {
+    /// Agents that reach this master and not the leader.
+    pub(super) stranded: u32,
+    /// All other admitted agents. The leader reaches at most these.
+    pub(super) others: u32,
+    /// When a stranded agent was last redirected.
+    pub(super) latest: Time,
+}
+
+/// The agents that have recently sent their registration to this master.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Registrations(BTreeMap<Identity, Attempts>);
+
+impl Registrations {
+    pub(super) fn agents(&self) -> usize {
+        self.0.len()
+    }
+
+    /// How many agents have sent more than one.
+    pub(super) fn repeated(&self) -> usize {
+        self.0.values().filter(|agent| agent.count > 1).count()
+    }
+
+    /// Records a message if it is a registration. Returns whether it was recorded.
+    pub(super) fn record(&mut self, now: Time, message: &ToMaster, registry: &Registry) -> bool {
+        let (identity, run) = match message {
+            ToMaster::Register { run, nonce, .. } => (Identity::Nonce(*nonce), *run),
+            // Every master refuses an agent of another cluster, so no other leader would help it.
+            ToMaster::Reregister(report) if ![0, registry.cluster()].contains(&report.cluster) => {
+                return false;
+            }
+            ToMaster::Reregister(report) => match &report.info.id {
+                Some(id) => (Identity::Id(id.clone()), report.run),
+                None => return false,
+            },
+            _ => return false,
+        };
+        if self.0.len() >= AGENTS_MAX && !self.0.contains_key(&identity) {
+            return false;
+        }
+        let fresh = Attempts {
+            run,
+            count: 0,
+            first: now,
+            last: now,
+        };
+        let attempts = self.0.entry(identity).or_insert(fresh);
+        // An agent that restarts searches for the leader anew, although it reaches it.
+        if attempts.run != run {
+            *attempts = fresh;
+        }
+        attempts.count = attempts.count.saturating_add(1);
+        attempts.last = now;
+        true
+    }
+
+    /// Forgets the agents that have sent nothing for the time `kept`.
+    pub(super) fn forget(&mut self, now: Time, kept: Duration) {
+        self.0.retain(|_, agent| now.since(agent.last) < kept);
+    }
+
+    /// Counts the stranded agents, if all these registrations were redirected.
+    pub(super) fn count(&self, registry: &Registry) -> Census {
+        let admitted = registry.admitted();
+        let mut census = Census {
+            others: u32::try_from(admitted.len()).unwrap_or(u32::MAX),
+            ..Census::default()
+        };
+        for (identity, agent) in self.0.iter().filter(|(_, agent)| agent.is_stranded()) {
+            census.stranded += 1;
+            census.latest = census.latest.max(agent.last);
+            if matches!(identity, Identity::Id(id) if admitted.contains_key(id)) {
+                census.others -= 1;
+            }
+        }
+        census
+    }
+}

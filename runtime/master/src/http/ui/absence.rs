@@ -1,0 +1,102 @@
+//! Finds out why no master leads. Only a leader has contact with all masters, so without one each
+//! master requests `/version` from the others.
+
+use super::mirror::copy;
+use super::releases;
+use crate::http::leader::LeaderView;
+use crate::http::master::MasterHttp;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_page::model::{Cluster, Release};
+use tepui_page::view;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// How long no master must have led before the others are asked. Masters that are started together
+/// listen by then.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause between two rounds of requests.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How long another master may take to answer.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long a request waits for the end of an election.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The result of the last round of requests. It is empty while a master leads.
+#[derive(Clone, Debug, Default)]
+pub struct Absence(Arc<watch::Sender<Survey>>);
+
+#[derive(Debug, Default)]
+struct Survey {
+    /// The masters that have answered, by their addresses.
+    answers: Vec<(Arc<str>, Release)>,
+    /// Whether too few have answered for an election.
+    is_stuck: bool,
+}
+
+/// Asks the other masters whenever none leads, and logs if too few answer. Ends with the node.
+pub async fn watch(master: MasterHttp) {
+    let mut leader = master.leader.subscribe();
+    loop {
+        // The channel is open, because `master` has a sender.
+        let _ = leader.wait_for(|view| *view == LeaderView::Unknown).await;
+        tokio::select! {
+            _ = leader.wait_for(|view| *view != LeaderView::Unknown) => {}
+            () = survey(&master) => return,
+        }
+        master.absence.0.send_replace(Survey::default());
+    }
+}
+
+/// Repeats the requests until the node has ended.
+async fn survey(master: &MasterHttp) {
+    sleep(FIRST_PAUSE).await;
+    let mut logged = String::new();
+    while let Some(mut cluster) = master.node.inspect(copy::without_leader).await {
+        let others = cluster.masters.iter().filter(|other| !other.answers);
+        let others = others.map(|other| Arc::clone(&other.address)).collect();
+        let answers = releases::of_all(others, TIMEOUT).await;
+        add(&answers, &mut cluster);
+        let masters = view::masters(&cluster);
+        let (is_stuck, text) = (masters.are_too_few(), masters.absence());
+        if is_stuck && text != logged {
+            tracing::warn!("no master leads: {text}");
+        }
+        logged = text;
+        master.absence.0.send_replace(Survey { answers, is_stuck });
+        sleep(PAUSE).await;
+    }
+}
+
+fn add(answers: &[(Arc<str>, Release)], cluster: &mut Cluster) {
+    cluster.releases.extend(answers.iter().cloned());
+    for master in &mut cluster.masters {
+        master.answers |= cluster.releases.contains_key(&master.address);
+    }
+}
+
+/// The leader. Waits for a moment if there is none, unless too few masters answer to elect one.
+pub(super) async fn leader_soon(master: &MasterHttp) -> LeaderView {
+    let (mut leader, mut survey) = (master.leader.subscribe(), master.absence.0.subscribe());
+    tokio::select! {
+        biased;
+        _ = leader.wait_for(|view| *view != LeaderView::Unknown) => {}
+        _ = survey.wait_for(|survey| survey.is_stuck) => {}
+        () = sleep(ELECTION_PATIENCE) => {}
+    }
+    master.leader.view()
+}
+
+/// What is known about the cluster while no master leads. `None` if the node has ended.
+pub(super) async fn cluster(master: &MasterHttp) -> Option<Cluster> {
+    let mut cluster = master.node.inspect(copy::without_leader).await?;
+    add(&master.absence.0.borrow().answers, &mut cluster);
+    cluster.about.name = Arc::from(master.about.cluster.as_str());
+    // Since when none leads is not stored. It is at least this long.
+    cluster.about.elected_at = cluster.as_of;
+    cluster.about.elected_at.0 -= FIRST_PAUSE.as_millis() as u64;
+    Some(cluster)
+}

@@ -1,0 +1,19 @@
+//! Checks whether the leading instance of a scheduler still accepts connections.
+
+use tepui_base::driver::Handle;
+use tepui_core::master::{Input, LISTENS_WITHIN, MasterNode};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+
+/// Performs [`Effect::CheckListening`](tepui_core::master::Effect::CheckListening).
+pub async fn check(address: String, node: Handle<MasterNode>) {
+    // A name server that is slow or fails proves nothing about the instance.
+    let Ok(resolved) = lookup_host(address.clone()).await else {
+        return;
+    };
+    let resolved: Vec<_> = resolved.collect();
+    let connected = timeout(LISTENS_WITHIN, TcpStream::connect(&resolved[..])).await;
+    if !matches!(connected, Ok(Ok(_))) {
+        node.input(Input::NotListening { address }).await;
+    }
+}

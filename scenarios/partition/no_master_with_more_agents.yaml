@@ -1,0 +1,16 @@
+# What breaks: the agents are cut off from all masters. Then they are cut off from the leader for a
+# few seconds, then half of them are for long, and at last most agents lose power.
+# What must hold: no other master is known to reach more agents, so the first leader stays. It marks
+# the agents that do not answer as unreachable.
+cluster: { masters: 3, agents: 12 }
+workload:
+  - service: { name: web, instances: 24 }
+faults:
+  - { at: 10s, partition: { isolate: all masters, against: all agents }, for: 100s }
+  - { at: 130s, partition: { isolate: leader, against: all agents }, for: 12s }
+  - { at: 180s, partition: { isolate: leader, against: 6 agents }, for: 60s }
+  - { at: 260s, power_cut: 9 agents, for: 100s }
+liveness: { after: 360s, within: 60s }
+expect:
+  at_most: { elections: 1 }
+  at_least: { agents_unreachable: 21 }

@@ -1,0 +1,128 @@
+//! Cuts agents off from the leader, and checks that a master that they reach takes over.
+
+use super::network_faults::directed;
+use super::{Planned, Run, Undo};
+use crate::machine::SimNode;
+use crate::node::{NodeIndex, Role};
+use crate::scenario::{Direction, Rate};
+use crate::time::SimTime;
+use std::time::Duration;
+use tepui_core::agent;
+use tepui_core::log::Ballot;
+use tepui_core::master::MasterNode;
+
+/// How long most agents may be cut off from the leader. An agent may take 20 s to notice it.
+const STRANDED_MAX: Duration = Duration::from_secs(40);
+
+/// How much longer that is for each master, because agents try all masters in turn.
+const PER_MASTER: Duration = Duration::from_secs(10);
+
+/// How often the promise is checked while any partition exists.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// What the check stores between two looks.
+#[derive(Debug, Default)]
+pub(super) struct Stranded {
+    is_planned: bool,
+    /// The leader that should be replaced, the number of faults so far, and since when both hold.
+    due: Option<((Ballot, u64), SimTime)>,
+}
+
+impl Run<'_> {
+    pub(super) fn random_strand(&mut self, rate: &Rate, lasts: Duration) {
+        let mut agents = match &rate.of {
+            Some(target) => self.resolve(target),
+            None => self.all(Role::Agent),
+        };
+        let Some(leader) = self.leader().filter(|_| !agents.is_empty()) else {
+            return;
+        };
+        let draws = &mut self.world.streams.faults;
+        if rate.of.is_none() && draws.chance(1, 2) {
+            draws.shuffle(&mut agents);
+            agents.truncate(1 + draws.below(agents.len() as u64) as usize);
+        }
+        let ways = [Direction::Both, Direction::Out, Direction::In];
+        let way = ways[draws.below(3) as usize];
+        self.world.counts.faults += 1;
+        let cuts = self.announce_cuts(&directed(&[leader], &agents, way));
+        self.later(Some(lasts), Undo::Heal(cuts));
+    }
+
+    /// Call this when a partition begins.
+    pub(super) fn watch_stranded(&mut self) {
+        if !std::mem::replace(&mut self.stranded.is_planned, true) {
+            self.plan(self.world.now + CHECK_EVERY, Planned::Stranded);
+        }
+    }
+
+    pub(super) fn check_stranded(&mut self) {
+        let (now, before) = (self.world.now, self.stranded.due.take());
+        self.stranded.is_planned = false;
+        if self.world.net.partitions.count() == 0 {
+            return;
+        }
+        self.watch_stranded();
+        let Some((leader, ballot)) = self.world.observer.leading else {
+            return;
+        };
+        let mut masters = self.members().into_iter();
+        let Some(better) = masters.find(|other| self.is_better(*other, leader)) else {
+            return;
+        };
+        // Any further fault may delay the takeover, so the time begins anew with each.
+        let state = (ballot, self.world.counts.faults);
+        let unchanged = before.filter(|(former, _)| *former == state);
+        let since = unchanged.map_or(now, |(_, since)| since);
+        self.stranded.due = Some((state, since));
+        if now.since(since) >= STRANDED_MAX + PER_MASTER * self.members().len() as u32 {
+            let found = format!(
+                "it still leads, although for {} s most agents reach {} and not this master",
+                now.since(since).as_secs(),
+                self.names(&[better])
+            );
+            let observer = &mut self.world.observer;
+            observer.violate(now, leader, "masters.leader-reaches-agents", found);
+        }
+    }
+
+    /// Whether `other` could lead, and most agents reach it but not the leader.
+    fn is_better(&self, other: NodeIndex, leader: NodeIndex) -> bool {
+        let cuts = &self.world.net.partitions;
+        let linked = |a, b| !cuts.blocks(a, b) && !cuts.blocks(b, a);
+        let is_sound = |master: &NodeIndex| self.voter(*master).is_some() && linked(other, *master);
+        let Some(master) = self.voter(other) else {
+            return false;
+        };
+        if self.world.net.is_disturbed() || !self.members().iter().all(is_sound) {
+            return false;
+        }
+        let admitted = master.registry().admitted();
+        let agents = self.all(Role::Agent).into_iter();
+        let stranded = agents.filter(|node| !linked(*node, leader) && linked(*node, other));
+        let stranded = stranded.filter(|node| {
+            let node = self.world.node(*node);
+            let Some(SimNode::Agent(agent)) = node.machine.as_ref().filter(|_| node.is_up()) else {
+                return false;
+            };
+            let is_admitted = agent.agent_id().is_some_and(|id| admitted.contains_key(id));
+            is_admitted && searches_as_usual(agent.config())
+        });
+        stranded.count() * 2 > admitted.len()
+    }
+
+    fn voter(&self, node: NodeIndex) -> Option<&MasterNode> {
+        let node = self.world.node(node);
+        match &node.machine {
+            Some(SimNode::Master(master)) if node.is_up() && master.log().votes() => Some(master),
+            _ => None,
+        }
+    }
+}
+
+/// The promise has no time limit for agents that are configured to search more slowly.
+fn searches_as_usual(config: &agent::Config) -> bool {
+    let usual = agent::Config::default();
+    config.connect_timeout <= usual.connect_timeout
+        && config.registration_backoff <= usual.registration_backoff
+}
