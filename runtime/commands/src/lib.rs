@@ -61,6 +61,7 @@ pub use agents::leader_page;
 pub use command::{Command, run};
 pub use contexts::{Access, Reach};
 pub use failure::{EXIT_CODES, code};
+pub use leader::absence_at;
 pub use text::{command as command_line, plain};
 pub use things::masters::Flags as MastersFlags;
 pub use world::{Reply, Request, Screen, Surroundings, Unreachable, World};
