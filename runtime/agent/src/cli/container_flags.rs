@@ -20,7 +20,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tepui_docker::Logins;
 use tepui_images::{Credentials, Options, Reference};
-use tepui_isolation::launch::Part;
 use tepui_isolation::network::{Networks, Settings};
 
 /// What runs containers.
@@ -173,11 +172,7 @@ impl ContainerFlags {
         };
         let mut plain_http = self.insecure_registries.clone();
         plain_http.extend(registry.plain_host());
-        let needed = [Part::Mounts, Part::Overlay, Part::IdMaps];
-        let is_possible = needed
-            .iter()
-            .try_for_each(|part| isolation.support().of(*part));
-        let options = is_possible.map(|()| {
+        let options = isolation.allows_images().map(|()| {
             let own = || work_dir.root().join("images");
             let folder = self.docker_store_dir.clone().unwrap_or_else(own);
             Options {

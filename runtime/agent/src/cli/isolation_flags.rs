@@ -1,12 +1,17 @@
 //! Flags about what separates containers from the host.
 
+use super::container_flags::ContainerFlags;
 use crate::container::devices::AllowedDevices;
 use crate::container::gpus::{self, Gpus};
 use crate::container::isolation::{Isolation, Isolator, Options};
 use crate::container::run_dir::RunDir;
-use clap::{Args, ValueEnum};
+use crate::container::sandbox::WorkDir;
+use clap::{ArgAction, Args, ValueEnum};
+use rustix::process::geteuid;
 use std::path::PathBuf;
 use std::time::Duration;
+use tepui_isolation::cgroup::enclosing_service;
+use tepui_isolation::launch::ImagePlaces;
 use tepui_mesos::duration;
 
 /// The users that tasks may run as.
@@ -35,7 +40,10 @@ pub(crate) struct IsolationFlags {
     #[arg(long, env = "TEPUI_TASK_USERS", default_value = "ordinary")]
     pub(super) task_users: TaskUsers,
     /// Protections of containers to switch off: memory, cpu, processes, devices, pid_namespace,
-    /// ipc_namespace, no_new_privileges, seccomp, disk. All are on where the host allows it.
+    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace. All are on where the host
+    /// allows it. Without user_namespace, root in an image is root of the host, with fewer
+    /// capabilities. Hosts that lack it run images only if it is named here, or with
+    /// --task_users=root.
     #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
     /// Devices that all containers may use, for example /dev/fuse,/dev/kvm. Mesos' JSON format is
@@ -74,6 +82,12 @@ pub(crate) struct IsolationFlags {
         conflicts_with = "cgroups_enable_cfs"
     )]
     pub(super) no_cgroups_enable_cfs: bool,
+    /// Start containers some milliseconds earlier: an agent that is root sets the option
+    /// favordynmods of control groups, for the whole host and until the next boot. It makes every
+    /// fork on the host slightly slower.
+    #[arg(long, env = "TEPUI_CGROUPS_FAVORDYNMODS", num_args = 0..=1, action = ArgAction::Set,
+          default_value_t = true, default_missing_value = "true", require_equals = true)]
+    pub(super) cgroups_favordynmods: bool,
     /// The folder for the files of running containers. It should not survive a reboot [default:
     /// /run/tepui for root, otherwise in --work_dir].
     #[arg(long, env = "TEPUI_RUNTIME_DIR")]
@@ -87,7 +101,13 @@ impl IsolationFlags {
     }
 
     /// Finds out what the host allows, and logs what is missing.
-    pub(super) fn isolation(&self, seccomp_folder: Option<PathBuf>, run_dir: &RunDir) -> Isolation {
+    pub(super) fn isolation(
+        &self,
+        containers: &ContainerFlags,
+        work_dir: &WorkDir,
+        run_dir: &RunDir,
+    ) -> Isolation {
+        let store = containers.docker_store_dir.clone();
         let isolation = Isolation::find(Options {
             off: self.no_isolation.iter().copied().collect(),
             cgroups_root: self.cgroups_root.clone(),
@@ -95,12 +115,30 @@ impl IsolationFlags {
             devices: self.allowed_devices.clone(),
             gpus: Gpus::open(&self.gpus(), run_dir.gpus_file()),
             root_tasks: self.task_users == TaskUsers::Root,
-            seccomp_folder,
+            seccomp_folder: containers.seccomp_config_dir.clone(),
+            images: ImagePlaces {
+                layers: store.unwrap_or_else(|| work_dir.root().join("images")),
+                written: work_dir.root().to_owned(),
+            },
+            favordynmods: self.cgroups_favordynmods,
         });
         if !isolation.missing().is_empty() {
             tracing::warn!(
                 "containers lack protection: {}",
                 isolation.explain_missing()
+            );
+        }
+        // The warning above tells an agent that is not root enough.
+        if geteuid().is_root()
+            && let Err(why) = isolation.allows_images()
+        {
+            tracing::warn!("this agent runs no images itself: {why}");
+        }
+        if let Some(service) = enclosing_service(&self.cgroups_root) {
+            tracing::warn!(
+                "tasks end when {service} is stopped or restarted, because the agent may create \
+                 no control group outside of it: run the agent as root, or give its user a slice \
+                 (see hosts.md)"
             );
         }
         isolation

@@ -283,8 +283,8 @@ impl Flags {
         ended: mpsc::Sender<PathBuf>,
     ) -> Result<Settings, Failure> {
         let config = self.config();
-        let seccomp_folder = self.containers.seccomp_config_dir.clone();
-        let isolation = self.isolation.isolation(seccomp_folder, &run_dir);
+        let flags = &self.isolation;
+        let isolation = flags.isolation(&self.containers, work_dir, &run_dir);
         let roots = self.containers.roots(&isolation, work_dir, &self.disk);
         let (roots, missing) = roots.map_err(Failure::usage)?;
         let docker = self.containers.docker(work_dir);

@@ -1,8 +1,13 @@
 //! What separates containers from the host and from each other, as far as the host and the operator
 //! allow it.
 
+mod images;
+
+pub(super) use images::follow_root;
+
 use super::devices::AllowedDevices;
 use super::gpus::Gpus;
+use super::privileges::IDS;
 use super::share::Share;
 use super::user::User;
 use rustix::process::geteuid;
@@ -11,7 +16,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tepui_isolation::cgroup::{Controller, Group, Groups, Limits};
-use tepui_isolation::launch::{Helper, Part, Support, host_support};
+use tepui_isolation::launch::{Helper, ImagePlaces, Part, Support, host_support};
 use tepui_isolation::spec::{Capabilities, ContainerSpec, Namespace, Seccomp};
 
 /// One protection of a container. All are on by default.
@@ -35,10 +40,12 @@ pub enum Isolator {
     Seccomp,
     /// A container that needs more disk space than it requested is ended.
     Disk,
+    /// Root in an image is an ordinary user of the host.
+    UserNamespace,
 }
 
 /// All isolators, with their names in `--no_isolation`, and Mesos' names for them in `--isolation`.
-const ISOLATORS: [(Isolator, &str, &str); 9] = [
+const ISOLATORS: [(Isolator, &str, &str); 10] = [
     (Isolator::Memory, "memory", "cgroups/mem"),
     (Isolator::Cpu, "cpu", "cgroups/cpu"),
     (Isolator::Processes, "processes", "cgroups/pids"),
@@ -48,6 +55,7 @@ const ISOLATORS: [(Isolator, &str, &str); 9] = [
     (Isolator::NoNewPrivileges, "no_new_privileges", "linux/nnp"),
     (Isolator::Seccomp, "seccomp", "linux/seccomp"),
     (Isolator::Disk, "disk", "disk/du"),
+    (Isolator::UserNamespace, "user_namespace", ""),
 ];
 
 impl Isolator {
@@ -92,6 +100,10 @@ pub struct Options {
     pub root_tasks: bool,
     /// The folder with filters for system calls that tasks can name.
     pub seccomp_folder: Option<PathBuf>,
+    /// Where the files of images are.
+    pub images: ImagePlaces,
+    /// Whether the agent may set an option of the whole host, to start containers faster.
+    pub favordynmods: bool,
 }
 
 /// The isolation of an agent's containers.
@@ -113,16 +125,14 @@ impl Isolation {
     #[must_use]
     pub fn find(options: Options) -> Isolation {
         let groups = Groups::find(&options.cgroups_root);
-        let support = host_support();
+        let support = probe(options.images.clone());
         let mut missing = why_missing(&groups, &support);
         for isolator in &options.off {
             missing.insert(*isolator, String::from("switched off by --no_isolation"));
         }
         groups.sweep();
-        if geteuid().is_root()
-            && let Err(error) = groups.speed_up_entry()
-        {
-            tracing::debug!("containers start more slowly: {error}");
+        if options.favordynmods && geteuid().is_root() {
+            speed_up(&groups);
         }
         let seccomp = Seccomp::docker_default(None);
         let seccomp = seccomp.map_err(|error| {
@@ -175,7 +185,9 @@ impl Isolation {
         let on = ISOLATORS
             .iter()
             .filter(|(isolator, _, _)| self.has(*isolator));
-        let names: Vec<&str> = on.map(|(_, _, of_mesos)| *of_mesos).collect();
+        let names = on.map(|(_, _, of_mesos)| *of_mesos);
+        // Mesos has no user namespaces.
+        let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         match names.is_empty() {
             // What Mesos calls an agent that only starts processes.
             true => String::from("posix/cpu,posix/mem"),
@@ -187,6 +199,14 @@ impl Isolation {
     #[must_use]
     pub fn support(&self) -> &Support {
         &self.support
+    }
+
+    /// Why the memory that containers use is not measured; `None` if it is.
+    pub(super) fn unmeasured(&self) -> Option<&str> {
+        match &self.groups {
+            Some(groups) => groups.missing(Controller::Memory),
+            None => Some("the agent cannot create control groups"),
+        }
     }
 
     /// Whether tasks may harm the host, because they may be root.
@@ -350,6 +370,30 @@ impl Isolation {
     }
 }
 
+/// Finds out what the kernel allows this process. Changes nothing.
+pub(crate) fn probe(images: ImagePlaces) -> Support {
+    host_support(images, IDS)
+}
+
+/// Lets the keeper `pid` outlive the agent's service.
+pub(super) fn leave_service(pid: u32) {
+    // The agent warns at its start if it is in a service that nothing can leave.
+    if let Err(error) = tepui_isolation::cgroup::leave_service(pid) {
+        tracing::debug!("the keeper stays in the agent's control groups: {error}");
+    }
+}
+
+fn speed_up(groups: &Groups) {
+    match groups.speed_up_entry() {
+        Ok(true) => tracing::info!(
+            "set the option favordynmods of this host's control groups until the next boot, to \
+             start containers faster. --cgroups_favordynmods=false leaves it alone"
+        ),
+        Ok(false) => {}
+        Err(error) => tracing::debug!("containers start more slowly: {error}"),
+    }
+}
+
 /// Why the host lacks isolators.
 fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String> {
     let controllers = [
@@ -372,7 +416,11 @@ fn why_missing(groups: &Groups, support: &Support) -> BTreeMap<Isolator, String>
         });
     let parts = parts.into_iter();
     let parts = parts.filter_map(|(isolator, part)| Some((isolator, support.of(part).err()?)));
-    controllers.chain(parts).collect()
+    // A host that runs no images loses nothing without this isolator.
+    let id_maps = support.of(Part::Overlay).ok();
+    let id_maps = id_maps.and_then(|()| support.of(Part::IdMaps).err());
+    let id_maps = id_maps.map(|reason| (Isolator::UserNamespace, reason));
+    controllers.chain(parts).chain(id_maps).collect()
 }
 
 #[cfg(test)]

@@ -233,7 +233,8 @@ fn start(
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(log);
-    reaper.spawn(&mut command)
+    let started = reaper.spawn(&mut command);
+    started.inspect(|keeper| super::isolation::leave_service(keeper.pid))
 }
 
 /// Waits until the agent has recovered its containers. False if the agent ends first.

@@ -59,10 +59,9 @@ impl Isolation {
         missing
     }
 
-    /// Restricts a container with an image. Its root is an ordinary user of the host.
+    /// Restricts a container with an image.
     pub(super) fn confine_image(&self, spec: &mut ContainerSpec) {
-        spec.id_map = Some(IDS);
-        spec.capabilities = Some(Capabilities::docker());
+        self.limit_root(spec);
         spec.seccomp = self.image_filter();
         spec.devices = self.device_files().to_vec();
     }

@@ -64,6 +64,11 @@ impl DevicePrograms {
         })
     }
 
+    /// Checks that the kernel accepts a program of this process. Leaves nothing behind.
+    pub fn try_to_load() -> Result<(), String> {
+        load(&Device::with_usual(&[])).map(drop)
+    }
+
     /// Lets the processes of a group use only these devices and the usual ones. Returns the file
     /// that keeps the program attached.
     ///

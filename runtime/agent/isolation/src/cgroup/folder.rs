@@ -76,8 +76,9 @@ impl Folder {
             if error.kind() == io::ErrorKind::AlreadyExists {
                 self.remove()?;
             } else {
-                // The folder for nested groups is created with the first of them.
-                let parent = self.path.parent().filter(|parent| parent.ends_with(NESTED));
+                // The folder for nested groups is created with the first of them. systemd can
+                // remove the folder for containers while it is empty.
+                let parent = self.path.parent();
                 parent.map_or(Err(error), make).map_err(failed)?;
             }
             fs::create_dir(&self.path).map_err(failed)?;

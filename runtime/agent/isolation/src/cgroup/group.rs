@@ -17,7 +17,7 @@ use std::time::Duration;
 pub struct Group {
     /// The container's own folders. The first one tracks its processes.
     pub(super) folders: Vec<Folder>,
-    /// Files to enter the folders of the outer container, whose limits this one shares.
+    /// Files to enter folders that other containers are in too, such as those of the outer one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) shared: Vec<PathBuf>,
     /// The file that keeps the program attached which restricts the container's devices.

@@ -3,11 +3,12 @@
 use super::device::Device;
 use super::device_program::DevicePrograms;
 use super::files::{try_write, write};
-use super::folder::{Folder, names};
+use super::folder::{Folder, make, names};
 use super::group::Group;
 use super::hierarchy::{Controller, Hierarchy, Version, hierarchies};
 use super::limits::Limits;
-use super::root::{CONTROLLERS_2, check_name, enable, enable_nested, root};
+use super::root::{CONTROLLERS_2, Intent, check_name, enable, enable_nested, root};
+use super::service::tracking;
 use rustix::fs::CWD;
 use rustix::mount::{FsPickFlags, fsconfig_reconfigure, fsconfig_set_flag, fspick};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,9 @@ pub struct Groups {
     missing: BTreeMap<Controller, String>,
     programs: Option<Arc<DevicePrograms>>,
     unified: Option<Hierarchy>,
+    /// The one group that all containers share in systemd's hierarchy of version 1. Without it they
+    /// would stay in the agent's service, and end with it.
+    outside: Option<Folder>,
 }
 
 impl Groups {
@@ -47,18 +51,25 @@ impl Groups {
     /// agent's service. Only an ordinary user may have to create it there.
     #[must_use]
     pub fn find(name: &str) -> Groups {
+        Groups::with(name, Intent::Prepare)
+    }
+
+    /// What [`Groups::missing`] would return after [`Groups::find`]. Changes nothing.
+    #[must_use]
+    pub fn survey(name: &str) -> BTreeMap<Controller, String> {
+        Groups::with(name, Intent::Survey).missing
+    }
+
+    fn with(name: &str, intent: Intent) -> Groups {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let mounts = read("/proc/self/mountinfo");
         let found = hierarchies(&mounts, &read("/proc/self/cgroup"));
-        Groups::among(&found, name, &mounts)
-    }
-
-    pub(super) fn among(found: &[Hierarchy], name: &str, mounts: &str) -> Groups {
         let mut groups = Groups {
             folders: Vec::new(),
             missing: BTreeMap::new(),
             programs: None,
             unified: None,
+            outside: None,
         };
         if let Err(error) = check_name(name) {
             groups.missing = WANTED.map(|wanted| (wanted, error.clone())).into();
@@ -67,9 +78,17 @@ impl Groups {
         let unified = found.iter().find(|found| found.version == Version::Two);
         let legacy = found.iter().filter(|found| found.version == Version::One);
         for hierarchy in unified.into_iter().chain(legacy) {
-            groups.add(hierarchy, name);
+            groups.add(hierarchy, name, intent);
         }
-        groups.add_device_programs(name, mounts);
+        groups.add_device_programs(name, &mounts, intent);
+        let mut of_systemd = tracking().into_iter();
+        let of_systemd = of_systemd.find(|found| found.version == Version::One);
+        let outside = of_systemd.and_then(|found| root(&found, name, intent).ok());
+        groups.outside = outside.map(|path| Folder {
+            path,
+            version: Version::One,
+            controllers: Vec::new(),
+        });
         for wanted in WANTED {
             if !groups.folders.iter().any(|folder| folder.has(wanted)) {
                 let reason = groups.missing.entry(wanted);
@@ -82,7 +101,7 @@ impl Groups {
     }
 
     /// Creates the folder for containers in a hierarchy, if it is of any use.
-    fn add(&mut self, hierarchy: &Hierarchy, name: &str) {
+    fn add(&mut self, hierarchy: &Hierarchy, name: &str, intent: Intent) {
         let by_2 = self.is_tracked_by_2();
         // Version 2 measures CPU time and kills processes without any controller.
         let is_needed = |wanted: &Controller| {
@@ -94,7 +113,7 @@ impl Groups {
         if hierarchy.version == Version::One && !controllers.iter().any(is_needed) {
             return;
         }
-        let path = match root(hierarchy, name) {
+        let path = match root(hierarchy, name, intent) {
             Ok(path) => path,
             Err(error) => {
                 let controls = match hierarchy.version {
@@ -109,9 +128,9 @@ impl Groups {
             }
         };
         if hierarchy.version == Version::Two {
-            controllers = enable(&path, &mut self.missing);
+            controllers = enable(&path, intent, &mut self.missing);
             self.unified = Some(hierarchy.clone());
-        } else if hierarchy.controllers.contains(&Controller::Memory) {
+        } else if intent == Intent::Prepare && controllers.contains(&Controller::Memory) {
             // Old kernels do not count nested groups otherwise. New ones always do.
             let _ = try_write(&path.join("memory.use_hierarchy"), "1");
         }
@@ -134,14 +153,18 @@ impl Groups {
     }
 
     /// Version 2 restricts devices by programs, which need no controller.
-    fn add_device_programs(&mut self, name: &str, mounts: &str) {
+    fn add_device_programs(&mut self, name: &str, mounts: &str, intent: Intent) {
         let has_devices = |folder: &Folder| folder.has(Controller::Devices);
         if self.folders.iter().any(has_devices) || !self.is_tracked_by_2() {
             return;
         }
-        match DevicePrograms::find(name, mounts) {
+        let found = match intent {
+            Intent::Prepare => DevicePrograms::find(name, mounts).map(Some),
+            Intent::Survey => DevicePrograms::try_to_load().map(|()| None),
+        };
+        match found {
             Ok(programs) => {
-                self.programs = Some(Arc::new(programs));
+                self.programs = programs.map(Arc::new);
                 self.folders[0].controllers.push(Controller::Devices);
             }
             Err(error) => {
@@ -174,7 +197,12 @@ impl Groups {
             let reason = reason.map_or("the host has none", String::as_str);
             return Err(format!("cannot create a control group: {reason}"));
         }
-        self.fill(self.named(id), Some(limits))
+        let mut group = self.named(id);
+        // systemd removes groups that are empty, so this one may be gone since the last container.
+        let outside = self.outside.iter();
+        let outside = outside.filter(|folder| make(&folder.path).is_ok());
+        group.shared.extend(outside.map(Folder::entry));
+        self.fill(group, Some(limits))
     }
 
     /// Creates the group of a container within another. Without `limits` it shares those of the
@@ -339,7 +367,8 @@ impl Groups {
         if let Some((id, _)) = self.all().iter().find(|(_, group)| group.is_populated()) {
             return Err(format!("container {id} is still running"));
         }
-        self.folders.iter().rev().try_for_each(Folder::remove)?;
+        let mut folders = self.outside.iter().chain(self.folders.iter().rev());
+        folders.try_for_each(Folder::remove)?;
         self.programs
             .as_ref()
             .map_or(Ok(()), |programs| programs.remove())
@@ -347,26 +376,30 @@ impl Groups {
 
     /// Lets containers start several ms earlier, by an option of version 2 for the whole host
     /// (`favordynmods`): processes then enter a group without waiting for all CPUs. Forks get
-    /// slightly slower. The option stays until the next boot.
+    /// slightly slower. The option stays until the next boot. Returns whether it was off before.
     ///
     /// # Errors
     /// When the kernel is older than 6.0, or this process may not change the option.
-    pub fn speed_up_entry(&self) -> Result<(), String> {
-        let Some(unified) = &self.unified else {
-            return Ok(());
+    pub fn speed_up_entry(&self) -> Result<bool, String> {
+        let is_off = |found: &&Hierarchy| !found.options.iter().any(|one| one == "favordynmods");
+        let Some(unified) = self.unified.as_ref().filter(is_off) else {
+            return Ok(false);
         };
         let flags = FsPickFlags::FSPICK_CLOEXEC;
         let changed = fspick(CWD, &unified.mount_point, flags).and_then(|hierarchy| {
             // The kernel switches off the options that are not repeated.
             let kept = unified.options.iter().map(String::as_str);
-            let kept = kept.filter(|option| !["rw", "ro", "favordynmods"].contains(option));
+            let kept = kept.filter(|option| !["rw", "ro", "seclabel"].contains(option));
             for option in kept.chain(["favordynmods"]) {
                 fsconfig_set_flag(&hierarchy, option)?;
             }
             fsconfig_reconfigure(&hierarchy)
         });
         let path = unified.mount_point.display();
-        changed.map_err(|error| format!("cannot set 'favordynmods' for {path}: {error}"))
+        changed.map_err(|error| format!("cannot set 'favordynmods' for {path}: {error}"))?;
+        // In a container with a namespace for groups, the kernel ignores the options.
+        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        Ok(mounts.contains("favordynmods"))
     }
 }
 

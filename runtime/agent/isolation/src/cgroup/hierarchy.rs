@@ -87,8 +87,25 @@ pub struct Hierarchy {
     pub options: Vec<String>,
 }
 
-/// The hierarchies in `mounts` (`/proc/self/mountinfo`). `own` is `/proc/self/cgroup`.
+/// The hierarchy of version 1 in which systemd tracks services. It controls nothing.
+const SYSTEMD: &str = "name=systemd";
+
+/// The hierarchies in `mounts` (`/proc/self/mountinfo`) that can limit or kill processes. `own` is
+/// `/proc/self/cgroup`.
 pub fn hierarchies(mounts: &str, own: &str) -> Vec<Hierarchy> {
+    let mut found = all(mounts, own);
+    found.retain(|found| found.version == Version::Two || !found.controllers.is_empty());
+    found
+}
+
+/// As [`hierarchies`], but those in which systemd can track services.
+pub fn of_services(mounts: &str, own: &str) -> Vec<Hierarchy> {
+    let mut found = all(mounts, own);
+    found.retain(|found| found.controllers.is_empty());
+    found
+}
+
+fn all(mounts: &str, own: &str) -> Vec<Hierarchy> {
     let mut found: Vec<Hierarchy> = Vec::new();
     for hierarchy in mounts.lines().filter_map(|line| parse(line, own)) {
         // A hierarchy can be mounted twice. The first mount point is the usual one.
@@ -103,7 +120,7 @@ pub fn hierarchies(mounts: &str, own: &str) -> Vec<Hierarchy> {
 }
 
 /// Parses one line of `mountinfo`. `None` if it is not about control groups, or if the hierarchy
-/// controls nothing.
+/// is of no use.
 fn parse(line: &str, own: &str) -> Option<Hierarchy> {
     let (mount, source) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
@@ -121,7 +138,8 @@ fn parse(line: &str, own: &str) -> Option<Hierarchy> {
     };
     let named = |controller: &Controller| options.iter().any(|name| name == controller.name_1());
     let controllers: Vec<Controller> = Controller::ALL.into_iter().filter(named).collect();
-    if version == Version::One && controllers.is_empty() {
+    let is_systemd = options.iter().any(|option| option == SYSTEMD);
+    if version == Version::One && controllers.is_empty() && !is_systemd {
         return None;
     }
     let mut hierarchy = Hierarchy {
@@ -140,25 +158,24 @@ impl Hierarchy {
     /// The folder of a process's group. `groups` is the `/proc/<pid>/cgroup` of the process. `None`
     /// if the group is not visible below the mount point.
     pub fn path_of(&self, groups: &str) -> Option<PathBuf> {
-        let group = own_group(groups, self.controllers.first().copied())?;
+        let name = match (self.version, self.controllers.first()) {
+            (Version::One, Some(controller)) => controller.name_1(),
+            (Version::One, None) => SYSTEMD,
+            (Version::Two, _) => "",
+        };
+        let group = own_group(groups, name)?;
         let group = Path::new(group).strip_prefix(&self.root).ok()?;
         Some(self.mount_point.join(group))
     }
 }
 
-/// The path of a process's group for the controller, or in version 2 for `None`. The lines of
-/// `own` look like `4:cpu,cpuacct:/path` and `0::/path`.
-fn own_group(own: &str, controller: Option<Controller>) -> Option<&str> {
+/// The path of a process's group in the hierarchy of this name, which is empty for version 2. The
+/// lines of `own` look like `4:cpu,cpuacct:/path` and `0::/path`.
+fn own_group<'a>(own: &'a str, name: &str) -> Option<&'a str> {
     own.lines().find_map(|line| {
         let (_, rest) = line.split_once(':')?;
-        let (controllers, path) = rest.split_once(':')?;
-        let matches = match controller {
-            Some(controller) => controllers
-                .split(',')
-                .any(|name| name == controller.name_1()),
-            None => controllers.is_empty(),
-        };
-        matches.then_some(path)
+        let (names, path) = rest.split_once(':')?;
+        names.split(',').any(|one| one == name).then_some(path)
     })
 }
 
@@ -203,6 +220,14 @@ mod tests {
         );
         assert_eq!(found[2].version, Version::Two);
         assert_eq!(found[2].options, ["rw", "nsdelegate"]);
+    }
+
+    #[test]
+    fn services_are_tracked_in_two_hierarchies() {
+        let found = of_services(MOUNTS, OWN).into_iter();
+        let own: Vec<_> = found.filter_map(|found| found.own).collect();
+        let expected = ["/sys/fs/cgroup/systemd/x", "/sys/fs/cgroup/a b/init.scope"];
+        assert_eq!(own, expected.map(PathBuf::from));
     }
 
     #[test]

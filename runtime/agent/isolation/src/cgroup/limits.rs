@@ -132,9 +132,15 @@ impl Limits {
             return Ok(());
         };
         write(&folder.path.join("devices.deny"), "a")?;
-        let allowed = Device::with_usual(devices);
-        let allowed = allowed.iter().map(ToString::to_string);
-        write_each(&folder.path.join("devices.allow"), allowed)
+        let file = folder.path.join("devices.allow");
+        let allow = |devices: &[Device]| write_each(&file, devices.iter().map(Device::to_string));
+        allow(&Device::with_usual(devices)).or_else(|_| {
+            // An agent in a container lacks some of the usual devices, and cannot pass them on.
+            for usual in Device::with_usual(&[]) {
+                let _ = allow(&[usual]);
+            }
+            allow(devices)
+        })
     }
 }
 

@@ -18,6 +18,7 @@
 //! - [`Group::limitation`] and [`Group::out_of_memory`]: whether memory ran out.
 //! - [`Statistics`]: what a container uses. [`Bounds`]: what all containers may use together.
 //! - [`Hierarchies`]: what containers of other programs use.
+//! - [`leave_service`] and [`enclosing_service`]: what survives the agent's service.
 
 mod bounds;
 mod device;
@@ -35,6 +36,7 @@ mod kill;
 mod limits;
 mod memory;
 mod root;
+mod service;
 mod statistics;
 mod view;
 
@@ -48,4 +50,5 @@ pub use hierarchy::Controller;
 pub use io::{BlockIo, BlockIoStatistics, BlockIoValue, DeviceNumber};
 pub use limits::Limits;
 pub use memory::Limitation;
+pub use service::{enclosing_service, leave_service};
 pub use statistics::Statistics;

@@ -1,12 +1,13 @@
 //! The folder with the groups of all containers: where it is, and what it can control.
 
 use super::files::try_write;
-use super::folder::{Folder, make};
+use super::folder::{Folder, make, names};
 use super::hierarchy::{Controller, Hierarchy, Version};
-use rustix::fs::Access;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 /// What version 2 can control. It needs no controller for the rest.
@@ -20,12 +21,27 @@ pub const CONTROLLERS_2: [Controller; 4] = [
 /// The longest name of a file or folder in Linux.
 const NAME_BYTES_MAX: usize = 255;
 
+/// The group for the processes that were in the group around the folder for containers.
+const MOVED: &str = "tepui-moved";
+
+/// How often the processes of a group are moved. They can fork meanwhile.
+const MOVES_MAX: usize = 100;
+
+/// Whether the host may be changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// Create folders and enable controllers.
+    Prepare,
+    /// Only find out what [`Intent::Prepare`] would achieve.
+    Survey,
+}
+
 /// Finds or creates the folder for containers: at the hierarchy's root or, for an ordinary user,
 /// in the outermost group that belongs to that user.
 ///
 /// # Errors
 /// When this process may create groups nowhere.
-pub fn root(hierarchy: &Hierarchy, name: &str) -> Result<PathBuf, String> {
+pub fn root(hierarchy: &Hierarchy, name: &str, intent: Intent) -> Result<PathBuf, String> {
     let own = hierarchy.own.as_deref().unwrap_or(&hierarchy.mount_point);
     let visible = own.ancestors();
     let visible = visible.filter(|folder| folder.starts_with(&hierarchy.mount_point));
@@ -33,10 +49,12 @@ pub fn root(hierarchy: &Hierarchy, name: &str) -> Result<PathBuf, String> {
     let mut refused = None;
     for parent in parents.into_iter().rev() {
         let path = parent.join(name);
-        let usable = make(&path).and_then(|()| {
-            let access = Access::WRITE_OK | Access::EXEC_OK;
-            Ok(rustix::fs::access(&path, access)?)
-        });
+        let writable = |folder: &Path| Ok(access(folder, Access::WRITE_OK | Access::EXEC_OK)?);
+        let usable = match intent {
+            Intent::Prepare => make(&path).and_then(|()| writable(&path)),
+            Intent::Survey if path.exists() => writable(&path),
+            Intent::Survey => writable(parent),
+        };
         match usable {
             Ok(()) => return Ok(path),
             Err(error) => {
@@ -49,11 +67,24 @@ pub fn root(hierarchy: &Hierarchy, name: &str) -> Result<PathBuf, String> {
 
 /// Enables the controllers of version 2 for the containers in `root`. Returns those that work, and
 /// adds the reasons for others to `missing`.
-pub fn enable(root: &Path, missing: &mut BTreeMap<Controller, String>) -> Vec<Controller> {
+pub fn enable(
+    root: &Path,
+    intent: Intent,
+    missing: &mut BTreeMap<Controller, String>,
+) -> Vec<Controller> {
+    let around = root.parent().unwrap_or(root);
+    let enable = |controller| {
+        check_available(around, controller)?;
+        if intent == Intent::Survey {
+            return may_enable(around, controller);
+        }
+        vacate(around)?;
+        enable_in(around, controller)?;
+        enable_in(root, controller)
+    };
     let mut enabled = Vec::new();
     for controller in CONTROLLERS_2 {
-        let mut folders = root.parent().into_iter().chain([root]);
-        match folders.try_for_each(|folder| enable_in(folder, controller)) {
+        match enable(controller) {
             Ok(()) => enabled.push(controller),
             Err(error) => {
                 missing.insert(controller, error);
@@ -61,6 +92,42 @@ pub fn enable(root: &Path, missing: &mut BTreeMap<Controller, String>) -> Vec<Co
         }
     }
     enabled
+}
+
+/// Moves all processes of a group into a group within it. In a container, and in a service with
+/// `Delegate=yes`, the agent starts in the group around the containers. The kernel refuses `memory`
+/// for such a group. It accepts `cpu`, but then no process can enter the groups within.
+fn vacate(folder: &Path) -> Result<(), String> {
+    // Only the host's root lacks this file. It may have both processes and controllers.
+    let Ok(kind) = fs::read_to_string(folder.join("cgroup.type")) else {
+        return Ok(());
+    };
+    if kind.trim() == "domain threaded" {
+        // An older agent has enabled controllers here. If this fails, so does the move below.
+        let inner = names(folder).into_iter().map(|name| folder.join(name));
+        for group in inner.chain([folder.to_owned()]) {
+            let _ = try_write(&group.join("cgroup.subtree_control"), "-cpu -pids");
+        }
+    }
+    let (path, leaf) = (folder.display(), folder.join(MOVED));
+    let failed = |error| format!("cannot move the processes in {path} to {MOVED}: {error}");
+    for _ in 0..MOVES_MAX {
+        let pids = fs::read_to_string(folder.join("cgroup.procs")).map_err(failed)?;
+        if pids.is_empty() {
+            return Ok(());
+        }
+        make(&leaf).map_err(failed)?;
+        for pid in pids.lines() {
+            match try_write(&leaf.join("cgroup.procs"), pid) {
+                // The process has ended meanwhile.
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => {}
+                moved => moved.map_err(failed)?,
+            }
+        }
+    }
+    Err(format!(
+        "{path} has processes that cannot be moved: start the agent in a group of its own"
+    ))
 }
 
 /// Lets the containers nested in this one have limits of their own.
@@ -82,33 +149,46 @@ pub fn enable_nested(outer: &Folder) -> Result<(), String> {
     Ok(())
 }
 
-/// Enables a controller for the groups in a folder of version 2.
-fn enable_in(folder: &Path, controller: Controller) -> Result<(), String> {
-    let path = folder.display();
-    let lists = |file: &str| {
-        let names = fs::read_to_string(folder.join(file)).unwrap_or_default();
-        let wanted = controller.to_string();
-        names.split_whitespace().any(|name| name == wanted)
-    };
-    if !lists("cgroup.controllers") {
-        return Err(format!(
-            "the controller '{controller}' is not available in {path}"
-        ));
-    }
-    if lists("cgroup.subtree_control") {
+/// Whether a file with names of controllers has this one.
+fn lists(file: &Path, controller: Controller) -> bool {
+    let names = fs::read_to_string(file).unwrap_or_default();
+    let wanted = controller.to_string();
+    names.split_whitespace().any(|name| name == wanted)
+}
+
+fn check_available(folder: &Path, controller: Controller) -> Result<(), String> {
+    if lists(&folder.join("cgroup.controllers"), controller) {
         return Ok(());
     }
+    let path = folder.display();
+    Err(format!(
+        "the controller '{controller}' is not available in {path}"
+    ))
+}
+
+/// Checks that [`enable_in`] has the right to do its work.
+fn may_enable(folder: &Path, controller: Controller) -> Result<(), String> {
     let control = folder.join("cgroup.subtree_control");
-    try_write(&control, &format!("+{controller}")).map_err(|error| {
-        let advice = match error.kind() {
-            io::ErrorKind::ResourceBusy => {
-                ": it has processes. With systemd, set Delegate=yes and DelegateSubgroup=agent \
-                 for the agent's service"
-            }
-            _ => "",
-        };
-        format!("cannot enable the controller '{controller}' in {path}: {error}{advice}")
-    })
+    if lists(&control, controller) {
+        return Ok(());
+    }
+    access(&control, Access::WRITE_OK).map_err(|error| not_enabled(folder, controller, &error))
+}
+
+/// Enables a controller for the groups in a folder of version 2.
+fn enable_in(folder: &Path, controller: Controller) -> Result<(), String> {
+    check_available(folder, controller)?;
+    let control = folder.join("cgroup.subtree_control");
+    if lists(&control, controller) {
+        return Ok(());
+    }
+    let written = try_write(&control, &format!("+{controller}"));
+    written.map_err(|error| not_enabled(folder, controller, &error))
+}
+
+fn not_enabled(folder: &Path, controller: Controller, error: &dyn Display) -> String {
+    let path = folder.display();
+    format!("cannot enable the controller '{controller}' in {path}: {error}")
 }
 
 /// Checks that the name is one part of a path, and that the kernel accepts it.

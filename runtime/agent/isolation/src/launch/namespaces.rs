@@ -43,7 +43,7 @@ pub(super) fn enter(spec: &ContainerSpec) -> Result<(), String> {
     if spec.namespaces.network == Namespace::New {
         loopback::up().cannot("switch on the loopback interface")?;
     }
-    if spec.namespaces.network != Namespace::Shared && spec.id_map.is_some() {
+    if spec.namespaces.network != Namespace::Shared && spec.root.is_some() {
         open_ports();
     }
     Ok(())

@@ -1,16 +1,43 @@
 //! Finds out what this host allows.
 
 use super::Explain;
-use crate::spec::kernel;
+use super::mounts::try_layer;
+use crate::spec::IdMap;
 use nix::sched::{CloneFlags, unshare};
-use rustix::mount::{FsOpenFlags, fsopen};
-use rustix::process::geteuid;
+use nix::sys::wait::waitpid;
+use nix::unistd::{ForkResult, fork};
+use rustix::fs::statfs;
+use rustix::io::Errno;
+use rustix::mount::{FsOpenFlags, MountPropagationFlags, fsopen, mount_change};
+use rustix::process::{geteuid, pivot_root};
 use rustix::thread::{CapabilitySet, capabilities};
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs;
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf, absolute};
 use std::thread;
+
+/// The file systems that cannot hold the upper layer of an overlay, by the kernel's numbers.
+const NOT_WRITABLE: [(u32, &str); 4] = [
+    (0x794c_7630, "overlayfs"),
+    (0x6969, "NFS"),
+    (0xff53_4d42, "CIFS"),
+    (0xfe53_4d42, "SMB"),
+];
+
+/// Where the files of images are. What works depends on their file systems. The folders need not
+/// exist yet.
+#[derive(Clone, Debug, Default)]
+pub struct ImagePlaces {
+    /// The folder with the layers.
+    pub layers: PathBuf,
+    /// The folder with what containers write.
+    pub written: PathBuf,
+}
 
 /// A part of the isolation of containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,12 +86,14 @@ impl Support {
     }
 }
 
-/// Finds out what this host allows this process. Blocks for about a millisecond.
+/// Finds out what this host allows this process. It tries each part, because the version of a
+/// kernel does not tell what it has. `ids` are those of the users of images. Changes nothing, and
+/// blocks for some milliseconds.
 #[must_use]
-pub fn host_support() -> Support {
+pub fn host_support(places: ImagePlaces, ids: IdMap) -> Support {
     // Namespaces belong to a thread. They disappear with it.
     let tried = thread::Builder::new()
-        .spawn(try_all)
+        .spawn(move || try_all(&places, ids))
         .map(thread::JoinHandle::join);
     let missing = match tried {
         Ok(Ok(missing)) => missing,
@@ -73,23 +102,24 @@ pub fn host_support() -> Support {
     Support { missing }
 }
 
-fn try_all() -> BTreeMap<Part, String> {
+fn try_all(places: &ImagePlaces, ids: IdMap) -> BTreeMap<Part, String> {
     // The pid namespace comes last: a thread that has left its own cannot start others.
     let namespaces = [
-        (Part::Mounts, CloneFlags::CLONE_NEWNS),
         (Part::Ipc, CloneFlags::CLONE_NEWIPC),
         (Part::HostNames, CloneFlags::CLONE_NEWUTS),
         (Part::Networks, CloneFlags::CLONE_NEWNET),
         (Part::Pids, CloneFlags::CLONE_NEWPID),
     ];
-    let mut parts = vec![(Part::Users, can_switch_users())];
+    let mounts = explain(unshare(CloneFlags::CLONE_NEWNS));
+    let overlay = mounts.clone().and_then(|()| can_mount_images(places));
+    let id_maps = overlay.clone().and_then(|()| can_map_ids(places, ids));
+    let mut parts = vec![
+        (Part::Users, can_switch_users()),
+        (Part::Mounts, mounts),
+        (Part::Overlay, overlay),
+        (Part::IdMaps, id_maps),
+    ];
     parts.extend(namespaces.map(|(part, kind)| (part, explain(unshare(kind)))));
-    let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC).map(drop);
-    parts.push((
-        Part::Overlay,
-        overlay.cannot("use overlayfs, the kernel module may be missing"),
-    ));
-    parts.push((Part::IdMaps, can_map_ids()));
     let filters = Path::new("/proc/sys/kernel/seccomp/actions_avail").exists();
     let filters = filters
         .then_some(())
@@ -122,16 +152,91 @@ fn can_switch_users() -> Result<(), String> {
     }
 }
 
-fn can_map_ids() -> Result<(), String> {
+/// The folder, or the innermost one around it that exists.
+fn existing(folder: &Path) -> PathBuf {
+    let folder = absolute(folder).unwrap_or_default();
+    let found = folder.ancestors().find(|folder| folder.is_dir());
+    found.unwrap_or(Path::new("/")).to_owned()
+}
+
+/// The calling thread must have a mount namespace of its own.
+fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
+    // The mounts below must not appear on the host.
+    let flags = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
+    mount_change("/", flags).cannot("separate mounts from the host's")?;
+    let overlay = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC);
+    overlay.cannot("use overlayfs, the kernel module may be missing")?;
+    // Where the call is allowed, it fails because of the empty paths.
+    if matches!(pivot_root("", ""), Err(Errno::PERM | Errno::NOSYS)) {
+        return Err(String::from(
+            "pivot_root is refused: in a container, switch its Seccomp filter off",
+        ));
+    }
+    let written = existing(&places.written);
+    let path = written.display();
+    let kind = statfs(&written).cannot(format_args!("examine {path}"))?;
+    let is_kind = |(number, _): &&(u32, &str)| u32::try_from(kind.f_type) == Ok(*number);
+    if let Some((_, name)) = NOT_WRITABLE.iter().find(is_kind) {
+        return Err(format!(
+            "{path} is on {name}, which cannot hold what containers write: put --work_dir on a \
+             local disk, or in a container on a volume"
+        ));
+    }
+    try_layer(&existing(&places.layers), None)
+}
+
+/// Call this after [`can_mount_images`].
+fn can_map_ids(places: &ImagePlaces, ids: IdMap) -> Result<(), String> {
     const LIMIT: &str = "/proc/sys/user/max_user_namespaces";
     let limit = fs::read_to_string(LIMIT).cannot("use user namespaces")?;
     if limit.trim() == "0" {
         return Err(format!("user namespaces are turned off: {LIMIT} is 0"));
     }
-    match kernel::version() {
-        old if old < (5, 19) => Err(format!("needs Linux 5.19, this is {}.{}", old.0, old.1)),
-        _ => can_switch_users(),
-    }
+    can_switch_users()?;
+    let namespace = user_namespace(ids).cannot("make a user namespace")?;
+    let layers = existing(&places.layers);
+    try_layer(&layers, Some(&namespace)).map_err(|_| {
+        let path = layers.display();
+        format!(
+            "overlayfs cannot map the ids of {path}: that needs Linux 5.19 or a backport, and a \
+             file system such as ext4, XFS or Btrfs"
+        )
+    })
+}
+
+/// A new user namespace with these ids. Only a process with a single thread can make one.
+fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
+    let (mut ours, mut theirs) = UnixStream::pair()?;
+    // SAFETY: the child only makes system calls. It takes no lock and allocates nothing.
+    #[allow(unsafe_code)]
+    let ForkResult::Parent { child } = (unsafe { fork() })? else {
+        drop(ours);
+        let error = unshare(CloneFlags::CLONE_NEWUSER).err();
+        let _ = theirs.write_all(&error.map_or(0, |error| error as i32).to_le_bytes());
+        // The namespace must exist until the parent has opened it.
+        let _ = theirs.read_exact(&mut [0]);
+        // SAFETY: this skips the exit handlers, which belong to the parent.
+        unsafe { nix::libc::_exit(0) }
+    };
+    drop(theirs);
+    let mut open = || {
+        let mut error = [0; 4];
+        ours.read_exact(&mut error)?;
+        if error != [0; 4] {
+            return Err(io::Error::from_raw_os_error(i32::from_le_bytes(error)));
+        }
+        for name in ["uid_map", "gid_map"] {
+            let map = format!("0 {first} {count}\n");
+            fs::write(format!("/proc/{child}/{name}"), map)?;
+        }
+        File::open(format!("/proc/{child}/ns/user"))
+    };
+    let namespace = open();
+    // Do not rely on closing the socket: the child of another thread may have a copy of it.
+    let _ = ours.shutdown(Shutdown::Both);
+    // The agent's reaper may be faster.
+    let _ = waitpid(child, None);
+    namespace.map(OwnedFd::from)
 }
 
 #[cfg(test)]
@@ -140,7 +245,11 @@ mod tests {
 
     #[test]
     fn every_missing_part_has_a_reason() {
-        let support = host_support();
+        let ids = IdMap {
+            first: 100_000,
+            count: 65_536,
+        };
+        let support = host_support(ImagePlaces::default(), ids);
         println!("{support:?}");
         assert!(support.missing().all(|(_, reason)| !reason.is_empty()));
         if geteuid().is_root() {

@@ -71,6 +71,19 @@ impl Capabilities {
         }
     }
 
+    /// As [`Capabilities::docker`], for a root that is the host's too. It lacks those that reach
+    /// the host's devices and network, and those that would make files dangerous to the host.
+    #[must_use]
+    pub fn docker_on_host() -> Capabilities {
+        let risky = mask(["MKNOD", "NET_BIND_SERVICE", "NET_RAW", "SETFCAP"]).unwrap_or_default();
+        let all = Capabilities::docker();
+        Capabilities {
+            effective: all.effective & !risky,
+            bounding: all.bounding & !risky,
+            ..all
+        }
+    }
+
     /// Whether root has the capability of this name.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {

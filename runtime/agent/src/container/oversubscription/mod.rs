@@ -55,6 +55,12 @@ pub async fn run(options: Options, containers: Containers, node: Handle<AgentNod
 }
 
 async fn lend(interval: Duration, containers: &Containers, node: &Handle<AgentNode>) {
+    if let Some(why) = containers.settings().isolation.unmeasured() {
+        tracing::warn!(
+            "--resource_estimator=usage lends nothing of the agent's own containers, because their \
+             memory is not measured: {why}. 'tepui doctor' prints the cure"
+        );
+    }
     let mut estimator = Estimator::new(interval * WARM_UP_INTERVALS);
     let (began, mut told) = (Instant::now(), Instant::now());
     loop {

@@ -11,6 +11,7 @@ mod tree;
 mod volumes;
 
 pub(super) use owner::{give, give_output, set_owner};
+pub(super) use root::try_layer;
 pub(super) use tree::Tree;
 
 use super::Explain;

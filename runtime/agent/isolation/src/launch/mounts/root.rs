@@ -3,7 +3,7 @@
 use super::super::Explain;
 use super::SOURCE;
 use super::tree::Tree;
-use crate::spec::{Root, kernel};
+use crate::spec::Root;
 use composefs_ioctls::mount::mount_setattr_idmap;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, fchmod, open as open_file, statx};
 use rustix::io::{Errno, read};
@@ -21,6 +21,23 @@ const STACK_MAX: usize = 16;
 
 /// How many messages of the kernel about one mount are read.
 const MESSAGES_MAX: usize = 16;
+
+/// The option of overlayfs that adds one lower layer.
+const ADD_LAYER: &str = "lowerdir+";
+
+/// The longest text of options for one mount.
+const OPTIONS_BYTES_MAX: usize = 4095;
+
+/// Mounts a folder as the layer of an image, to find out whether the kernel and the folder's file
+/// system allow it. Writes nothing. The calling thread must have a private mount namespace.
+pub(in super::super) fn try_layer(
+    path: &Path,
+    user_namespace: Option<&OwnedFd>,
+) -> Result<(), String> {
+    // Without an upper folder, an overlay needs two layers. `/dev` exists everywhere.
+    let layers = [layer(path, user_namespace)?, folder(Path::new("/dev"))?];
+    overlay(ADD_LAYER, &layers, &[]).map(drop)
+}
 
 /// Opens the root file system of a container, which is mounted but out of sight. `owner` is the
 /// host's id of root in the container.
@@ -50,7 +67,11 @@ pub(super) fn open(
             // The highest layer is named first.
             let layers = layers.iter().rev().map(|path| layer(path, user_namespace));
             let layers = layers.collect::<Result<Vec<_>, _>>()?;
-            overlay(&layers, &upper, &work)
+            overlay(
+                ADD_LAYER,
+                &layers,
+                &[("upperdir", upper), ("workdir", work)],
+            )
         }
     }
 }
@@ -91,10 +112,8 @@ fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, Strin
     };
     let layer = copy(&original, OpenTreeFlags::empty());
     let layer = layer.cannot(format_args!("open {}", path.display()))?;
-    mount_setattr_idmap(&layer, namespace).cannot(format_args!(
-        "map the ids of {} (needs Linux 5.19)",
-        path.display()
-    ))?;
+    mount_setattr_idmap(&layer, namespace)
+        .cannot(format_args!("map the ids of {}", path.display()))?;
     // Kernels before 6.15 only accept layers that have a place. Each covers its original, and
     // disappears together with the old root.
     let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
@@ -102,18 +121,24 @@ fn layer(path: &Path, user_namespace: Option<&OwnedFd>) -> Result<OwnedFd, Strin
     Ok(layer)
 }
 
-/// Mounts layers on top of each other, the highest first.
-fn overlay(layers: &[OwnedFd], upper: &OwnedFd, work: &OwnedFd) -> Result<OwnedFd, String> {
+/// Mounts layers on top of each other, the highest first. `option` is [`ADD_LAYER`]. `writable` are
+/// the upper folder and that for overlayfs itself.
+fn overlay(
+    option: &str,
+    layers: &[OwnedFd],
+    writable: &[(&str, OwnedFd)],
+) -> Result<OwnedFd, String> {
     // The kernel only accepts names of up to 255 bytes here.
     let name = |file: &OwnedFd| format!("/proc/self/fd/{}", file.as_raw_fd());
     let fs = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC).cannot("use overlayfs")?;
     let make = || -> Result<OwnedFd, Errno> {
         fsconfig_set_string(&fs, "source", SOURCE)?;
         for layer in layers {
-            fsconfig_set_string(&fs, "lowerdir+", name(layer))?;
+            fsconfig_set_string(&fs, option, name(layer))?;
         }
-        fsconfig_set_string(&fs, "upperdir", name(upper))?;
-        fsconfig_set_string(&fs, "workdir", name(work))?;
+        for (option, folder) in writable {
+            fsconfig_set_string(&fs, *option, name(folder))?;
+        }
         fsconfig_create(&fs)?;
         // The container's devices are in its /dev. Those in layers are ignored.
         let attributes = MountAttrFlags::MOUNT_ATTR_NODEV;
@@ -121,28 +146,31 @@ fn overlay(layers: &[OwnedFd], upper: &OwnedFd, work: &OwnedFd) -> Result<OwnedF
         hide(&root)?;
         Ok(root)
     };
-    match make() {
-        // Older kernels do not accept layers one by one.
-        Err(Errno::INVAL) if kernel::version() < (6, 5) => {
+    let made = match make() {
+        // Older kernels do not accept layers one by one. The version does not tell which ones:
+        // distributions backport the option.
+        Err(Errno::INVAL) => {
             let layers: Vec<_> = layers.iter().map(name).collect();
-            let options = format!(
-                "lowerdir={},upperdir={},workdir={}",
-                layers.join(":"),
-                name(upper),
-                name(work)
-            );
+            let mut options = format!("lowerdir={}", layers.join(":"));
+            for (option, folder) in writable {
+                options.push_str(&format!(",{option}={}", name(folder)));
+            }
             overlay_at_once(&options)
         }
-        made => made.map_err(|error| {
-            let reasons = messages(&fs);
-            format!("cannot mount {} layers: {error}{reasons}", layers.len())
-        }),
-    }
+        made => made.cannot(format_args!("mount {} layers", layers.len())),
+    };
+    made.map_err(|error| error + &messages(&fs))
 }
 
 /// Mounts an overlay with all its options in one text, which older kernels need. The text must fit
 /// into a page: that is enough for about 200 layers.
 fn overlay_at_once(options: &str) -> Result<OwnedFd, String> {
+    if options.len() > OPTIONS_BYTES_MAX {
+        // The kernel would cut the text off, and mount only a part of the image.
+        return Err(String::from(
+            "cannot mount the layers: more than about 200 need Linux 6.8",
+        ));
+    }
     let options = std::ffi::CString::new(options).map_err(|error| error.to_string())?;
     mount(
         SOURCE,
@@ -233,9 +261,12 @@ mod tests {
             }
             fs::remove_file(path("upper/name")).unwrap();
             let [low, high, upper, work] =
-                ["low", "high", "upper", "work"].map(|name| path(name).display().to_string());
-            let options = format!("lowerdir={high}:{low},upperdir={upper},workdir={work}");
-            let root = overlay_at_once(&options).unwrap();
+                ["low", "high", "upper", "work"].map(|name| super::folder(&path(name)).unwrap());
+            // This kernel rejects the option as older ones reject the real one.
+            let writable = [("upperdir", upper), ("workdir", work)];
+            let root = overlay("unknown+", &[high, low], &writable).unwrap();
+            let too_many = overlay_at_once(&"x".repeat(4096)).unwrap_err();
+            assert!(too_many.contains("Linux 6.8"), "{too_many}");
             let file = openat(&root, "name", OFlags::RDONLY, Mode::empty()).unwrap();
             let text = std::io::read_to_string(fs::File::from(file)).unwrap();
             assert_eq!(text, "high");

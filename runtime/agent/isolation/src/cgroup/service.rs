@@ -1,0 +1,72 @@
+//! Keeps what must outlive the agent out of the groups of the agent's service. systemd kills all
+//! processes in them when the service stops or restarts.
+
+use super::files::write;
+use super::hierarchy::{Hierarchy, of_services};
+use super::root::{Intent, root};
+use std::fs;
+use std::path::Path;
+
+/// The group of the keepers of all agents. It is beside the folders for containers, because every
+/// group within those is taken for a container.
+const KEEPERS: &str = "tepui-keepers";
+
+/// The hierarchies by which a service manager can find this process.
+pub(super) fn tracking() -> Vec<Hierarchy> {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let mut found = of_services(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup"));
+    // The root belongs to no service.
+    found.retain(|hierarchy| hierarchy.own.as_ref() != Some(&hierarchy.mount_point));
+    found
+}
+
+/// Moves a child of this process out of this process' service.
+///
+/// # Errors
+/// When this process may create no group, or the child has ended.
+pub fn leave_service(pid: u32) -> Result<(), String> {
+    let leave = |hierarchy: &Hierarchy| {
+        let group = root(hierarchy, KEEPERS, Intent::Prepare)?;
+        write(&group.join("cgroup.procs"), &pid.to_string())
+    };
+    // Try all: only one of them may matter to the service manager.
+    let left: Vec<_> = tracking().iter().map(leave).collect();
+    left.into_iter().collect()
+}
+
+/// The service of this process, if containers in the folder `name` cannot leave it. Changes
+/// nothing.
+#[must_use]
+pub fn enclosing_service(name: &str) -> Option<String> {
+    tracking().iter().find_map(|hierarchy| {
+        let service = service_of(hierarchy.own.as_deref()?)?;
+        let place = root(hierarchy, name, Intent::Survey);
+        if place.is_ok_and(|place| !place.starts_with(service)) {
+            return None;
+        }
+        Some(service.file_name()?.to_string_lossy().into_owned())
+    })
+}
+
+/// The group of the innermost unit around `group`, if that is a service. A scope, such as that of a
+/// terminal, is not restarted.
+fn service_of(group: &Path) -> Option<&Path> {
+    let is = |folder: &Path, kind: &str| folder.extension().is_some_and(|found| found == kind);
+    let mut around = group.ancestors();
+    let unit = around.find(|folder| is(folder, "service") || is(folder, "scope"))?;
+    is(unit, "service").then_some(unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_innermost_unit_counts() {
+        let service = |group| service_of(Path::new(group));
+        let expected = Path::new("/system.slice/a.service");
+        assert_eq!(service("/system.slice/a.service/leaf"), Some(expected));
+        assert_eq!(service("/user.slice/user@1.service/terminal.scope"), None);
+        assert_eq!(service("/docker/7"), None);
+    }
+}

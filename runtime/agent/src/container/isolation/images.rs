@@ -1,0 +1,62 @@
+//! Whether the agent runs images, and who their root is on the host.
+
+use super::{Isolation, Isolator};
+use crate::container::privileges::IDS;
+use rustix::thread::CapabilitySet;
+use std::fs;
+use tepui_isolation::launch::Part;
+use tepui_isolation::spec::{Capabilities, ContainerSpec};
+
+impl Isolation {
+    /// Checks that the host can run images, with as much protection as the operator requires.
+    ///
+    /// # Errors
+    /// Names what is missing, and the flag that accepts the loss.
+    pub fn allows_images(&self) -> Result<(), String> {
+        self.support.of(Part::Overlay)?;
+        self.support.of(Part::Users)?;
+        // Tasks that may be root anyway gain nothing by it.
+        if self.trusts_tasks() || self.options.off.contains(&Isolator::UserNamespace) {
+            return Ok(());
+        }
+        self.support.of(Part::IdMaps).map_err(|why| {
+            format!(
+                "{why}. So root in an image would be root of this host, with fewer capabilities, \
+                 as in Docker Engine. To accept that, start the agent with \
+                 --no_isolation=user_namespace"
+            )
+        })
+    }
+
+    /// Sets the ids and capabilities of a container with an image.
+    pub(in crate::container) fn limit_root(&self, spec: &mut ContainerSpec) {
+        set_root(spec, self.has(Isolator::UserNamespace));
+    }
+}
+
+/// Gives a program the root of the container with the process `pid`. An agent with other flags may
+/// have started that container.
+pub(in crate::container) fn follow_root(spec: &mut ContainerSpec, pid: u32) {
+    // The process enters its user namespace only when the container is complete, and then drops its
+    // capabilities. Until then, assume one: the kernel then refuses to let the program in.
+    let is_complete = has_dropped_capabilities(pid).unwrap_or(false);
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/user")).ok();
+    let is_on_host = is_complete && namespace(&pid.to_string()) == namespace("self");
+    set_root(spec, !is_on_host);
+}
+
+fn has_dropped_capabilities(pid: u32) -> Option<bool> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let mut lines = status.lines();
+    let bits = lines.find_map(|line| line.strip_prefix("CapBnd:"))?;
+    let bits = u64::from_str_radix(bits.trim(), 16).ok()?;
+    Some(bits & CapabilitySet::SYS_ADMIN.bits() == 0)
+}
+
+fn set_root(spec: &mut ContainerSpec, is_mapped: bool) {
+    spec.id_map = is_mapped.then_some(IDS);
+    spec.capabilities = Some(match is_mapped {
+        true => Capabilities::docker(),
+        false => Capabilities::docker_on_host(),
+    });
+}
