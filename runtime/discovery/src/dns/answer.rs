@@ -3,13 +3,20 @@
 use super::wire::{self, Code, Data, Query, Response, Section};
 use super::zone::{Records, Zone};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// The types of queries that transfer a whole zone.
 const TRANSFERS: [u16; 2] = [251, 252];
 
 /// Fills in `response`. `turn` decides which record comes first, because many clients use only
-/// that one.
-pub fn answer(zone: &Zone, query: &Query, turn: usize, response: &mut Response<'_>) -> Code {
+/// that one. `local` is the address that has received the query.
+pub fn answer(
+    zone: &Zone,
+    query: &Query,
+    local: IpAddr,
+    turn: usize,
+    response: &mut Response<'_>,
+) -> Code {
     if !matches!(query.class, wire::INTERNET | wire::ANY) || TRANSFERS.contains(&query.kind) {
         return Code::Refused;
     }
@@ -21,7 +28,13 @@ pub fn answer(zone: &Zone, query: &Query, turn: usize, response: &mut Response<'
     let domain = &zone.settings.domain;
     let server = format!("ns1.{domain}");
     let start = Data::Start(&server, zone.serial);
-    let Some(records) = zone.get(&query.name) else {
+    // Of all addresses of this host, the client certainly reaches the one that it has used.
+    let own = Records {
+        addresses: vec![local],
+        services: Vec::new(),
+    };
+    let find = |name: &str| (name == server).then_some(&own).or_else(|| zone.get(name));
+    let Some(records) = find(&query.name) else {
         response.add(Section::Authority, Some(domain), &start);
         return Code::NoSuchName;
     };
@@ -50,7 +63,7 @@ pub fn answer(zone: &Zone, query: &Query, turn: usize, response: &mut Response<'
     }
     // The addresses of targets save the client further queries. They are optional.
     for target in targets {
-        for address in zone.get(target).iter().flat_map(|found| &found.addresses) {
+        for address in find(target).iter().flat_map(|found| &found.addresses) {
             if !response.add(Section::Additional, Some(target), &Data::Address(*address)) {
                 return Code::NoError;
             }

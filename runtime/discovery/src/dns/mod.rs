@@ -1,6 +1,7 @@
 //! `tepui dns`: a name server for tasks, with the names of mesos-dns.
 
 mod answer;
+mod datagram;
 mod forward;
 mod names;
 mod server;
@@ -8,6 +9,7 @@ mod wire;
 mod zone;
 
 use crate::source::{self, Source};
+use datagram::Datagrams;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpListener, UdpSocket};
@@ -66,12 +68,12 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         |error| format!("cannot listen on {address}: {error}. Choose another --ip or --port");
     let udp = UdpSocket::bind(address).await.map_err(failed)?;
     let address = udp.local_addr().map_err(failed)?;
+    let udp = Datagrams::new(udp).map_err(failed)?;
     let tcp = TcpListener::bind(address).await.map_err(failed)?;
     tracing::info!("answering for .{} on {address}", flags.domain);
     let settings = Settings {
         domain: flags.domain,
         ttl: flags.ttl,
-        own_address: Some(flags.ip).filter(|ip| !ip.is_unspecified()),
     };
     let (publisher, zones) = watch::channel(Arc::new(Zone::unloaded(settings.clone())));
     let update = async {

@@ -1,15 +1,16 @@
 //! Receives queries over UDP and TCP. Slow resolvers and idle clients do not delay other queries.
 
 use super::answer::answer;
-use super::forward::{forward, read_message, write_message};
+use super::datagram::Datagrams;
+use super::forward::{Resolver, forward, read_message, write_message};
 use super::wire::{Code, Query, RECURSION_AVAILABLE, Response, Transport};
 use super::zone::Zone;
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -22,7 +23,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Server {
     zones: watch::Receiver<Arc<Zone>>,
-    resolvers: Vec<SocketAddr>,
+    resolvers: Vec<Arc<Resolver>>,
 }
 
 enum Outcome {
@@ -31,11 +32,12 @@ enum Outcome {
 }
 
 pub async fn serve(
-    udp: UdpSocket,
+    udp: Datagrams,
     tcp: TcpListener,
     zones: watch::Receiver<Arc<Zone>>,
     resolvers: Vec<SocketAddr>,
 ) {
+    let resolvers = resolvers.into_iter().map(Resolver::new).collect();
     let server = Arc::new(Server { zones, resolvers });
     tokio::join!(serve_udp(&server, Arc::new(udp)), serve_tcp(&server, tcp));
 }
@@ -49,7 +51,7 @@ impl Server {
         response
     }
 
-    fn handle(&self, message: &[u8], transport: Transport) -> Option<Outcome> {
+    fn handle(&self, message: &[u8], local: IpAddr, transport: Transport) -> Option<Outcome> {
         let query = Query::parse(message)?;
         let zone = Arc::clone(&self.zones.borrow());
         let mut response = self.response(&query, transport, zone.settings.ttl);
@@ -59,7 +61,7 @@ impl Server {
                 // With a counter, clients that send A and AAAA in pairs would always receive the
                 // same one of two addresses first.
                 let turn = RandomState::new().hash_one(()) as usize;
-                answer(&zone, &query, turn, &mut response)
+                answer(&zone, &query, local, turn, &mut response)
             }
             None if self.resolvers.is_empty() => Code::Refused,
             None => return Some(Outcome::Forward(query)),
@@ -80,7 +82,8 @@ impl Server {
     /// Answers one query. Returns `None` if the connection must be closed.
     async fn exchange(&self, stream: &mut TcpStream) -> Option<()> {
         let message = read_message(stream).await.ok()?;
-        let reply = match self.handle(&message, Transport::Tcp)? {
+        let local = stream.local_addr().ok()?.ip().to_canonical();
+        let reply = match self.handle(&message, local, Transport::Tcp)? {
             Outcome::Reply(reply) => reply,
             Outcome::Forward(query) => self.forward(&query, &message, Transport::Tcp).await,
         };
@@ -88,16 +91,16 @@ impl Server {
     }
 }
 
-async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>) {
+async fn serve_udp(server: &Arc<Server>, socket: Arc<Datagrams>) {
     let mut forwards = JoinSet::new();
     let mut buffer = vec![0; 4096];
     loop {
         // An error concerns one datagram, and its client asks again.
-        let Ok((length, client)) = socket.recv_from(&mut buffer).await else {
+        let Ok((length, path)) = socket.receive(&mut buffer).await else {
             continue;
         };
         while forwards.try_join_next().is_some() {}
-        let reply = match server.handle(&buffer[..length], Transport::Udp) {
+        let reply = match server.handle(&buffer[..length], path.local_address(), Transport::Udp) {
             None => continue,
             Some(Outcome::Reply(reply)) => reply,
             Some(Outcome::Forward(query)) if forwards.len() >= FORWARDS_MAX => {
@@ -108,12 +111,12 @@ async fn serve_udp(server: &Arc<Server>, socket: Arc<UdpSocket>) {
                 let message = buffer[..length].to_vec();
                 forwards.spawn(async move {
                     let reply = server.forward(&query, &message, Transport::Udp).await;
-                    let _ = socket.send_to(&reply, client).await;
+                    let _ = socket.send(&reply, path).await;
                 });
                 continue;
             }
         };
-        let _ = socket.send_to(&reply, client).await;
+        let _ = socket.send(&reply, path).await;
     }
 }
 

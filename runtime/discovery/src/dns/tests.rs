@@ -6,13 +6,13 @@ use crate::catalog::{App, Catalog, Endpoint, Port, Snapshot, Task};
 use proptest::prelude::*;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
+use std::time::Duration;
 use tokio::net::TcpStream;
 
 fn settings(domain: &str) -> Settings {
     Settings {
         domain: domain.into(),
         ttl: 5,
-        own_address: None,
     }
 }
 
@@ -55,9 +55,14 @@ fn zone(domain: &str, instances: u16) -> Zone {
 }
 
 async fn start(zone: Zone, resolvers: &[SocketAddr]) -> SocketAddr {
+    start_on("127.0.0.1:0", zone, resolvers).await
+}
+
+async fn start_on(address: &str, zone: Zone, resolvers: &[SocketAddr]) -> SocketAddr {
     loop {
-        let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let udp = UdpSocket::bind(address).await.unwrap();
         let address = udp.local_addr().unwrap();
+        let udp = Datagrams::new(udp).unwrap();
         if let Ok(tcp) = TcpListener::bind(address).await {
             let zones = watch::channel(Arc::new(zone)).1;
             tokio::spawn(server::serve(udp, tcp, zones, resolvers.to_vec()));
@@ -82,7 +87,7 @@ async fn over_udp(server: SocketAddr, message: &[u8]) -> Vec<u8> {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     socket.send_to(message, server).await.unwrap();
     let mut reply = Vec::with_capacity(65_535);
-    socket.recv_buf(&mut reply).await.unwrap();
+    assert_eq!(socket.recv_buf_from(&mut reply).await.unwrap().1, server);
     reply
 }
 
@@ -135,7 +140,7 @@ async fn names_are_those_of_mesos_dns() {
         ("_web-shop._udp.marathon.mesos", TYPE::SRV, "NameError SOA"),
         ("leader.mesos", TYPE::AAAA, "NoError SOA"),
         ("_tcp.marathon.mesos", TYPE::A, "NoError SOA"),
-        ("mesos", TYPE::NS, "NoError NS"),
+        ("mesos", TYPE::NS, "NoError 127.0.0.1 NS"),
         ("notmesos", TYPE::A, "Refused"),
     ];
     for (name, kind, expected) in cases {
@@ -188,6 +193,66 @@ async fn other_domains_are_forwarded_to_a_resolver_that_answers() {
     assert_eq!(Packet::parse(&reply).unwrap().rcode(), RCODE::NameError);
     // Before the first snapshot, it is unknown which names exist.
     assert_eq!(ask(server, "leader.mesos", TYPE::A).await, "ServerFailure");
+}
+
+#[tokio::test]
+async fn a_failure_of_one_resolver_is_not_final() {
+    let refuses = start(zone("other", 1), &[]).await;
+    let fails = start(Zone::unloaded(settings("example")), &[]).await;
+    let answers = start(zone("example", 1), &[]).await;
+    let server = start(zone("mesos", 1), &[refuses, fails, answers]).await;
+    let found = ask(server, "leader.example", TYPE::A).await;
+    assert_eq!(found, "NoError 10.0.0.2");
+    let reply = over_tcp(server, &query("leader.example", TYPE::A, None)).await;
+    assert_eq!(Packet::parse(&reply).unwrap().answers.len(), 1);
+    // The resolvers after the first would refuse this name.
+    assert_eq!(ask(server, "none.other", TYPE::A).await, "NameError SOA");
+    assert_eq!(ask(server, "a.nowhere", TYPE::A).await, "Refused");
+}
+
+#[tokio::test]
+async fn a_silent_resolver_is_asked_last_until_it_answers_again() {
+    let first = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let second = start(zone("example", 1), &[]).await;
+    let server = start(zone("mesos", 1), &[first.local_addr().unwrap(), second]).await;
+    let leader = async || ask(server, "leader.example", TYPE::A).await;
+    for _ in 0..20 {
+        assert_eq!(leader().await, "NoError 10.0.0.2");
+    }
+    let mut message = [0; 512];
+    let received = std::iter::from_fn(|| first.try_recv(&mut message).ok()).count();
+    assert!((1..20).contains(&received), "{received}");
+    tokio::spawn(async move {
+        while let Ok((length, client)) = first.recv_from(&mut message).await {
+            let query = wire::Query::parse(&message[..length]).unwrap();
+            let reply = wire::Response::new(&query, wire::Transport::Udp, 5);
+            let reply = reply.finish(wire::Code::NoSuchName);
+            first.send_to(&reply, client).await.unwrap();
+        }
+    });
+    let is_back = async {
+        while leader().await != "NameError" {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let patience = Duration::from_secs(60);
+    tokio::time::timeout(patience, is_back).await.unwrap();
+}
+
+#[tokio::test]
+async fn replies_come_from_the_address_that_was_asked() {
+    let other = start(zone("example", 1), &[]).await;
+    let has_ipv6 = UdpSocket::bind("[::]:0").await.is_ok();
+    for all in ["0.0.0.0:0"].into_iter().chain(has_ipv6.then_some("[::]:0")) {
+        let port = start_on(all, zone("mesos", 1), &[other]).await.port();
+        let server = SocketAddr::from(([127, 0, 0, 2], port));
+        assert_eq!(ask(server, "ns1.mesos", TYPE::A).await, "NoError 127.0.0.2");
+        assert_eq!(ask(server, "mesos", TYPE::NS).await, "NoError 127.0.0.2 NS");
+        let forwarded = ask(server, "leader.example", TYPE::A).await;
+        assert_eq!(forwarded, "NoError 10.0.0.2");
+        let reply = over_tcp(server, &query("ns1.mesos", TYPE::A, None)).await;
+        assert!(reply.ends_with(&[127, 0, 0, 2]), "{reply:?}");
+    }
 }
 
 proptest! {

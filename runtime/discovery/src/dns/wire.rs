@@ -137,6 +137,18 @@ impl Query {
     }
 }
 
+/// Whether the sender of a response could not or would not look up the name.
+pub fn is_failure(response: &[u8]) -> bool {
+    let failures = [
+        Code::FormatError,
+        Code::ServerFailure,
+        Code::NotImplemented,
+        Code::Refused,
+    ];
+    let code = response.get(3).map(|byte| byte & 0xf);
+    failures.iter().any(|failure| code == Some(*failure as u8))
+}
+
 /// The sections of a response. They must be written in this order.
 #[derive(Clone, Copy)]
 pub enum Section {

@@ -12,8 +12,6 @@ pub struct Settings {
     /// In lower case, without a final dot, like all names here.
     pub domain: String,
     pub ttl: u32,
-    /// The address of `ns1`.
-    pub own_address: Option<IpAddr>,
 }
 
 /// The records of one name.
@@ -48,8 +46,6 @@ impl Zone {
         let mut zone = Zone::unloaded(settings);
         zone.names
             .insert(zone.settings.domain.clone(), Records::default());
-        let own_address = zone.settings.own_address;
-        zone.add_addresses("ns1", own_address.as_slice());
         zone.add_nodes(snapshot);
         for app in &snapshot.catalog.apps {
             zone.add_app(app, snapshot);

@@ -1,6 +1,7 @@
 //! `tepui haproxy`: writes HAProxy's configuration from a template, and reloads it as tasks come
 //! and go.
 
+mod account;
 mod balancer;
 mod file;
 mod labels;
@@ -10,6 +11,7 @@ mod template;
 
 use crate::catalog::Catalog;
 use crate::source::{self, Source};
+use account::Account;
 use balancer::{Balancer, Reload};
 use model::{Model, Settings};
 use process::Process;
@@ -67,6 +69,10 @@ pub struct Flags {
     /// The program of HAProxy, version 2.6 or later.
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     haproxy: PathBuf,
+    /// The user as which HAProxy serves connections. HAProxy must be started by root for this
+    /// [default: `haproxy`, or else `nobody`, if this command runs as root].
+    #[arg(long, value_name = "NAME", value_parser = Account::named)]
+    user: Option<Account>,
 }
 
 /// Follows the source until the future is dropped, or writes the configuration once.
@@ -87,6 +93,7 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         http_port: flags.http_port,
         health_port: flags.health_port,
         group: flags.group,
+        account: flags.user.or_else(Account::by_default),
     };
     let mut source = Source::start(&flags.source)?;
     let Some(path) = flags.output else {

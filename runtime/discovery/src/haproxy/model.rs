@@ -1,5 +1,6 @@
 //! What a template receives. No text in it can end a line or a word of the configuration.
 
+use super::account::Account;
 use super::labels::{self, PortLabels};
 use crate::catalog::{App, Snapshot, Task};
 use serde::Serialize;
@@ -15,10 +16,13 @@ pub struct Settings {
     pub http_port: u16,
     pub health_port: u16,
     pub group: Option<String>,
+    pub account: Option<Account>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Model {
+    /// Absent if HAProxy keeps the user that starts it.
+    account: Option<Account>,
     http_address: String,
     health_address: String,
     services: Vec<Service>,
@@ -86,6 +90,7 @@ impl Model {
         let address = |port| SocketAddr::new(settings.ip, port).to_string();
         let mut builder = Builder {
             model: Model {
+                account: settings.account.clone(),
                 http_address: address(settings.http_port),
                 health_address: address(settings.health_port),
                 services: Vec::new(),

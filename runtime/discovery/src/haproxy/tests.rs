@@ -44,6 +44,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         http_port,
         health_port,
         group: None,
+        account: Account::by_default(),
     }
 }
 
@@ -160,6 +161,32 @@ fn a_new_application_takes_neither_port_nor_route_from_an_older_one() {
     }
 }
 
+/// HAProxy 3.3 rejects such a file.
+#[test]
+fn no_two_sections_have_the_same_name() {
+    let ids = ["/web", "/web_0.in", "/a/b", "/a_b", "/http", "/health"];
+    let numbered = ids.iter().zip(10_000..);
+    let apps = numbered.map(|(id, port)| app(id, port, &[("0_PATH", id)], &[1]));
+    let apps: Vec<App> = apps.collect();
+    let names = ["frontend ", "backend "].map(|word| lines(&settings(80, 9090), &apps, word).0);
+    let names = std::collections::BTreeSet::from_iter(names.concat());
+    assert_eq!(names.len(), 2 * ids.len() + 3, "{names:?}");
+}
+
+#[test]
+fn the_user_can_be_chosen() {
+    let users = |account| {
+        let settings = Settings {
+            account,
+            ..settings(80, 9090)
+        };
+        lines(&settings, &[], "user ").0
+    };
+    assert_eq!(users(Some(Account::named("root").unwrap())), ["root"]);
+    assert_eq!(users(None), [""; 0]);
+    assert!(Account::named("no such user").is_err());
+}
+
 async fn listener() -> (TcpListener, u16) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -231,6 +258,8 @@ async fn haproxy_is_reloaded_taken_over_and_kept_from_bad_configurations() {
     let master = Process::new(&haproxy, &path);
     let info = master.ask("@1 show info\n").await.unwrap();
     let pid = info.lines().find_map(|line| line.strip_prefix("Pid: "));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.unwrap())).unwrap();
+    assert!(!status.contains("Uid:\t0\t"), "{status}");
     let old_info = format!("@!{} show info\n", pid.unwrap());
     // A process that is killed does not stop HAProxy.
     std::mem::forget(first);
