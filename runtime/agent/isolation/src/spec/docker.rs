@@ -2,11 +2,12 @@
 
 use super::capabilities::{Capabilities, mask};
 use super::kernel;
-use super::seccomp::{NO_SUCH_CALL, Rules, Scope as RuleScope, Seccomp};
-use seccompiler::{SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition};
+use super::seccomp::abi::{Abi, multiplexed};
+use super::seccomp::{Condition, NO_SUCH_CALL, Rules, Scope as RuleScope, Seccomp};
+use seccompiler::{SeccompAction, SeccompCmpOp};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::env::consts::ARCH;
-use syscalls::Sysno;
 
 /// The error number that refused calls return unless the profile says otherwise.
 const NOT_PERMITTED: u32 = 1;
@@ -17,7 +18,18 @@ const NOT_PERMITTED: u32 = 1;
 pub struct DockerProfile {
     default_action: String,
     default_errno_ret: Option<u32>,
+    /// The older form of `arch_map`.
+    architectures: Option<Vec<String>>,
+    arch_map: Option<Vec<Architecture>>,
     syscalls: Option<Vec<Calls>>,
+}
+
+/// The other kinds of programs that may run on the hosts of one architecture.
+#[derive(Clone, Debug, Deserialize)]
+struct Architecture {
+    architecture: String,
+    #[serde(rename = "subArchitectures")]
+    others: Option<Vec<String>>,
 }
 
 /// A rule for some system calls.
@@ -68,21 +80,61 @@ impl DockerProfile {
     /// # Errors
     /// When the profile has an action or a comparison that is unknown.
     pub fn compile(&self, capabilities: Option<Capabilities>) -> Result<Seccomp, String> {
+        self.compile_for(Abi::of_host()?, capabilities)
+    }
+
+    /// `abis` are those of a host, its own first.
+    pub(super) fn compile_for(
+        &self,
+        abis: &[Abi],
+        capabilities: Option<Capabilities>,
+    ) -> Result<Seccomp, String> {
         let default = action(&self.default_action, self.default_errno_ret)?;
-        let mut rules = Rules::new(default, capabilities);
+        let mut rules = Rules::new(&self.allowed(abis), default, capabilities);
         for calls in self.syscalls.iter().flatten() {
             let Some(scope) = calls.scope() else {
                 continue;
             };
             let action = action(&calls.action, calls.errno_ret)?;
-            let conditions = calls.args.iter().flatten().map(Argument::condition);
-            let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
+            let refuses = !matches!(action, SeccompAction::Allow | SeccompAction::Log);
             for name in calls.names.iter().flatten().chain(&calls.name) {
+                let conditions = calls.args.iter().flatten().map(|one| one.condition(name));
+                let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
                 rules.add(name, scope, &action, &conditions)?;
+                if refuses {
+                    refuse_multiplexed(&mut rules, name, scope, &action)?;
+                }
             }
         }
         rules.compile()
     }
+
+    /// As in Docker, 32-bit programs only run if the profile names their architecture.
+    fn allowed(&self, abis: &[Abi]) -> Vec<Abi> {
+        let own = abis[0].name;
+        let mapped = self.arch_map.iter().flatten();
+        let mapped = mapped.filter(|entry| entry.architecture == own);
+        let others = mapped.flat_map(|entry| entry.others.iter().flatten());
+        let names = others.chain(self.architectures.iter().flatten());
+        let is_allowed = |abi: &&Abi| abi.name == own || names.clone().any(|name| name == abi.name);
+        abis.iter().filter(is_allowed).copied().collect()
+    }
+}
+
+/// Refuses the second way to make a call, whatever its arguments are: they are in memory, where a
+/// filter cannot read them.
+fn refuse_multiplexed(
+    rules: &mut Rules,
+    name: &str,
+    scope: RuleScope,
+    action: &SeccompAction,
+) -> Result<(), String> {
+    let Some((call, number)) = multiplexed(name) else {
+        return Ok(());
+    };
+    // The upper bits are a version.
+    let is_it = Condition::first(SeccompCmpOp::MaskedEq(0xffff), number);
+    rules.add(call, scope, action, &[is_it])
 }
 
 impl Calls {
@@ -90,14 +142,19 @@ impl Calls {
     fn scope(&self) -> Option<RuleScope> {
         let mut found = RuleScope::ANY;
         if let Some(scope) = &self.includes {
-            let is_here = scope.arches.as_ref().is_none_or(|names| is_here(names))
+            let is_here = scope
+                .arches
+                .as_ref()
+                .is_none_or(|names| names.is_empty() || is_here(names))
                 && scope.min_kernel.as_deref().is_none_or(is_reached);
             // No program has a capability that does not exist.
             let names = scope.caps.iter().flatten().map(String::as_str);
             found.with = mask(names).ok().filter(|_| is_here)?;
         }
         if let Some(scope) = &self.excludes {
-            if scope.arches.as_ref().is_some_and(|names| is_here(names)) {
+            if scope.arches.as_ref().is_some_and(|names| is_here(names))
+                || scope.min_kernel.as_deref().is_some_and(is_reached)
+            {
                 return None;
             }
             let names = scope.caps.iter().flatten();
@@ -109,7 +166,7 @@ impl Calls {
 }
 
 impl Argument {
-    fn condition(&self) -> Result<SeccompCondition, String> {
+    fn condition(&self, call: &str) -> Result<Condition, String> {
         let mut value = self.value;
         let comparison = match self.op.as_str() {
             "SCMP_CMP_NE" => SeccompCmpOp::Ne,
@@ -128,15 +185,16 @@ impl Argument {
                 ));
             }
         };
-        // The kernel ignores the upper half of most arguments. If it counted here, a call could
-        // differ from a forbidden value and still mean the same.
-        let is_short = comparison == SeccompCmpOp::Ne && u32::try_from(value).is_ok();
-        let length = match is_short {
-            true => SeccompCmpArgLen::Dword,
-            false => SeccompCmpArgLen::Qword,
-        };
-        SeccompCondition::new(self.index, length, comparison, value)
-            .map_err(|error| format!("invalid Seccomp profile: {error}"))
+        // Most arguments have 32 bits. Docker's own profile forbids a family of sockets by allowing
+        // all greater numbers.
+        let is_short =
+            (comparison == SeccompCmpOp::Ne || call == "socket") && u32::try_from(value).is_ok();
+        Ok(Condition {
+            index: self.index,
+            comparison,
+            value,
+            is_short,
+        })
     }
 }
 
@@ -178,9 +236,10 @@ const BY_CAPABILITY: [(&str, &str); 14] = [
     ("PERFMON", "perf_event_open"),
     (
         "SYS_ADMIN",
-        "bpf fanotify_init fsconfig fsmount fsopen fspick listmount lookup_dcookie mount \
-         mount_setattr move_mount open_tree open_tree_attr perf_event_open quotactl quotactl_fd \
-         setdomainname sethostname setns statmount syslog umount2 unshare",
+        "bpf fanotify_init fsconfig fsmount fsopen fspick listmount lookup_dcookie \
+         lsm_get_self_attr lsm_list_modules mount mount_setattr move_mount open_tree \
+         open_tree_attr perf_event_open quotactl quotactl_fd setdomainname sethostname setns \
+         statmount syslog umount umount2 unshare",
     ),
     ("SYS_BOOT", "reboot"),
     ("SYS_CHROOT", "chroot"),
@@ -192,17 +251,21 @@ const BY_CAPABILITY: [(&str, &str); 14] = [
     ("SYS_PACCT", "acct"),
     ("SYS_PTRACE", "kcmp pidfd_getfd process_madvise"),
     ("SYS_RAWIO", "ioperm iopl"),
-    ("SYS_TIME", "clock_settime settimeofday"),
+    (
+        "SYS_TIME",
+        "clock_settime clock_settime64 settimeofday stime",
+    ),
     ("SYS_TTY_CONFIG", "vhangup"),
     ("SYSLOG", "syslog"),
 ];
 
 /// The system calls that no container needs: they reach parts of the kernel that have no
 /// namespaces, were often the way out of one, or are obsolete.
-const NEVER: &str = "_sysctl add_key afs_syscall create_module get_kernel_syms getpmsg \
+const NEVER: &str = "_sysctl add_key afs_syscall bdflush create_module get_kernel_syms getpmsg \
      io_uring_enter io_uring_register io_uring_setup kexec_file_load kexec_load keyctl \
-     lsm_set_self_attr migrate_pages move_pages nfsservctl pivot_root putpmsg query_module \
-     request_key security swapoff swapon sysfs tuxcall userfaultfd uselib ustat vserver";
+     lsm_set_self_attr migrate_pages move_pages nfsservctl pciconfig_iobase pciconfig_read \
+     pciconfig_write pivot_root putpmsg query_module request_key security swapoff swapon sysfs \
+     tuxcall userfaultfd uselib ustat vm86 vm86old vserver";
 
 fn lists(names: &str, name: &str) -> bool {
     names.split_ascii_whitespace().any(|one| one == name)
@@ -215,9 +278,22 @@ impl Seccomp {
     /// # Errors
     /// When this architecture has no filters.
     pub fn docker_default(capabilities: Option<Capabilities>) -> Result<Seccomp, String> {
-        let mut rules = Rules::new(SeccompAction::Errno(NOT_PERMITTED), capabilities);
+        Seccomp::default_for(Abi::of_host()?, capabilities)
+    }
+
+    pub(super) fn default_for(
+        abis: &[Abi],
+        capabilities: Option<Capabilities>,
+    ) -> Result<Seccomp, String> {
+        let mut rules = Rules::new(abis, SeccompAction::Errno(NOT_PERMITTED), capabilities);
+        // Docker allows this way around the rule for families of sockets, and relies on AppArmor.
+        refuse_multiplexed(&mut rules, "socket", RuleScope::ANY, &NO_SUCH_CALL)?;
         let conditional = ["clone", "clone3", "personality", "socket"];
-        for call in Sysno::iter().map(|call| call.name()) {
+        let calls: BTreeSet<&str> = abis
+            .iter()
+            .flat_map(|abi| abi.calls().into_keys())
+            .collect();
+        for call in calls {
             if lists(NEVER, call) || conditional.contains(&call) {
                 continue;
             }
@@ -248,25 +324,30 @@ fn with(capability: &str) -> Result<RuleScope, String> {
 fn add_conditional(rules: &mut Rules) -> Result<(), String> {
     /// All flags of `clone` that make a namespace.
     const NAMESPACES: u64 = 0x7e02_0000;
+    /// Sockets for the kernel's cryptography. Faults in them have allowed writes to the cached
+    /// files of the host.
+    const AF_ALG: u64 = 38;
+    /// The newest family of sockets that Docker allows.
+    const AF_MCTP: u64 = 45;
     /// Sockets between a virtual machine and its host.
     const AF_VSOCK: u64 = 40;
     /// Linux itself, its 32-bit form, both with the old version numbers, and the mere question.
     const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xffff_ffff];
-    let condition = |operator, value| {
-        SeccompCondition::new(0, SeccompCmpArgLen::Dword, operator, value)
-            .map_err(|error| error.to_string())
-    };
     let allow = SeccompAction::Allow;
-    let usual = condition(SeccompCmpOp::Ne, AF_VSOCK)?;
-    rules.add("socket", RuleScope::ANY, &allow, &[usual])?;
+    let usual = [
+        Condition::first(SeccompCmpOp::Le, AF_MCTP),
+        Condition::first(SeccompCmpOp::Ne, AF_ALG),
+        Condition::first(SeccompCmpOp::Ne, AF_VSOCK),
+    ];
+    rules.add("socket", RuleScope::ANY, &allow, &usual)?;
     for personality in PERSONALITIES {
-        let same = condition(SeccompCmpOp::Eq, personality)?;
+        let same = Condition::first(SeccompCmpOp::Eq, personality);
         rules.add("personality", RuleScope::ANY, &allow, &[same])?;
     }
     let makes_namespaces = with("SYS_ADMIN")?;
     rules.add("clone", makes_namespaces, &allow, &[])?;
     rules.add("clone3", makes_namespaces, &allow, &[])?;
-    let none = condition(SeccompCmpOp::MaskedEq(NAMESPACES), 0)?;
+    let none = Condition::first(SeccompCmpOp::MaskedEq(NAMESPACES), 0);
     rules.add("clone", RuleScope::ANY, &allow, &[none])?;
     // The flags of `clone3` are in memory, where a filter cannot read them. After this error, the C
     // library uses `clone`.
@@ -276,6 +357,7 @@ fn add_conditional(rules: &mut Rules) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::spec::seccomp::abi::{ARM, X86, X86_64};
 
     #[test]
     fn profiles_are_compiled_or_refused_by_name() {
@@ -295,14 +377,11 @@ mod tests {
 
     #[test]
     fn all_names_of_the_default_exist() {
-        // Other architectures never had the old calls.
-        if ARCH != "x86_64" {
-            return tepui_check::skip("needs the architecture x86_64");
-        }
+        let known = [X86_64, X86, ARM].map(|abi| abi.calls());
         let names = BY_CAPABILITY.iter().map(|(_, calls)| *calls).chain([NEVER]);
         let names = names.flat_map(str::split_ascii_whitespace);
         let unknown: Vec<_> = names
-            .filter(|name| name.parse::<Sysno>().is_err())
+            .filter(|name| !known.iter().any(|calls| calls.contains_key(name)))
             .collect();
         assert!(unknown.is_empty(), "{unknown:?}");
     }

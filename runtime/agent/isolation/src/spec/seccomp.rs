@@ -6,24 +6,29 @@
 //! delay the start of every container by a millisecond.
 
 use super::capabilities::Capabilities;
+use abi::{Abi, NUMBER_MAX};
 use rustix::thread::capabilities;
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCondition, SeccompFilter, SeccompRule, sock_filter,
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule,
+    sock_filter,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::env::consts::ARCH;
-use std::str::FromStr;
-use syscalls::Sysno;
 
+pub(super) mod abi;
 #[cfg(test)]
 mod tests;
 
 /// The instructions of filters that are used here.
 const LOAD: u16 = 0x20;
 const JUMP: u16 = 0x05;
+const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_AT_LEAST: u16 = 0x35;
 const RETURN: u16 = 0x06;
+
+/// Where a filter finds the number of a call, and that of its [`Abi`].
+const CALL: u32 = 0;
+const ARCHITECTURE: u32 = 4;
 
 /// The kernel's limit for a filter.
 const INSTRUCTIONS_MAX: usize = 4096;
@@ -35,8 +40,8 @@ const X32: u32 = 0x4000_0000;
 /// What a kernel answers to a call that it does not have.
 pub(super) const NO_SUCH_CALL: SeccompAction = SeccompAction::Errno(38);
 
-/// A compiled filter for system calls. Programs for another architecture, such as 32-bit ones on a
-/// 64-bit host, are ended at their first system call.
+/// A compiled filter for system calls. Programs for an architecture that it has no rules for are
+/// ended at their first system call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seccomp {
     /// Each number is one instruction.
@@ -72,8 +77,47 @@ pub(super) struct Rules {
     /// `None` if the capabilities are only known when a program starts.
     capabilities: Option<u64>,
     scopes: Vec<Scope>,
+    tables: Vec<Table>,
+}
+
+/// The rules for the programs of one architecture.
+struct Table {
+    abi: Abi,
+    numbers: BTreeMap<&'static str, u32>,
     /// The calls that have rules, by number. The first rule that matches counts.
     calls: BTreeMap<u32, Vec<Rule>>,
+}
+
+/// A comparison of one argument of a call.
+#[derive(Clone, Debug)]
+pub(super) struct Condition {
+    pub(super) index: u8,
+    pub(super) comparison: SeccompCmpOp,
+    pub(super) value: u64,
+    /// Whether the kernel ignores the upper half of the argument. If it counted in the filter, a
+    /// call could differ from a forbidden value and still mean the same.
+    pub(super) is_short: bool,
+}
+
+impl Condition {
+    /// A comparison of the first argument, which has 32 bits.
+    pub(super) fn first(comparison: SeccompCmpOp, value: u64) -> Condition {
+        Condition {
+            index: 0,
+            comparison,
+            value,
+            is_short: true,
+        }
+    }
+
+    fn compile(&self, abi: &Abi) -> Result<SeccompCondition, String> {
+        let length = match self.is_short || abi.has_32_bits() {
+            true => SeccompCmpArgLen::Dword,
+            false => SeccompCmpArgLen::Qword,
+        };
+        SeccompCondition::new(self.index, length, self.comparison.clone(), self.value)
+            .map_err(|error| format!("invalid Seccomp profile: {error}"))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,45 +132,55 @@ struct Rule {
 impl Rules {
     /// Rules for programs with these capabilities; `None` for those that each program has when it
     /// starts.
-    pub(super) fn new(default: SeccompAction, capabilities: Option<Capabilities>) -> Rules {
+    pub(super) fn new(
+        abis: &[Abi],
+        default: SeccompAction,
+        capabilities: Option<Capabilities>,
+    ) -> Rules {
+        let tables = abis.iter().map(|abi| Table {
+            abi: *abi,
+            numbers: abi.calls(),
+            calls: BTreeMap::new(),
+        });
         Rules {
             default,
             capabilities: capabilities.map(|these| these.effective(true).bits()),
             scopes: Vec::new(),
-            calls: BTreeMap::new(),
+            tables: tables.collect(),
         }
     }
 
     /// Adds a rule for the call `name` by programs in `scope`. All `conditions` must hold. Names
-    /// that this architecture does not have are ignored: profiles are written for all
+    /// that an architecture does not have are ignored: profiles are written for all
     /// architectures.
     pub(super) fn add(
         &mut self,
         name: &str,
         scope: Scope,
         action: &SeccompAction,
-        conditions: &[SeccompCondition],
+        conditions: &[Condition],
     ) -> Result<(), String> {
-        let Ok(call) = Sysno::from_str(name) else {
-            return Ok(());
-        };
         let scope = match self.capabilities {
             Some(these) if !scope.includes(these) => return Ok(()),
             Some(_) => 0,
             None => self.number(scope)?,
         };
-        let condition = match conditions {
-            [] => None,
-            _ => Some(SeccompRule::new(conditions.to_vec()).map_err(|error| error.to_string())?),
-        };
-        let rule = Rule {
-            scope,
-            condition,
-            action: action.clone(),
-        };
-        let rules = self.calls.entry(call.id().unsigned_abs()).or_default();
-        if !rules.contains(&rule) {
-            rules.push(rule);
+        for table in &mut self.tables {
+            let Some(number) = table.numbers.get(name) else {
+                continue;
+            };
+            let all = conditions.iter().map(|one| one.compile(&table.abi));
+            let all = all.collect::<Result<Vec<_>, _>>()?;
+            let condition = (!all.is_empty()).then(|| SeccompRule::new(all)).transpose();
+            let rule = Rule {
+                scope,
+                condition: condition.map_err(|error| error.to_string())?,
+                action: action.clone(),
+            };
+            let rules = table.calls.entry(*number).or_default();
+            if !rules.contains(&rule) {
+                rules.push(rule);
+            }
         }
         Ok(())
     }
@@ -145,9 +199,16 @@ impl Rules {
     }
 
     pub(super) fn compile(&self) -> Result<Seccomp, String> {
-        let mut program = check_of_architecture()?;
-        program.push(instruction(LOAD, 0));
-        program.extend(tree(&self.ranges(), &self.default));
+        let mut program = vec![instruction(LOAD, ARCHITECTURE)];
+        for table in &self.tables {
+            let tree = tree(&table.ranges(&self.default), &self.default);
+            let is_this = instruction(JUMP_IF_EQUAL, table.abi.audit);
+            let length = u32::try_from(tree.len() + 1).unwrap_or(u32::MAX);
+            program.push(sock_filter { jt: 1, ..is_this });
+            program.extend([instruction(JUMP, length), instruction(LOAD, CALL)]);
+            program.extend(tree);
+        }
+        program.push(instruction(RETURN, SeccompAction::KillProcess.into()));
         if program.len() > INSTRUCTIONS_MAX {
             let count = program.len();
             return Err(format!(
@@ -158,29 +219,34 @@ impl Rules {
         let scopes = self.scopes.clone();
         Ok(Seccomp { program, scopes })
     }
+}
 
+impl Table {
     /// Groups neighbouring calls with the same rules. Each group goes from its number to the next.
-    fn ranges(&self) -> Vec<(u32, Vec<Rule>)> {
-        let after_last = Sysno::last().id().unsigned_abs() + 1;
-        let mut ranges: Vec<(u32, Vec<Rule>)> = Vec::new();
-        for number in 0..after_last {
-            let rules = self.calls.get(&number).cloned().unwrap_or_default();
-            if ranges.last().is_none_or(|(_, last)| *last != rules) {
-                ranges.push((number, rules));
-            }
-        }
-        // Calls that are newer than this program get the answer of a kernel without them. Then the
-        // C library tries an older one.
-        let first_unknown = match self.default {
-            SeccompAction::Allow => X32,
-            _ => after_last,
-        };
-        let unknown = Rule {
+    fn ranges(&self, default: &SeccompAction) -> Vec<(u32, Vec<Rule>)> {
+        let ordinary = self
+            .numbers
+            .values()
+            .filter(|number| **number <= NUMBER_MAX);
+        let after_last = ordinary.max().map_or(0, |last| last + 1);
+        let unknown = vec![Rule {
             scope: 0,
             condition: None,
             action: NO_SUCH_CALL,
+        }];
+        // Calls that are newer than this program get the answer of a kernel without them. Then the
+        // C library tries an older one.
+        let without_rules = |number| match number < after_last || *default == SeccompAction::Allow {
+            true => (number, Vec::new()),
+            false => (number, unknown.clone()),
         };
-        ranges.push((first_unknown, vec![unknown]));
+        let gaps = self.calls.keys().map(|number| number + 1);
+        let mut starts: BTreeMap<u32, Vec<Rule>> =
+            gaps.chain([0, after_last]).map(without_rules).collect();
+        starts.extend(self.calls.clone());
+        starts.insert(X32, unknown);
+        let mut ranges = Vec::from_iter(starts);
+        ranges.dedup_by(|next, before| next.1 == before.1);
         ranges
     }
 }
@@ -237,18 +303,6 @@ fn gate(scope: u16, length: usize) -> sock_filter {
         jf,
         ..instruction(JUMP, u32::try_from(length).unwrap_or(u32::MAX))
     }
-}
-
-/// Every filter must start with this: the same number is another call on another architecture.
-fn check_of_architecture() -> Result<BpfProgram, String> {
-    let failed = |error| format!("this architecture has no Seccomp filters: {error}");
-    let here = ARCH.try_into().map_err(failed)?;
-    let (allow, refuse) = (SeccompAction::Allow, SeccompAction::Trap);
-    let empty = SeccompFilter::new(BTreeMap::new(), allow, refuse, here);
-    let mut program: BpfProgram = empty.and_then(TryInto::try_into).map_err(failed)?;
-    // After the check, an empty filter has only its answer.
-    program.pop();
-    Ok(program)
 }
 
 fn instruction(code: u16, k: u32) -> sock_filter {

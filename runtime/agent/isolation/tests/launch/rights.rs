@@ -162,6 +162,70 @@ fn refused_system_calls_fail_in_the_program() {
     assert!(found.ends_with("children work\n"), "{found}");
 }
 
+/// A program for 32-bit x86 that makes one call, and ends with the negated result.
+fn program_with_32_bits(call: u32, argument: u32) -> Vec<u8> {
+    const START: u32 = 0x0804_8000;
+    let words = |words: &[u32]| Vec::from_iter(words.iter().flat_map(|word| word.to_le_bytes()));
+    let header = [
+        0x464c_457f,
+        0x1_0101,
+        0,
+        0,
+        0x3_0002,
+        1,
+        START + 84,
+        52,
+        0,
+        0,
+        0x20_0034,
+        1,
+        0,
+    ];
+    let segment = [1, 0, START, START, 107, 107, 5, 0x1000];
+    // mov eax, call; mov ebx, argument; int 0x80
+    let code = [
+        &[0xb8][..],
+        &words(&[call]),
+        &[0xbb],
+        &words(&[argument]),
+        &[0xcd, 0x80],
+    ];
+    // neg eax; mov ebx, eax; mov eax, 1; int 0x80
+    let end = vec![0xf7, 0xd8, 0x89, 0xc3, 0xb8, 1, 0, 0, 0, 0xcd, 0x80];
+    [words(&header), words(&segment), code.concat(), end].concat()
+}
+
+#[test]
+fn programs_with_32_bits_run_under_the_same_rules() {
+    use std::os::unix::fs::PermissionsExt;
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("program");
+    let code = |seccomp: Option<Seccomp>, call, argument| {
+        // Another test's child may still hold a file that this process has written.
+        std::fs::write(
+            path.with_extension("new"),
+            program_with_32_bits(call, argument),
+        )
+        .unwrap();
+        let executable = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(path.with_extension("new"), executable).unwrap();
+        let script = format!("cp {0}.new {0} && {0}", path.display());
+        run(&ContainerSpec {
+            seccomp,
+            ..shell(&script)
+        })
+        .code
+    };
+    let (sched_yield, socketcall, socket) = (158, 102, 359);
+    if code(None, sched_yield, 0) != 0 {
+        return tepui_check::skip("needs a kernel that runs programs for 32-bit x86");
+    }
+    let filter = Seccomp::docker_default(None).unwrap();
+    let calls = [(sched_yield, 0), (socket, 38), (socketcall, 1)];
+    let codes = calls.map(|(call, argument)| code(Some(filter.clone()), call, argument));
+    assert_eq!(codes, [0, nix::libc::EPERM, nix::libc::ENOSYS]);
+}
+
 #[test]
 fn the_usual_filter_fits_the_programs_capabilities() {
     if !is_root() {

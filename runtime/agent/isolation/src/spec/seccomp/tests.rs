@@ -1,6 +1,7 @@
 use super::*;
 use crate::spec::{Capabilities, DockerProfile};
-use seccompiler::{SeccompCmpArgLen, SeccompCmpOp};
+use abi::{AARCH64, ARM, X86, X86_64};
+use syscalls::Sysno;
 
 /// Runs a filter as the kernel does, for a program without capabilities.
 fn answer(filter: &Seccomp, number: u32, arguments: &[u64]) -> u32 {
@@ -9,11 +10,19 @@ fn answer(filter: &Seccomp, number: u32, arguments: &[u64]) -> u32 {
 
 /// Runs a filter as the kernel does, for a program with these capabilities.
 fn answer_with(capabilities: u64, filter: &Seccomp, number: u32, arguments: &[u64]) -> u32 {
-    let program = filter.fit(capabilities);
+    let own = Abi::of_host().unwrap()[0];
+    run(&filter.fit(capabilities), &own, number, arguments)
+}
+
+/// The answer to a program of some architecture, without capabilities.
+fn answer_on(abi: &Abi, filter: &Seccomp, name: &str, arguments: &[u64]) -> u32 {
+    run(&filter.fit(0), abi, abi.calls()[name], arguments)
+}
+
+fn run(program: &[sock_filter], abi: &Abi, number: u32, arguments: &[u64]) -> u32 {
     let mut data = [0_u8; 64];
     data[..4].copy_from_slice(&number.to_le_bytes());
-    let architecture = program[1].k;
-    data[4..8].copy_from_slice(&architecture.to_le_bytes());
+    data[4..8].copy_from_slice(&abi.audit.to_le_bytes());
     for (index, argument) in arguments.iter().enumerate() {
         data[16 + 8 * index..24 + 8 * index].copy_from_slice(&argument.to_le_bytes());
     }
@@ -33,7 +42,7 @@ fn answer_with(capabilities: u64, filter: &Seccomp, number: u32, arguments: &[u6
                 0
             }
             JUMP => one.k as usize,
-            0x15 => branch(accumulator == one.k),
+            JUMP_IF_EQUAL => branch(accumulator == one.k),
             0x25 => branch(accumulator > one.k),
             JUMP_IF_AT_LEAST => branch(accumulator >= one.k),
             other => panic!("unexpected instruction {other:#x}"),
@@ -48,18 +57,22 @@ fn number(name: &str) -> u32 {
 const ALLOWED: u32 = 0x7fff_0000;
 const NOT_PERMITTED: u32 = 0x5_0001;
 const MISSING: u32 = 0x5_0026;
+const KILLED: u32 = 0x8000_0000;
 
 #[test]
 fn every_call_gets_the_answer_of_its_rules() {
-    let mut rules = Rules::new(SeccompAction::Errno(1), None);
+    let mut rules = Rules::new(Abi::of_host().unwrap(), SeccompAction::Errno(1), None);
     let allowed = ["read", "write", "openat", "futex", "clone3", "exit_group"];
     for name in allowed {
         rules
             .add(name, Scope::ANY, &SeccompAction::Allow, &[])
             .unwrap();
     }
-    let condition = |operator, value| {
-        SeccompCondition::new(1, SeccompCmpArgLen::Qword, operator, value).unwrap()
+    let condition = |comparison, value| Condition {
+        index: 1,
+        comparison,
+        value,
+        is_short: false,
     };
     let small = [
         condition(SeccompCmpOp::Lt, 10),
@@ -117,13 +130,21 @@ fn the_default_filter_depends_on_capabilities() {
         both("personality", &[0x40_0000]),
         [NOT_PERMITTED, NOT_PERMITTED]
     );
-    assert!(strict.program.len() < 500, "{}", strict.program.len());
+    assert!(
+        strict.program.len() < 500 * Abi::of_host().unwrap().len(),
+        "{}",
+        strict.program.len()
+    );
 }
 
 #[test]
 fn a_filter_without_given_capabilities_fits_each_program() {
     let general = Seccomp::docker_default(None).unwrap();
-    assert!(general.program.len() < 500, "{}", general.program.len());
+    assert!(
+        general.program.len() < 500 * Abi::of_host().unwrap().len(),
+        "{}",
+        general.program.len()
+    );
     for names in [&[][..], &["SYS_ADMIN"], &["SYS_TIME"], &["BPF", "KILL"]] {
         let exact = Capabilities::named(names.iter().copied(), None).unwrap();
         let bits = exact.effective(true).bits();
@@ -163,10 +184,83 @@ fn profiles_with_a_permissive_default_work_too() {
         {"names": ["mkdirat"], "action": "SCMP_ACT_KILL_PROCESS"}]}"#;
     let filter = DockerProfile::parse(json).unwrap().compile(None).unwrap();
     assert_eq!(answer(&filter, number("fchmodat"), &[]), NOT_PERMITTED);
-    assert_eq!(answer(&filter, number("mkdirat"), &[]), 0x8000_0000);
+    assert_eq!(answer(&filter, number("mkdirat"), &[]), KILLED);
     assert_eq!(answer(&filter, number("read"), &[]), ALLOWED);
     assert_eq!(answer(&filter, 100_000, &[]), ALLOWED);
     assert_eq!(answer(&filter, number("fchmodat") | X32, &[]), MISSING);
+}
+
+#[test]
+fn the_default_filter_is_the_same_for_all_programs_of_a_host() {
+    for abis in [[X86_64, X86], [AARCH64, ARM]] {
+        let filter = Seccomp::default_for(&abis, None).unwrap();
+        for abi in &abis {
+            let answer = |name, arguments: &[u64]| answer_on(abi, &filter, name, arguments);
+            assert_eq!([answer("read", &[]), answer("socket", &[2])], [ALLOWED; 2]);
+            for family in [38, 40, 46, 38 | 1 << 32] {
+                assert_eq!(
+                    answer("socket", &[family]),
+                    NOT_PERMITTED,
+                    "{abi:?} {family}"
+                );
+            }
+            for name in ["keyctl", "mount", "clock_settime", "io_uring_setup"] {
+                assert_eq!(answer(name, &[]), NOT_PERMITTED, "{abi:?} {name}");
+            }
+            assert_eq!(run(&filter.fit(0), abi, 0xf_0003, &[]), MISSING);
+        }
+    }
+    let filter = Seccomp::default_for(&[X86_64, X86], None).unwrap();
+    let multiplexed = [1, 3].map(|call| answer_on(&X86, &filter, "socketcall", &[call]));
+    assert_eq!(multiplexed, [MISSING, ALLOWED]);
+    for name in ["umount", "stime", "clock_settime64", "vm86"] {
+        assert_eq!(answer_on(&X86, &filter, name, &[]), NOT_PERMITTED, "{name}");
+    }
+    assert_eq!(answer_on(&ARM, &filter, "read", &[]), KILLED);
+    let filter = Seccomp::default_for(&[AARCH64, ARM], None).unwrap();
+    assert_eq!(answer_on(&ARM, &filter, "set_tls", &[]), ALLOWED);
+}
+
+#[test]
+fn profiles_have_dockers_names_on_arm() {
+    let json = br#"{"defaultAction": "SCMP_ACT_ERRNO", "archMap": [
+        {"architecture": "SCMP_ARCH_AARCH64", "subArchitectures": ["SCMP_ARCH_ARM"]}], "syscalls": [
+        {"names": ["newfstatat", "sync_file_range2", "set_tls"], "action": "SCMP_ACT_ALLOW",
+         "includes": {"arches": []}}]}"#;
+    let profile = DockerProfile::parse(json).unwrap();
+    let filter = profile.compile_for(&[AARCH64, ARM], None).unwrap().fit(0);
+    for (abi, number) in [(AARCH64, 79), (ARM, 341), (ARM, 0xf_0005)] {
+        assert_eq!(run(&filter, &abi, number, &[]), ALLOWED, "{number}");
+    }
+    assert_eq!(run(&filter, &AARCH64, 80, &[]), NOT_PERMITTED);
+    let filter = profile.compile_for(&[X86_64, X86], None).unwrap();
+    assert_eq!(answer_on(&X86, &filter, "read", &[]), KILLED);
+}
+
+#[test]
+fn what_a_profile_refuses_stays_refused_in_other_forms() {
+    let json = br#"{"defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_X86"],
+        "syscalls": [{"names": ["shmget"], "action": "SCMP_ACT_ERRNO"},
+        {"names": ["socket", "kill"], "action": "SCMP_ACT_ERRNO",
+         "args": [{"index": 0, "value": 38, "op": "SCMP_CMP_EQ"}]}]}"#;
+    let filter = DockerProfile::parse(json)
+        .unwrap()
+        .compile_for(&[X86_64, X86], None)
+        .unwrap();
+    for (abi, name, argument, expected) in [
+        (X86_64, "socket", 38 | 1 << 32, NOT_PERMITTED),
+        (X86, "kill", 38 | 1 << 32, NOT_PERMITTED),
+        (X86, "socket", 2, ALLOWED),
+        (X86, "socketcall", 1, NOT_PERMITTED),
+        (X86, "ipc", 23 | 1 << 16, NOT_PERMITTED),
+        (X86, "ipc", 22, ALLOWED),
+    ] {
+        assert_eq!(
+            answer_on(&abi, &filter, name, &[argument]),
+            expected,
+            "{name} {argument}"
+        );
+    }
 }
 
 #[test]
