@@ -1,28 +1,27 @@
+use crate::dial::dial;
 use crate::failure::Failure;
 use crate::link::{Link, Stream};
 use crate::proxy::{Proxies, Proxy};
 use crate::timeouts::Timeouts;
-use crate::url::Url;
+use crate::tls::certificate_problem;
+use crate::url::{Url, escaped};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{
-    AUTHORIZATION, CONNECTION, HeaderMap, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT,
+    AUTHORIZATION, CONNECTION, HeaderMap, HeaderValue, LOCATION, PROXY_AUTHORIZATION, USER_AGENT,
 };
 use hyper::{Method, StatusCode};
 use rustls::pki_types::ServerName;
 use std::fmt::Display;
-use std::io;
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The approximate limit for the headers of a response.
 const HEADERS_MAX: usize = 64 * 1024;
-/// Only the first addresses of a host are tried.
-const ADDRESSES_MAX: usize = 4;
 
 /// A request without its URL.
 #[derive(Clone, Debug)]
@@ -77,6 +76,7 @@ pub struct Http {
     tls: TlsConnector,
     timeouts: Timeouts,
     proxies: Proxies,
+    advice: &'static str,
 }
 
 impl Http {
@@ -87,7 +87,14 @@ impl Http {
             tls,
             timeouts,
             proxies,
+            advice: "add it or its authority to the host's certificates, or to SSL_CERT_FILE",
         }
+    }
+
+    /// Replaces what errors advise to do about a certificate that is not trusted.
+    #[must_use]
+    pub fn with_advice(self, advice: &'static str) -> Http {
+        Http { advice, ..self }
     }
 
     /// The time limits of all requests.
@@ -124,12 +131,10 @@ impl Http {
                 request.headers.remove(AUTHORIZATION);
             }
             let response = self.send(&next, request).await?;
-            let location = response.header("location");
-            let Some(location) = location.filter(|_| response.status.is_redirection()) else {
-                return Ok(Some(response));
-            };
-            let wrong = |error| response.violation(&format!("it redirects wrongly: {error}"));
-            next = next.join(location).map_err(wrong)?;
+            match response.redirect()? {
+                Some(target) => next = target,
+                None => return Ok(Some(response)),
+            }
         }
         Ok(None)
     }
@@ -156,10 +161,10 @@ impl Http {
         let name = name.map_err(|error| Failure::permanent(url, &error))?;
         let stream = timeout(limit, self.tls.connect(name, stream));
         let stream = stream.await.map_err(late)?;
-        let stream = stream.map_err(|error| Failure {
+        let stream = stream.map_err(|error| match certificate_problem(&error, self.advice) {
             // A certificate does not change between two attempts.
-            temporary: !is_about_certificate(&error),
-            ..Failure::temporary(url, &error)
+            Some(problem) => Failure::permanent(url, &problem),
+            None => Failure::temporary(url, &error),
         })?;
         Ok(Box::new(stream))
     }
@@ -175,18 +180,8 @@ impl Http {
             }
         };
         let late = |_| failed(&format!("no connection within {limit:?}"));
-        let addresses = timeout(limit, lookup_host((to.host.as_str(), to.port)));
-        let addresses = addresses.await.map_err(late)?;
-        let addresses = addresses.map_err(|error| failed(&error))?;
-        let mut failure = failed(&"its name has no address");
-        for address in addresses.take(ADDRESSES_MAX) {
-            match timeout(limit, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => failure = failed(&error),
-                Err(elapsed) => failure = late(elapsed),
-            }
-        }
-        Err(failure)
+        let stream = timeout(limit, dial((to.host.as_str(), to.port))).await;
+        stream.map_err(late)?.map_err(|error| failed(&error))
     }
 
     /// Sends a request on an open connection, and waits for the headers of the response.
@@ -291,6 +286,34 @@ impl Response {
         Ok(bytes)
     }
 
+    /// Where this response redirects to, if it does.
+    ///
+    /// # Errors
+    /// When that is no HTTP address.
+    pub fn redirect(&self) -> Result<Option<Url>, Failure> {
+        let location = self.headers.get(LOCATION);
+        let Some(location) = location.filter(|_| self.status.is_redirection()) else {
+            return Ok(None);
+        };
+        // Servers send names of files as they are, in any encoding.
+        let next = self.url.join(&escaped(location.as_bytes()));
+        let wrong = |error| self.violation(&format!("it redirects wrongly: {error}"));
+        next.map(Some).map_err(wrong)
+    }
+
+    /// The failure for an error status. It is temporary if the server is broken or overloaded.
+    #[must_use]
+    pub fn failure(&self, reason: &str) -> Failure {
+        let seconds = self
+            .header("retry-after")
+            .and_then(|text| text.parse().ok());
+        Failure {
+            temporary: self.status.is_server_error() || matches!(self.status.as_u16(), 408 | 429),
+            delay: seconds.map(Duration::from_secs),
+            ..self.violation(reason)
+        }
+    }
+
     /// For responses that violate the protocol. The request is not repeated.
     #[must_use]
     pub fn violation(&self, reason: &str) -> Failure {
@@ -318,11 +341,6 @@ impl Response {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
-}
-
-fn is_about_certificate(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }
 
 /// Adds the cause, such as "connection reset by peer", which hyper's message omits.

@@ -11,6 +11,7 @@
 
 mod client;
 pub mod cluster;
+mod dial;
 mod failure;
 mod link;
 mod proxy;
@@ -20,10 +21,11 @@ mod tls;
 mod url;
 
 pub use client::{Http, Request, Response};
+pub use dial::dial;
 pub use failure::{Failure, excerpt};
 pub use link::{Link, Stream};
 pub use proxy::Proxies;
 pub use timeouts::Timeouts;
-pub use tls::{TlsError, connector};
+pub use tls::{TlsError, connector, unverified};
 pub use tokio_rustls::TlsConnector;
-pub use url::{Url, encoded, split_login};
+pub use url::{Url, encoded, escaped, split_login};

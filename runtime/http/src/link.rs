@@ -1,5 +1,6 @@
 //! Opens connections and speaks HTTP/1 on them, for all clients.
 
+use crate::dial::dial;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Incoming};
@@ -34,7 +35,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// If there is no answer, or this process may not enter the namespace.
 pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStream> {
     let Some(network) = network.map(Path::to_owned) else {
-        return TcpStream::connect(address).await;
+        return dial(address).await;
     };
     let address: SocketAddr = address.parse().map_err(io::Error::other)?;
     let open = move || {

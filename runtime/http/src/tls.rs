@@ -3,15 +3,16 @@
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
 use std::fmt::Display;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 
@@ -35,44 +36,104 @@ impl TlsError {
     }
 }
 
-/// Trusts the host's certificate authorities and the certificates in the PEM file `more`. The
-/// variables `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the host's.
+/// Trusts the host's certificates, which the variables `SSL_CERT_FILE` and `SSL_CERT_DIR` replace,
+/// and those in `more`. That is a PEM file, or a folder as Docker has one for a registry: trusted
+/// certificates in `*.crt`, and the client's own in `NAME.cert` and `NAME.key`.
 ///
 /// # Errors
 /// When `more` cannot be read, or contains invalid certificates.
 pub fn connector(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    let mut trusted = rustls_native_certs::load_native_certs().certs;
     let mut roots = RootCertStore::empty();
-    let native = rustls_native_certs::load_native_certs();
-    roots.add_parsable_certificates(native.certs);
-    let listed = more.map_or_else(|| Ok(Vec::new()), read)?;
-    for certificate in &listed {
-        let added = roots.add(certificate.clone());
-        added.map_err(TlsError::cannot("use a certificate of the configured file"))?;
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let file = more.filter(|path| !path.is_dir()).map(Path::to_owned);
+    for path in files_in(more, "crt")?.into_iter().chain(file) {
+        for certificate in read(&path)? {
+            let action = format!("use a certificate in {}", path.display());
+            let added = roots.add(certificate.clone());
+            added.map_err(TlsError::cannot(action))?;
+            trusted.push(certificate);
+        }
     }
     if roots.is_empty() {
         tracing::warn!(
             "this host has no certificate authorities: no server can be reached over https \
              until the package ca-certificates is installed"
         );
+        let config = builder()?.with_root_certificates(roots);
+        return Ok(Arc::new(config.with_no_client_auth()).into());
     }
+    let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider()).build();
+    let standard = standard.map_err(TlsError::cannot("prepare TLS"))?;
+    with_verifier(Verifier(Some(Trust { standard, trusted })), more)
+}
+
+/// Accepts every server. Of `more`, as in [`connector`], only the client's certificate is used.
+///
+/// # Errors
+/// When that certificate cannot be read.
+pub fn unverified(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    with_verifier(Verifier(None), more)
+}
+
+fn provider() -> Arc<CryptoProvider> {
     // Deprecated for its lack of post-quantum algorithms. The alternative is a C library that needs
     // cmake.
     #[allow(deprecated)]
-    let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    Arc::new(ring::default_provider())
+}
+
+fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>, TlsError> {
+    ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(TlsError::cannot("prepare TLS"))?;
-    let config = if listed.is_empty() {
-        builder.with_root_certificates(roots)
-    } else {
-        let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-        let standard = standard.map_err(TlsError::cannot("prepare TLS"))?;
-        let verifier = Arc::new(Verifier { standard, listed });
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
+        .map_err(TlsError::cannot("prepare TLS"))
+}
+
+fn with_verifier(verifier: Verifier, more: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    let builder = builder()?.dangerous();
+    let builder = builder.with_custom_certificate_verifier(Arc::new(verifier));
+    let Some(own) = files_in(more, "cert")?.into_iter().next() else {
+        return Ok(Arc::new(builder.with_no_client_auth()).into());
     };
-    Ok(TlsConnector::from(Arc::new(config.with_no_client_auth())))
+    let path = own.with_extension("key");
+    let action = format!("use the key {}", path.display());
+    let key = PrivateKeyDer::from_pem_file(&path).map_err(TlsError::cannot(&action))?;
+    let config = builder.with_client_auth_cert(read(&own)?, key);
+    Ok(Arc::new(config.map_err(TlsError::cannot(action))?).into())
+}
+
+/// The files with this extension, sorted. Empty unless `folder` is one.
+fn files_in(folder: Option<&Path>, extension: &str) -> Result<Vec<PathBuf>, TlsError> {
+    let Some(folder) = folder.filter(|path| path.is_dir()) else {
+        return Ok(Vec::new());
+    };
+    let entries = folder.read_dir();
+    let entries = entries.map_err(TlsError::cannot(format!("list {}", folder.display())))?;
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|own| own == extension));
+    paths.sort();
+    Ok(paths)
+}
+
+/// What is wrong with a server's certificate, if that is why a handshake failed. `advice` is added
+/// if it is not trusted.
+pub(crate) fn certificate_problem(error: &io::Error, advice: &str) -> Option<String> {
+    let rustls::Error::InvalidCertificate(problem) = error.get_ref()?.downcast_ref()? else {
+        return None;
+    };
+    Some(match is_untrusted(problem) {
+        true => format!("{error}: {advice}"),
+        false => error.to_string(),
+    })
+}
+
+/// `Other` is the error for a server whose certificate is marked as an authority. An expired
+/// certificate causes neither of these errors.
+fn is_untrusted(problem: &CertificateError) -> bool {
+    matches!(
+        problem,
+        CertificateError::UnknownIssuer | CertificateError::Other(_)
+    )
 }
 
 fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -83,14 +144,18 @@ fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     )))
 }
 
-/// Also accepts servers that use one of the `listed` certificates themselves.
+/// `None` accepts every server.
+#[derive(Debug)]
+struct Verifier(Option<Trust>);
+
+/// Also accepts servers that use one of the `trusted` certificates themselves.
 ///
 /// Self-signed certificates are usually marked as certificate authorities, and webpki rejects these
 /// as server certificates.
 #[derive(Debug)]
-struct Verifier {
+struct Trust {
     standard: Arc<WebPkiServerVerifier>,
-    listed: Vec<CertificateDer<'static>>,
+    trusted: Vec<CertificateDer<'static>>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -102,11 +167,12 @@ impl ServerCertVerifier for Verifier {
         status: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let standard = &self.standard;
+        let Some(Trust { standard, trusted }) = &self.0 else {
+            return Ok(ServerCertVerified::assertion());
+        };
         match standard.verify_server_cert(certificate, intermediates, name, status, now) {
-            // Expired certificates cause another error and are still rejected.
-            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_)))
-                if self.listed.contains(certificate) =>
+            Err(rustls::Error::InvalidCertificate(problem))
+                if is_untrusted(&problem) && trusted.contains(certificate) =>
             {
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
                 Ok(ServerCertVerified::assertion())
@@ -121,8 +187,12 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.standard
-            .verify_tls12_signature(message, certificate, signature)
+        match &self.0 {
+            Some(Trust { standard, .. }) => {
+                standard.verify_tls12_signature(message, certificate, signature)
+            }
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn verify_tls13_signature(
@@ -131,11 +201,16 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.standard
-            .verify_tls13_signature(message, certificate, signature)
+        match &self.0 {
+            Some(Trust { standard, .. }) => {
+                standard.verify_tls13_signature(message, certificate, signature)
+            }
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.standard.supported_verify_schemes()
+        let algorithms = provider().signature_verification_algorithms;
+        algorithms.supported_schemes()
     }
 }

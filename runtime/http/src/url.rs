@@ -4,7 +4,9 @@ use crate::failure::excerpt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::HeaderValue;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{
+    AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode, utf8_percent_encode,
+};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -45,8 +47,8 @@ impl Url {
         Url::new(secure, authority, target)
     }
 
-    /// Parses an address that may contain `user:password@`. Returns that as the value of the header
-    /// `Authorization`.
+    /// Parses an address as a user writes it: with spaces, any letters, and `user:password@`.
+    /// Returns that login as the value of the header `Authorization`.
     ///
     /// # Errors
     /// Says what is wrong with it, without the login.
@@ -55,7 +57,8 @@ impl Url {
         // It is encoded, so it is always valid.
         let mut login = login.and_then(|login| HeaderValue::try_from(login).ok());
         login.iter_mut().for_each(|login| login.set_sensitive(true));
-        Ok((Url::parse(&address)?, login))
+        let url = Url::parse(&escaped(address.trim().as_bytes()))?;
+        Ok((url.without_dots(), login))
     }
 
     /// `authority` is a host with an optional port.
@@ -112,20 +115,45 @@ impl Url {
     /// # Errors
     /// When it is no HTTP address.
     pub fn join(&self, location: &str) -> Result<Url, String> {
-        if let Some(rest) = location.strip_prefix("//") {
-            let scheme = if self.secure { "https" } else { "http" };
-            return Url::parse(&format!("{scheme}://{rest}"));
-        }
-        if location.starts_with('/') {
-            return self.with_target(location);
-        }
+        let location = location.split('#').next().unwrap_or_default();
+        let is_in_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
+        let scheme = location.split_once("://").map(|(scheme, _)| scheme);
         let path = self.target.split('?').next().unwrap_or_default();
-        match path.rsplit_once('/') {
-            Some((folder, _)) if !location.is_empty() && !location.contains("://") => {
-                self.with_target(&format!("{folder}/{location}"))
+        let url = if scheme.is_some_and(|scheme| scheme.chars().all(is_in_scheme)) {
+            Url::parse(location)
+        } else if location.starts_with("//") {
+            let scheme = if self.secure { "https" } else { "http" };
+            Url::parse(&format!("{scheme}:{location}"))
+        } else if location.starts_with('/') {
+            self.with_target(location)
+        } else if location.starts_with('?') {
+            self.with_target(&format!("{path}{location}"))
+        } else if location.is_empty() {
+            Err("an empty text is no http address".to_owned())
+        } else {
+            let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
+            self.with_target(&format!("{folder}/{location}"))
+        };
+        url.map(Url::without_dots)
+    }
+
+    /// Resolves `.` and `..` in the path (RFC 3986, 5.2.4). Many servers reject them.
+    fn without_dots(self) -> Url {
+        let end = self.target.find('?').unwrap_or(self.target.len());
+        let (path, query) = self.target.split_at(end);
+        let mut kept = Vec::new();
+        for part in path.split('/').skip(1) {
+            match part {
+                "." => {}
+                ".." => kept.truncate(kept.len().saturating_sub(1)),
+                _ => kept.push(part),
             }
-            _ => Url::parse(location),
         }
+        if path.ends_with("/.") || path.ends_with("/..") {
+            kept.push("");
+        }
+        let target = format!("/{}{query}", kept.join("/"));
+        Url { target, ..self }
     }
 
     /// Whether credentials for one URL may be sent to the other.
@@ -182,10 +210,24 @@ pub fn split_login(address: &str) -> (String, Option<String>) {
     let Some((login, host)) = rest[..end].rsplit_once('@') else {
         return (address.to_owned(), None);
     };
-    let login: Vec<u8> = percent_decode_str(login).collect();
+    // A token is often given as a user without a password. Servers require the colon.
+    let colon = if login.contains(':') { "" } else { ":" };
+    let login: Vec<u8> = percent_decode_str(login).chain(colon.bytes()).collect();
     let value = format!("Basic {}", STANDARD.encode(login));
     let without = format!("{scheme}://{host}{}", &rest[end..]);
     (without, Some(value))
+}
+
+/// Percent-encodes what a request cannot contain. Control characters stay, and so stay invalid.
+#[must_use]
+pub fn escaped(address: &[u8]) -> String {
+    const INVALID: &AsciiSet = &AsciiSet::EMPTY
+        .add(b' ')
+        .add(b'"')
+        .add(b'<')
+        .add(b'>')
+        .add(b'`');
+    percent_encode(address, INVALID).to_string()
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.

@@ -52,7 +52,7 @@ pub async fn connect(address: &str, hello: impl Into<Hello>) -> io::Result<TcpSt
         Kind::Master(_) => MASTER_CONNECT_TIMEOUT,
         _ => CONNECT_TIMEOUT,
     };
-    let mut stream = match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+    let mut stream = match tokio::time::timeout(timeout, tepui_http::dial(address)).await {
         Ok(stream) => stream?,
         Err(_) => return Err(io::ErrorKind::TimedOut.into()),
     };

@@ -57,12 +57,41 @@ fn locations_are_resolved() {
 }
 
 #[test]
+fn relative_locations_follow_rfc_3986() {
+    let url = Url::parse("http://a/b/c/d?q=/r").unwrap();
+    for (location, target) in [
+        ("x?from=http://e/f", "/b/c/x?from=http://e/f"),
+        ("x/http://e", "/b/c/x/http://e"),
+        ("?y", "/b/c/d?y"),
+        ("./g#s", "/b/c/g"),
+        ("..", "/b/"),
+        ("../g?y/../x", "/b/g?y/../x"),
+        ("../../../g", "/g"),
+        ("/./g//h/.", "/g//h/"),
+        ("HTTP://a/g/../h", "/h"),
+    ] {
+        let next = url.join(location).unwrap();
+        assert_eq!((next.host.as_str(), next.target.as_str()), ("a", target));
+    }
+}
+
+#[test]
+fn addresses_of_users_are_encoded_once() {
+    let target = |text| Url::with_login(text).map(|(url, _)| url.target);
+    let encoded = target("http://a/x/../grün <1>%20.txt?a b").unwrap();
+    assert_eq!(encoded, "/gr%C3%BCn%20%3C1%3E%20.txt?a%20b");
+    assert!(target("http://a/b\r\nHost: c").is_err());
+    assert!(target("http://a b/").is_err());
+}
+
+#[test]
 fn logins_are_removed_from_addresses() {
     for (address, without, login) in [
         ("https://a/x@y", "https://a/x@y", None),
         ("http://u:p@a:1/x?y@z", "http://a:1/x?y@z", Some("dTpw")),
         // `u@v:p%w`
         ("http://u%40v:p%w@a", "http://a", Some("dUB2OnAldw==")),
+        ("http://u@a", "http://a", Some("dTo=")),
         ("/a:b@c", "/a:b@c", None),
     ] {
         let login = login.map(|text| format!("Basic {text}"));

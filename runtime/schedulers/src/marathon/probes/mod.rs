@@ -108,7 +108,7 @@ impl Prober {
     /// overloaded leader would kill healthy tasks.
     async fn probe(&self, target: &Target<'_>) -> Option<ProbeOutcome> {
         let probe = async {
-            Some(match TcpStream::connect((target.host, target.port)).await {
+            Some(match tepui_http::dial((target.host, target.port)).await {
                 Err(error) if is_local(&error) => {
                     tracing::warn!("a health check is skipped: {error}");
                     return None;
