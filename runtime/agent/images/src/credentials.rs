@@ -73,7 +73,10 @@ impl Credentials {
     }
 
     /// Reads the agent's own file. Its credential helpers are used.
-    pub(crate) fn read(path: &Path) -> Result<Credentials, Error> {
+    ///
+    /// # Errors
+    /// If it cannot be read, and as for [`Credentials::parse`].
+    pub fn read(path: &Path) -> Result<Credentials, Error> {
         let text = std::fs::read(path);
         let text =
             text.map_err(|error| Error::Credentials(format!("{}: {error}", path.display())))?;
@@ -118,28 +121,31 @@ impl Credentials {
         Ok(Credentials {
             logins: config.auths,
             helpers: config.cred_helpers,
-            default_helper: config.creds_store,
+            default_helper: config.creds_store.filter(|name| !name.is_empty()),
         })
     }
 
-    /// The logins in the text, each with the start of the image names that it is for, such as
-    /// `docker.io` or `example.org/team`.
-    pub fn logins(&self) -> impl Iterator<Item = (String, Login)> {
-        let login =
-            |(key, entry): (&String, &Entry)| Some((registry_of(key), entry.login().ok()??));
-        self.logins.iter().filter_map(login)
+    /// The login for an image that is in the text itself.
+    pub fn stored(&self, reference: &Reference) -> Option<Login> {
+        best(&self.logins, reference)?.login().ok()?
     }
 
     /// Identifies callers with the same login for the image's registry. `None` if there is no
     /// login, so that the image is pulled anonymously.
     pub(crate) fn secret(&self, reference: &Reference) -> Option<String> {
-        let login = best(&self.logins, reference)?.login().ok()??;
-        Some(login.basic())
+        Some(self.stored(reference)?.basic())
     }
 
     /// The login for an image. The most specific entry decides.
-    pub(crate) async fn login(&self, reference: &Reference) -> Result<Option<Login>, Error> {
+    ///
+    /// # Errors
+    /// If a credential helper fails.
+    pub async fn login(&self, reference: &Reference) -> Result<Option<Login>, Error> {
+        // An empty name exempts a registry from the default helper.
         if let Some(program) = best(&self.helpers, reference) {
+            if program.is_empty() {
+                return Ok(self.stored(reference));
+            }
             return helper::ask(program, reference).await;
         }
         let login = match best(&self.logins, reference) {

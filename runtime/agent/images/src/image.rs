@@ -7,6 +7,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// How many user and group ids the files of an image can have, from 0 on. Docker has the same
+/// limit. Files with higher ids belong to `nobody`.
+pub const ID_COUNT: u32 = 1 << 31;
+
 /// An image on this host. Its layers are not evicted while this value or a clone of it exists.
 /// [`Images::lease`](crate::Images::lease) keeps them longer.
 #[derive(Clone)]
@@ -14,9 +18,8 @@ pub struct Image {
     /// The digest of the manifest, or of the index for several platforms, that the name was
     /// resolved to. `name@digest` pulls the same image again.
     pub digest: Digest,
-    /// Folders for overlayfs (`lowerdir`), lowest first. Files are owned by the image's own ids, 0
-    /// to 65535. The mode and owner of `/` come from the upper folder: copy them from the last of
-    /// these.
+    /// Folders for overlayfs (`lowerdir`), lowest first. Files are owned by the image's own ids.
+    /// The mode and owner of `/` come from the upper folder: copy them from the last of these.
     pub layers: Vec<PathBuf>,
     /// What to run in the image.
     pub config: Config,

@@ -6,13 +6,13 @@ use crate::image::Image;
 use crate::options::Options;
 use crate::pull::{Job, LayerLocks, Progress, Pull, PullOptions, Pulls};
 use crate::reference::Reference;
+use crate::registry::Trust;
 use crate::store::{Caller, Evicted, Store, StoredImage};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tepui_http::{Http, Proxies, connector};
 use tokio::sync::Semaphore;
 
 /// Layers that are unpacked at the same time. A higher number would slow down running tasks.
@@ -22,7 +22,7 @@ const UNPACKING_MAX: usize = 2;
 pub(crate) struct Agent {
     pub(crate) options: Options,
     pub(crate) store: Arc<Store>,
-    pub(crate) http: Arc<Http>,
+    pub(crate) trust: Trust,
     pub(crate) locks: LayerLocks,
     pub(crate) unpacking: Arc<Semaphore>,
 }
@@ -51,13 +51,9 @@ impl Images {
     /// If the process is not root, if another agent uses the folder, or if a file cannot be read.
     pub fn open(options: Options) -> Result<Images, Error> {
         let store = Store::open(&options.folder, options.size_max, options.free_min)?;
-        let tls = connector(options.certificates.as_deref()).map_err(|error| Error::Storage {
-            action: error.action,
-            reason: error.reason,
-        })?;
         let agent = Agent {
             store,
-            http: Arc::new(Http::new(tls, options.timeouts, Proxies::of_environment())),
+            trust: Trust::new(&options)?,
             locks: LayerLocks::default(),
             unpacking: Arc::new(Semaphore::new(UNPACKING_MAX)),
             options,

@@ -39,7 +39,7 @@ pub use config::{Command, Config, command};
 pub use credentials::{Credentials, Login};
 pub use digest::Digest;
 pub use error::Error;
-pub use image::Image;
+pub use image::{ID_COUNT, Image};
 pub use images::Images;
 pub use options::{Limits, Options};
 pub use pull::{LayerProgress, Progress, Pull, PullOptions, Step};

@@ -14,10 +14,13 @@ pub struct Options {
     pub docker_config: Option<PathBuf>,
     /// The credentials for all pulls, if there is no `docker_config`.
     pub credentials: Option<Credentials>,
-    /// Registries that may be used without TLS, as `host` or `host:port`. Loopback is always
-    /// allowed.
+    /// Registries that may be used without TLS, or with any certificate: `host`, `host:port`, or a
+    /// range such as `10.0.0.0/8` for those that are named by their address. Loopback may always be
+    /// used without TLS.
     pub plain_http: Vec<String>,
-    /// A PEM file with certificates that are trusted in addition to the host's.
+    /// Certificates that are trusted in addition to the host's: a PEM file for all registries, or a
+    /// folder like Docker's `certs.d`, with a folder for each `host` or `host:port`. Read again for
+    /// each pull.
     pub certificates: Option<PathBuf>,
     /// Evict unused images when the layers have more bytes than this in total.
     pub size_max: Option<u64>,

@@ -26,20 +26,21 @@ const IMPLIED_MAX: usize = 1000;
 const FOLDER_MODE: u32 = 0o755;
 
 /// The parts of a member's name. Empty for the layer's own root.
+///
+/// An absolute name starts at the layer's root too: buildpacks, ko and Nix write such names. As in
+/// Docker, `..` removes the part before it, also if that is a link.
 pub(super) fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
     if name.len() > PATH_LENGTH_MAX {
         return Err(refused("its name is too long"));
     }
-    let parts: Vec<&[u8]> = name
-        .split(|byte| *byte == b'/')
-        .filter(|part| !part.is_empty() && *part != b".")
-        .collect();
-    // kaniko names the root folder "/".
-    if name.starts_with(b"/") && !parts.is_empty() {
-        return Err(refused("its name is absolute"));
-    }
-    if parts.contains(&b"..".as_slice()) {
-        return Err(refused("its name leads out of the layer"));
+    let mut parts = Vec::new();
+    for part in name.split(|byte| *byte == b'/') {
+        match part {
+            b"" | b"." => {}
+            b".." if parts.pop().is_some() => {}
+            b".." => return Err(refused("its name leads out of the layer")),
+            _ => parts.push(part),
+        }
     }
     if parts.len() > DEPTH_MAX {
         return Err(refused("it lies in too many folders"));

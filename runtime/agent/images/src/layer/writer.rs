@@ -5,12 +5,14 @@ use super::attributes::{self, OPAQUE};
 use super::tree::{Found, Tree, look, make_folder, parts};
 use super::{Guard, Unpacked, refused};
 use crate::error::Error;
+use crate::image::ID_COUNT;
 use rustix::fs::{
     AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, chmodat, chownat, fchmod, fchown,
     futimens, linkat, mknodat, openat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
@@ -28,10 +30,9 @@ const BLOCK: u64 = 4096;
 const BUFFER: usize = 128 * 1024;
 /// Free space is checked each time that this many bytes were written.
 const PART: u64 = 64 << 20;
-/// The memory limit for [`Writer::folder_times`] in bytes.
+/// The memory limit for [`Writer::folder_times`] and [`Writer::devices`] in bytes.
 const NAMES_MAX: usize = 16 << 20;
-/// Containers have this many user and group ids.
-const IDS: u64 = 65536;
+const IDS: u64 = ID_COUNT as u64;
 /// The owner of files whose ids do not exist in containers.
 const NOBODY: u32 = 65534;
 
@@ -46,6 +47,8 @@ pub(super) struct Writer<'a> {
     buffer: Vec<u8>,
     /// Set at the end, because adding files to a folder changes its time.
     folder_times: Vec<(Vec<u8>, i64)>,
+    /// The names of the device nodes that were left out.
+    devices: BTreeSet<Vec<u8>>,
     names: usize,
 }
 
@@ -59,6 +62,7 @@ impl<'a> Writer<'a> {
             room: 0,
             buffer: vec![0; BUFFER],
             folder_times: Vec::new(),
+            devices: BTreeSet::new(),
             names: 0,
         })
     }
@@ -101,12 +105,10 @@ impl<'a> Writer<'a> {
             let folder = self.tree.folder(folder)?;
             return hide(&folder, hidden);
         }
-        // Some old images contain a `/dev`. It is ignored, because containers get their own.
-        let is_device = member.kind.is_character_special() || member.kind.is_block_special();
-        if is_device && parts[0] == b"dev" {
+        let parent = self.tree.folder(folder)?;
+        if self.leaves_out(&parts, member)? {
             return Ok(());
         }
-        let parent = self.tree.folder(folder)?;
         match member.kind {
             EntryType::Directory => {
                 self.charge(BLOCK)?;
@@ -121,7 +123,6 @@ impl<'a> Writer<'a> {
             EntryType::Link => self.hard_link(&parent, name, member),
             EntryType::Symlink => self.symbolic_link(&parent, name, member),
             EntryType::Fifo => self.pipe(&parent, name, member),
-            _ if is_device => Err(refused("it is a device node")),
             EntryType::GNUSparse => Err(refused("it is a sparse file, which is not supported")),
             other => Err(refused(format!(
                 "it has the unknown type {}",
@@ -141,6 +142,26 @@ impl<'a> Writer<'a> {
         }
         self.unpacked.implied_folders = self.tree.into_implied();
         Ok(self.unpacked)
+    }
+
+    /// Whether the member is a device node, or another name of one. These are never created: a node
+    /// gives access to a device of the host. Containers get a `/dev` of their own.
+    fn leaves_out(&mut self, name: &[&[u8]], member: &Member) -> io::Result<bool> {
+        let is_device = match member.kind {
+            EntryType::Char | EntryType::Block => true,
+            EntryType::Link => self.devices.contains(&parts(&member.link)?.join(&b'/')),
+            _ => false,
+        };
+        if is_device {
+            let path = name.join(&b'/');
+            self.names += path.len() + size_of::<Vec<u8>>();
+            if self.names <= NAMES_MAX {
+                self.devices.insert(path);
+            }
+        } else if !self.devices.is_empty() {
+            self.devices.remove(&name.join(&b'/'));
+        }
+        Ok(is_device)
     }
 
     /// Checks the limits before `bytes` are written.

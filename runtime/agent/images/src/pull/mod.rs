@@ -12,7 +12,7 @@ pub use shared::Pull;
 pub(crate) use layers::LayerLocks;
 pub(crate) use shared::Pulls;
 
-use crate::credentials::{Credentials, Login};
+use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::image::Image;
 use crate::images::Agent;
@@ -52,9 +52,7 @@ impl Job {
         {
             return Ok(image);
         }
-        let login = self.login().await?;
-        let http = Arc::clone(&agent.http);
-        let client = Client::open(http, reference, login, &agent.options.plain_http).await?;
+        let client = Client::open(&agent.trust, reference, self.credentials()?).await?;
         if let Some(image) = self.current(&client, &name).await? {
             return Ok(image);
         }
@@ -76,14 +74,12 @@ impl Job {
         recorded.await.map_err(Error::storage("record the image"))?
     }
 
-    async fn login(&self) -> Result<Option<Login>, Error> {
-        match (&self.options.credentials, &self.agent.options.docker_config) {
-            (Some(credentials), _) => credentials.login(&self.reference).await,
-            (None, Some(path)) => Credentials::read(path)?.login(&self.reference).await,
-            (None, None) => match &self.agent.options.credentials {
-                Some(credentials) => credentials.login(&self.reference).await,
-                None => Ok(None),
-            },
+    fn credentials(&self) -> Result<Credentials, Error> {
+        let of_agent = &self.agent.options;
+        match (&self.options.credentials, &of_agent.docker_config) {
+            (Some(credentials), _) => Ok(credentials.clone()),
+            (None, Some(path)) => Credentials::read(path),
+            (None, None) => Ok(of_agent.credentials.clone().unwrap_or_default()),
         }
     }
 

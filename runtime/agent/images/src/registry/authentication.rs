@@ -2,19 +2,17 @@
 //! server that issues tokens, or `Basic`.
 
 use super::failure::Failure;
+use super::{Client, REDIRECTS_MAX};
 use crate::credentials::Login;
-use crate::error::Error;
-use hyper::Method;
-use hyper::header::{
-    AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE,
-};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
-use std::fmt::Write as _;
-use tepui_http::{Http, Request, Url, encoded};
+use tepui_http::{Request, Response, Url, encoded};
 
 const TOKEN_ANSWER_MAX: usize = 64 * 1024;
 const CHALLENGES_MAX: usize = 16;
 const PARAMETERS_MAX: usize = 16;
+const SCOPES_MAX: usize = 4;
 
 /// One authentication scheme of a `WWW-Authenticate` header.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,13 +94,13 @@ fn parameter_value(text: &str) -> (String, &str) {
     (value, "")
 }
 
-/// A request for a token for one repository.
+/// A request for a token.
 pub(super) struct Token<'a> {
     pub(super) realm: &'a Url,
-    pub(super) service: &'a str,
-    /// Not copied from the challenge, so that a registry cannot request more rights than the pull
-    /// needs.
-    pub(super) scope: &'a str,
+    pub(super) challenge: &'a Challenge,
+    /// The repository in the request that the server has rejected.
+    pub(super) repository: &'a str,
+    pub(super) login: Option<&'a Login>,
 }
 
 #[derive(Deserialize)]
@@ -113,83 +111,118 @@ struct TokenAnswer {
 
 impl Token<'_> {
     /// Returns the value for the header `Authorization`.
-    pub(super) async fn fetch(
-        &self,
-        http: &Http,
-        login: Option<&Login>,
-    ) -> Result<String, Failure> {
-        let (url, request) = self.request(login)?;
-        let mut response = http.send(&url, request).await?;
+    pub(super) async fn fetch(&self, client: &Client) -> Result<String, Failure> {
+        let mut response = match self.login {
+            Some(Login::IdentityToken(token)) => {
+                let response = self.send(client, self.post(token)).await?;
+                match response.status {
+                    // This server has no OAuth.
+                    StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
+                        self.send(client, self.get()?).await?
+                    }
+                    _ => response,
+                }
+            }
+            _ => self.send(client, self.get()?).await?,
+        };
         let status = response.status;
-        let body = response.read(TOKEN_ANSWER_MAX).await?;
-        if status.is_client_error() {
-            // Redirects are not followed: the password would be sent to another server.
-            let error = Error::Denied {
-                image: self.scope.to_owned(),
-                reason: format!("{} gives no token: status {status}", self.realm),
-            };
-            return Err(error.into());
-        }
         if !status.is_success() {
-            let reason = format!("no token: status {status}");
-            return Err(Failure {
-                temporary: status.is_server_error(),
-                ..Failure::permanent(self.realm, &reason)
-            });
+            let failure = response.failure(&format!("no token: status {status}"));
+            if status.is_client_error() && !failure.temporary {
+                let reason = format!("{} gives no token: status {status}", response.url);
+                return Err(client.denied(&reason, self.login).into());
+            }
+            return Err(failure.into());
         }
+        let body = response.read(TOKEN_ANSWER_MAX).await?;
         let answer: Result<TokenAnswer, _> = serde_json::from_slice(&body);
         let answer = answer.map_err(|error| Failure::permanent(self.realm, &error))?;
-        match answer.token.or(answer.access_token) {
-            Some(token) if !token.is_empty() => Ok(format!("Bearer {token}")),
-            _ => Err(Failure::permanent(self.realm, "its answer has no token")),
+        // Some servers send both fields, and leave one empty.
+        let mut tokens = answer.token.into_iter().chain(answer.access_token);
+        match tokens.find(|token| !token.is_empty()) {
+            Some(token) => Ok(format!("Bearer {token}")),
+            None => Err(Failure::permanent(self.realm, "its answer has no token")),
         }
     }
 
-    fn request(&self, login: Option<&Login>) -> Result<(Url, Request), Failure> {
-        let mut form = format!(
-            "service={}&scope={}",
-            encoded(self.service),
-            encoded(self.scope)
-        );
-        let mut headers = HeaderMap::new();
-        let mut insert = |name: HeaderName, value: &str| {
-            let value = HeaderValue::from_str(value);
-            let value = value.map_err(|error| Failure::permanent(self.realm, &error))?;
-            headers.insert(name, value);
-            Ok::<(), Failure>(())
-        };
-        if let Some(Login::IdentityToken(token)) = login {
-            let _ = write!(
-                form,
-                "&grant_type=refresh_token&client_id=tepui&refresh_token="
-            );
-            form.push_str(&encoded(token));
-            insert(CONTENT_TYPE, "application/x-www-form-urlencoded")?;
-            let request = Request {
-                method: Method::POST,
-                headers,
-                body: form.into(),
+    /// Follows redirects. Only the server that the registry has named receives the login.
+    async fn send(&self, client: &Client, first: (Url, Request)) -> Result<Response, Failure> {
+        let (mut url, mut request) = first;
+        for _ in 0..=REDIRECTS_MAX {
+            let response = client.http.send(&url, request.clone()).await?;
+            let Some(next) = response.redirect()? else {
+                return Ok(response);
             };
-            return Ok((self.realm.clone(), request));
+            client.check_scheme(&url, &next)?;
+            if !next.same_origin(&url) {
+                if !request.body.is_empty() {
+                    let reason = format!("it redirects to {next}, which may not see the login");
+                    return Err(Failure::permanent(&url, &reason));
+                }
+                request.headers.remove(AUTHORIZATION);
+            }
+            url = next;
         }
-        if let Some(login) = login {
-            insert(AUTHORIZATION, &login.basic())?;
-        }
-        let separator = if self.realm.target.contains('?') {
-            '&'
-        } else {
-            '?'
+        Err(Failure::permanent(self.realm, "it redirects in a circle"))
+    }
+
+    /// The repository, and those that the challenge names: a registry may have other names for it.
+    /// The challenge's actions are not copied, because a pull needs no other.
+    fn scopes(&self) -> Vec<String> {
+        let named = self.challenge.parameter("scope").unwrap_or_default();
+        let named = named.split(' ').filter_map(|scope| {
+            let (name, _actions) = scope.strip_prefix("repository:")?.rsplit_once(':')?;
+            Some(name).filter(|name| *name != self.repository)
+        });
+        let names = [self.repository].into_iter().chain(named.take(SCOPES_MAX));
+        let scope = |name| format!("repository:{name}:pull");
+        names.map(scope).collect()
+    }
+
+    fn form(&self, scopes: &[String]) -> String {
+        let service = self.challenge.parameter("service");
+        let service = service.map(|service| format!("service={}", encoded(service)));
+        let scopes = scopes
+            .iter()
+            .map(|scope| format!("scope={}", encoded(scope)));
+        let fields: Vec<String> = service.into_iter().chain(scopes).collect();
+        fields.join("&")
+    }
+
+    fn post(&self, refresh_token: &str) -> (Url, Request) {
+        let form = format!(
+            "{}&grant_type=refresh_token&client_id=tepui&refresh_token={}",
+            self.form(&[self.scopes().join(" ")]),
+            encoded(refresh_token)
+        );
+        let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
+        let request = Request {
+            method: Method::POST,
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, kind)]),
+            body: form.into(),
         };
-        let target = format!("{}{separator}{form}", self.realm.target);
+        (self.realm.clone(), request)
+    }
+
+    fn get(&self) -> Result<(Url, Request), Failure> {
+        let mut headers = HeaderMap::new();
+        if let Some(login) = self.login {
+            headers.insert(AUTHORIZATION, secret_header(&login.basic(), self.realm)?);
+        }
+        let target = &self.realm.target;
+        let separator = if target.contains('?') { '&' } else { '?' };
+        let target = format!("{target}{separator}{}", self.form(&self.scopes()));
         let url = self.realm.with_target(&target);
         let url = url.map_err(|error| Failure::permanent(self.realm, &error))?;
-        let request = Request {
-            method: Method::GET,
-            headers,
-            body: Default::default(),
-        };
-        Ok((url, request))
+        Ok((url, Request::get(headers)))
     }
+}
+
+/// A value for the header `Authorization` of a request to `url`.
+pub(super) fn secret_header(text: &str, url: &Url) -> Result<HeaderValue, Failure> {
+    let mut value = HeaderValue::from_str(text).map_err(|error| Failure::permanent(url, &error))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 #[cfg(test)]

@@ -2,18 +2,21 @@
 
 mod authentication;
 mod failure;
+mod trust;
 
 pub(crate) use failure::Failure;
+pub(crate) use trust::Trust;
 
-use crate::credentials::Login;
+use crate::credentials::{Credentials, Login};
 use crate::digest::Digest;
 use crate::error::{Error, excerpt};
 use crate::reference::Reference;
+use authentication::{Challenge, is_basic, secret_header};
 use hyper::header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, RANGE};
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tepui_http::{Http, Request, Response, Url};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -26,44 +29,56 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
 /// The size limit for manifests and configurations, the same as in registries.
 pub(crate) const DOCUMENT_MAX: usize = 4 << 20;
 const ERROR_MAX: usize = 16 * 1024;
-const REDIRECTS_MAX: usize = 5;
+const REDIRECTS_MAX: usize = 10;
+/// How many servers' tokens a pull keeps.
+const AUTHORIZATIONS_MAX: usize = 16;
 /// For requests with small responses.
 const ATTEMPTS: u32 = 4;
 
-/// Sends the requests of one pull: to one repository, with one login.
+/// Sends the requests of one pull.
 pub(crate) struct Client {
     http: Arc<Http>,
     base: Url,
-    plain_http: Vec<String>,
+    trust: Trust,
     image: String,
     repository: String,
+    /// For the registry itself.
     login: Option<Login>,
-    /// The current value of the `Authorization` header. Locked while a new token is requested, so
-    /// that parallel downloads share it.
-    authorization: Mutex<Option<String>>,
+    /// For other registries that it redirects to.
+    credentials: Credentials,
+    /// The current value of the `Authorization` header for each server that has asked for one.
+    /// Locked while a new token is requested, so that parallel downloads share it.
+    authorizations: Mutex<BTreeMap<Origin, HeaderValue>>,
+}
+
+/// Scheme, host and port.
+type Origin = (bool, String);
+
+fn origin(url: &Url) -> Origin {
+    (url.secure, url.authority())
 }
 
 impl Client {
     /// Prepares requests. If the registry may be used without TLS, a first request determines
     /// whether it is.
     pub(crate) async fn open(
-        http: Arc<Http>,
+        trust: &Trust,
         reference: &Reference,
-        login: Option<Login>,
-        plain_http: &[String],
+        credentials: Credentials,
     ) -> Result<Client, Error> {
         let base = Url::new(true, reference.endpoint(), "").map_err(Error::Invalid)?;
         let mut client = Client {
-            http,
+            http: trust.http(reference.host(), &base)?,
             base,
-            plain_http: plain_http.to_vec(),
+            trust: trust.clone(),
             image: reference.to_string(),
             repository: reference.repository().to_owned(),
-            login,
-            authorization: Mutex::new(None),
+            login: credentials.login(reference).await?,
+            credentials,
+            authorizations: Mutex::default(),
         };
         let plain = Url::new(false, reference.endpoint(), "/v2/").map_err(Error::Invalid)?;
-        if client.may_be_plain(&plain) && client.speaks_plain_http(&plain).await? {
+        if trust.may_be_plain(&plain) && client.speaks_plain_http(&plain).await? {
             client.base = plain;
         }
         Ok(client)
@@ -149,7 +164,7 @@ impl Client {
         }
     }
 
-    /// Sends a request for a path in the repository. Authenticates if the registry requires it.
+    /// Sends a request for a path in the repository, and follows redirects.
     async fn request(
         &self,
         method: Method,
@@ -157,87 +172,71 @@ impl Client {
         headers: &HeaderMap,
     ) -> Result<Response, Failure> {
         let path = format!("/v2/{}/{path}", self.repository);
-        let url = self.base.with_target(&path).map_err(Error::Invalid)?;
-        let used = self.authorization.lock().await.clone();
-        let response = self.follow(&method, &url, headers, used.as_deref()).await?;
-        // Never authenticate to a server that the registry redirected to.
-        if response.status != StatusCode::UNAUTHORIZED || !response.url.same_origin(&self.base) {
-            return self.check(response).await;
-        }
-        let authorization = self.log_in(&response, used).await?;
-        drop(response);
-        let response = self
-            .follow(&method, &url, headers, Some(&authorization))
-            .await?;
-        self.check(response).await
-    }
-
-    /// Sends a request and follows redirects. Only the registry itself receives `authorization`.
-    async fn follow(
-        &self,
-        method: &Method,
-        url: &Url,
-        headers: &HeaderMap,
-        authorization: Option<&str>,
-    ) -> Result<Response, Failure> {
-        let mut url = url.clone();
-        let mut authorization = authorization;
+        let mut url = self.base.with_target(&path).map_err(Error::Invalid)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut headers = headers.clone();
-            if let Some(authorization) = authorization {
-                let value = HeaderValue::from_str(authorization);
-                let mut value = value.map_err(|error| Failure::permanent(&url, &error))?;
-                value.set_sensitive(true);
-                headers.insert(AUTHORIZATION, value);
-            }
-            let request = Request {
-                method: method.clone(),
-                headers,
-                body: Default::default(),
+            let response = self.send(&method, &url, headers).await?;
+            let Some(next) = response.redirect()? else {
+                return self.check(response).await;
             };
-            let response = self.http.send(&url, request).await?;
-            if !response.status.is_redirection() {
-                return Ok(response);
-            }
-            let location = response.header("location").unwrap_or_default();
-            let next = url.join(location);
-            let next = next.map_err(|error| Failure::permanent(&url, &error))?;
             self.check_scheme(&url, &next)?;
-            if !next.same_origin(&url) {
-                authorization = None;
-            }
             url = next;
         }
         Err(Failure::permanent(&self.base, "it redirects in a circle"))
     }
 
+    /// Sends a request, and authenticates if the server requires it. A server receives only the
+    /// answer to its own challenge.
+    async fn send(
+        &self,
+        method: &Method,
+        url: &Url,
+        headers: &HeaderMap,
+    ) -> Result<Response, Failure> {
+        let request = |authorization: Option<HeaderValue>| {
+            let mut request = Request::get(headers.clone());
+            request.method = method.clone();
+            let header = authorization.map(|value| (AUTHORIZATION, value));
+            request.headers.extend(header);
+            request
+        };
+        let used = self.authorizations.lock().await.get(&origin(url)).cloned();
+        let response = self.http.send(url, request(used.clone())).await?;
+        if response.status != StatusCode::UNAUTHORIZED {
+            return Ok(response);
+        }
+        let challenges = authentication::challenges(&response.headers);
+        drop(response);
+        let authorization = self.log_in(url, &challenges, used).await?;
+        Ok(self.http.send(url, request(Some(authorization))).await?)
+    }
+
     /// Rejects redirects and token servers without TLS, unless the registry itself has none.
     fn check_scheme(&self, from: &Url, to: &Url) -> Result<(), Failure> {
-        if to.secure || (!from.secure && self.may_be_plain(to)) {
+        if to.secure || (!from.secure && self.trust.may_be_plain(to)) {
             return Ok(());
         }
         let reason = format!("it points to {to}, which is not encrypted");
         Err(Failure::permanent(from, &reason))
     }
 
-    fn may_be_plain(&self, url: &Url) -> bool {
-        let listed = |entry: &String| {
-            entry.eq_ignore_ascii_case(&url.host) || entry.eq_ignore_ascii_case(&url.authority())
-        };
-        url.is_loopback() || self.plain_http.iter().any(listed)
-    }
-
     /// Servers with TLS answer a request without TLS with status 400 or close the connection.
     async fn speaks_plain_http(&self, url: &Url) -> Result<bool, Error> {
+        // A name without a port stands for 443 and 80. The second may be closed, or another site.
+        if url.port != self.base.port {
+            let secure = self.base.with_target("/v2/").map_err(Error::Invalid)?;
+            let response = self
+                .http
+                .send(&secure, Request::get(HeaderMap::new()))
+                .await;
+            if response.is_ok_and(|response| matches!(response.status.as_u16(), 200 | 401)) {
+                return Ok(false);
+            }
+        }
         let mut failures = 0;
         loop {
             match self.http.connect(url).await {
                 Ok(stream) => {
-                    let request = Request {
-                        method: Method::GET,
-                        headers: HeaderMap::new(),
-                        body: Default::default(),
-                    };
+                    let request = Request::get(HeaderMap::new());
                     let response = self.http.exchange(stream, url, request).await;
                     let plain = |response: Response| response.status != StatusCode::BAD_REQUEST;
                     return Ok(response.is_ok_and(plain));
@@ -247,50 +246,65 @@ impl Client {
         }
     }
 
-    /// Requests a new token, unless a parallel request replaced `used` already.
-    async fn log_in(&self, response: &Response, used: Option<String>) -> Result<String, Failure> {
-        let mut current = self.authorization.lock().await;
-        if let Some(current) = current.as_ref()
+    /// Answers the challenge of the server of `url`, unless a parallel request replaced `used`.
+    async fn log_in(
+        &self,
+        url: &Url,
+        challenges: &[Challenge],
+        used: Option<HeaderValue>,
+    ) -> Result<HeaderValue, Failure> {
+        let mut all = self.authorizations.lock().await;
+        if let Some(current) = all.get(&origin(url))
             && Some(current) != used.as_ref()
         {
             return Ok(current.clone());
         }
-        let challenges = authentication::challenges(&response.headers);
-        let new = match authentication::bearer(&challenges) {
-            Some(bearer) => {
-                let realm = Url::parse(bearer.parameter("realm").unwrap_or_default());
-                let realm = realm.map_err(|error| Failure::permanent(&self.base, &error))?;
-                self.check_scheme(&self.base, &realm)?;
-                let service = bearer.parameter("service").unwrap_or_default();
-                let scope = format!("repository:{}:pull", self.repository);
+        let repository = repository_in(url).unwrap_or(&self.repository);
+        let login = self.login_for(url, repository).await?;
+        let new = match (authentication::bearer(challenges), &login) {
+            (Some(challenge), _) => {
+                let realm = Url::parse(challenge.parameter("realm").unwrap_or_default());
+                let realm = realm.map_err(|error| Failure::permanent(url, &error))?;
+                self.check_scheme(url, &realm)?;
                 let token = authentication::Token {
                     realm: &realm,
-                    service,
-                    scope: &scope,
+                    challenge,
+                    repository,
+                    login: login.as_ref(),
                 };
-                let token = token.fetch(&self.http, self.login.as_ref()).await;
-                token.map_err(|failure| self.explain_login(failure))?
+                token.fetch(self).await?
             }
-            None => match &self.login {
-                Some(Login::Password { .. }) if authentication::is_basic(&challenges) => {
-                    self.login.as_ref().map(Login::basic).unwrap_or_default()
-                }
-                _ => return Err(self.denied("it requires a user name and password").into()),
-            },
+            (None, Some(login @ Login::Password { .. })) if is_basic(challenges) => login.basic(),
+            (None, _) => {
+                let reason = format!("{} requires a user name and password", url.authority());
+                return Err(self.denied(&reason, login.as_ref()).into());
+            }
         };
-        Ok(current.insert(new).clone())
+        let new = secret_header(&new, url)?;
+        if all.len() == AUTHORIZATIONS_MAX {
+            all.clear();
+        }
+        all.insert(origin(url), new.clone());
+        Ok(new)
     }
 
-    /// Replaces the token's scope by the image's name.
-    fn explain_login(&self, failure: Failure) -> Failure {
-        match &failure.error {
-            Error::Denied { reason, .. } => self.denied(reason).into(),
-            _ => failure,
+    /// The login that is configured for the server of `url`. A server that the registry redirects
+    /// to never receives the registry's.
+    async fn login_for(&self, url: &Url, repository: &str) -> Result<Option<Login>, Error> {
+        if url.same_origin(&self.base) {
+            return Ok(self.login.clone());
+        }
+        match Reference::with_default_host(&format!("{}/{repository}", url.authority()), None) {
+            // A host without a dot would be taken for a part of a name in Docker Hub.
+            Ok(other) if other.endpoint() == url.authority() => {
+                self.credentials.login(&other).await
+            }
+            _ => Ok(None),
         }
     }
 
-    fn denied(&self, reason: &str) -> Error {
-        let reason = match self.login {
+    fn denied(&self, reason: &str, login: Option<&Login>) -> Error {
+        let reason = match login {
             Some(_) => format!("{reason} (with the configured credentials)"),
             None => format!("{reason} (no credentials are configured for this registry)"),
         };
@@ -306,24 +320,26 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        let delay = response
-            .header("retry-after")
-            .and_then(|text| text.parse().ok());
         let reason = describe(&mut response).await;
-        let error = match status {
-            StatusCode::NOT_FOUND => Error::NotFound {
-                image: self.image.clone(),
-                reason,
-            },
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => self.denied(&reason),
-            _ => Failure::permanent(&response.url, &reason).error,
-        };
-        Err(Failure {
-            error,
-            temporary: status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS,
-            delay: delay.map(Duration::from_secs),
+        Err(match status {
+            StatusCode::NOT_FOUND => {
+                let image = self.image.clone();
+                Error::NotFound { image, reason }.into()
+            }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                self.denied(&reason, self.login.as_ref()).into()
+            }
+            _ => response.failure(&reason).into(),
         })
     }
+}
+
+/// The repository in the address of a manifest or a blob.
+fn repository_in(url: &Url) -> Option<&str> {
+    let path = url.target.split('?').next()?.strip_prefix("/v2/")?;
+    let (rest, _name) = path.rsplit_once('/')?;
+    let of_blob = || rest.strip_suffix("/blobs");
+    rest.strip_suffix("/manifests").or_else(of_blob)
 }
 
 /// The registry's error message, else the status.

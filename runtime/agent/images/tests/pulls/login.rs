@@ -1,8 +1,8 @@
 //! Passwords, tokens and certificates.
 
-use super::fake::{Files, Reply, Server};
+use super::fake::{Files, Reply, Request, Server};
 use super::installed::{Builder, Registry, available};
-use super::{open, options, pull};
+use super::{open, options, pull, refresh};
 use std::fs;
 use tepui_images::{Credentials, Error, Image, Images, PullOptions};
 
@@ -77,6 +77,38 @@ async fn a_registry_with_a_certificate() {
     options.certificates = Some(registry.folder.path().join("certificate.pem"));
     let images = open(options).unwrap();
     pull(&images, &name).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_certificate_counts_for_the_registry_that_it_is_configured_for() {
+    let folder = tempfile::tempdir().unwrap();
+    if !available(&TOOLS) {
+        return;
+    }
+    let certificates = folder.path().join("certs.d");
+    let mut settings = options(folder.path());
+    settings.certificates = Some(certificates.clone());
+    settings.plain_http = vec![String::from("127.0.0.1:1")];
+    let Some(images) = open(settings.clone()) else {
+        return;
+    };
+    let registry = Registry::with_tls();
+    let name = registry.push(Builder::new().write("/a", "1"), "a", &[]);
+    let trust = |host: &str| {
+        fs::create_dir_all(certificates.join(host)).unwrap();
+        let own = registry.folder.path().join("certificate.pem");
+        fs::copy(own, certificates.join(host).join("ca.crt")).unwrap();
+    };
+    trust("127.0.0.1:2");
+    let error = pull(&images, &name).await.unwrap_err().to_string();
+    assert!(error.contains("--registry_certificates"), "{error}");
+    trust(&registry.address);
+    pull(&images, &name).await.unwrap();
+
+    drop(images);
+    settings.certificates = None;
+    settings.plain_http = vec![registry.address.clone()];
+    refresh(&open(settings).unwrap(), &name).await.unwrap();
 }
 
 /// A registry that requires tokens, and the server that issues them.
@@ -207,4 +239,95 @@ async fn redirects_get_no_secrets() {
         sent.iter()
             .all(|request| request.header("authorization").is_empty())
     );
+}
+
+/// A registry with the image `1` for callers with the token `t`, which `/token` issues.
+fn issuing(mut token: impl FnMut(&Request) -> Reply + Send + 'static) -> Server {
+    let mut files = Files::default();
+    files.image("1", &[b"1"]);
+    Server::start(move |request| match request.header("authorization") {
+        _ if request.path.starts_with("/token") => token(request),
+        "Bearer t" => files.reply(request),
+        _ => {
+            let host = request.header("host");
+            let challenge =
+                format!(r#"Bearer realm="http://{host}/token",scope="repository:other:push""#);
+            Reply::status(401).with("WWW-Authenticate", &challenge)
+        }
+    })
+}
+
+fn has_login(request: &Request) -> bool {
+    !request.header("authorization").is_empty()
+}
+
+#[tokio::test]
+async fn token_servers_may_be_busy_redirect_and_leave_a_field_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(folder.path())) else {
+        return;
+    };
+    let elsewhere = Server::start(|_| Reply::ok(r#"{"token":"","access_token":"t"}"#));
+    let location = format!("http://{}/final", elsewhere.address);
+    let mut replies = vec![
+        Reply::status(307).with("Location", &location),
+        Reply::status(307).with("Location", "/token/near"),
+        Reply::status(408),
+        Reply::status(429).with("Retry-After", "0"),
+    ];
+    let registry = issuing(move |_| replies.pop().unwrap());
+    let address = &registry.address;
+    let config = format!(r#"{{"auths":{{"{address}":{{"auth":"{BASIC}"}}}}}}"#);
+    let name = format!("{address}/a:1");
+    pull_with(&images, &name, &config).await.unwrap();
+    let sent = registry.requests();
+    let near = sent.iter().find(|request| request.path == "/token/near");
+    assert!(has_login(near.unwrap()));
+    assert!(!elsewhere.requests().iter().any(has_login));
+
+    let location = format!("http://{}/final", elsewhere.address);
+    let registry = issuing(move |_| Reply::status(307).with("Location", &location));
+    let address = &registry.address;
+    let config = format!(r#"{{"auths":{{"{address}":{{"identitytoken":"long"}}}}}}"#);
+    let error = pull_with(&images, &format!("{address}/a:1"), &config).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("may not see the login"), "{error}");
+    assert_eq!(elsewhere.requests().len(), 1);
+}
+
+#[tokio::test]
+async fn a_registry_that_is_redirected_to_gets_only_its_own_login() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(folder.path())) else {
+        return;
+    };
+    let second = issuing(|_| Reply::ok(r#"{"token":"t"}"#));
+    let target = second.address.clone();
+    let first = Server::start(move |request| {
+        if !has_login(request) {
+            return Reply::status(401).with("WWW-Authenticate", "Basic realm=x");
+        }
+        let path = request.path.replace("/v2/a/", "/v2/moved/a/");
+        Reply::status(307).with("Location", &format!("http://{target}{path}"))
+    });
+    let name = format!("{}/a:1", first.address);
+    let own = format!(r#""{}":{{"auth":"{BASIC}"}}"#, first.address);
+    let config = format!(r#"{{"auths":{{{own}}}}}"#);
+    pull_with(&images, &name, &config).await.unwrap();
+    let for_tokens = || {
+        let mut sent = second.requests();
+        sent.retain(|request| request.path.starts_with("/token"));
+        sent
+    };
+    let query = "/token?scope=repository%3Amoved%2Fa%3Apull&scope=repository%3Aother%3Apull";
+    assert_eq!(for_tokens().len(), 1);
+    assert_eq!(for_tokens()[0].path, query);
+
+    let other = format!(r#""{}":{{"auth":"YTpi"}}"#, second.address);
+    let config = format!(r#"{{"auths":{{{own},{other}}}}}"#);
+    let name = format!("{}/b:1", first.address);
+    pull_with(&images, &name, &config).await.unwrap();
+    assert_eq!(for_tokens()[1].header("authorization"), "Basic YTpi");
+    let has_first = |request: &Request| request.header("authorization").contains(BASIC);
+    assert!(!second.requests().iter().any(has_first));
 }

@@ -20,7 +20,7 @@ fn hostile_members_are_refused() {
     let cases = [
         (Layer::new().file("../a", b""), "leads out"),
         (Layer::new().file("a/../../b", b""), "leads out"),
-        (Layer::new().file("/etc/passwd", b""), "absolute"),
+        (Layer::new().file("/../a", b""), "leads out"),
         (Layer::new().file("./", b""), "root must be a folder"),
         (
             Layer::new()
@@ -29,7 +29,7 @@ fn hostile_members_are_refused() {
             "too many folders",
         ),
         (Layer::new().hard_link("a", "../../etc/passwd"), "leads out"),
-        (Layer::new().hard_link("a", "/etc/passwd"), "absolute"),
+        (Layer::new().hard_link("a", "/etc/passwd"), "does not have"),
         (Layer::new().hard_link("a", "etc/passwd"), "does not have"),
         (
             Layer::new().folder("b").hard_link("a", "b"),
@@ -38,11 +38,6 @@ fn hostile_members_are_refused() {
         (
             Layer::new().file(".wh.b", b"").hard_link("a", "b"),
             "no file of the layer",
-        ),
-        (Layer::new().add(EntryType::Block, "sda", "", b""), "device"),
-        (
-            Layer::new().add(EntryType::Char, "etc/mem", "", b""),
-            "device",
         ),
         (Layer::new().file("a/.wh...", b""), "whiteout without"),
         (Layer::new().file(".wh.", b""), "whiteout without"),
@@ -77,13 +72,53 @@ fn hostile_members_are_refused() {
 }
 
 #[test]
-fn device_nodes_in_dev_are_left_out() {
+fn device_nodes_are_left_out() {
     if !is_root() {
         return;
     }
-    let attempt = unpack_layer(Layer::new().add(EntryType::Char, "dev/null", "", b""));
-    assert!(attempt.result.is_ok());
-    assert!(fs::symlink_metadata(attempt.path("dev/null")).is_err());
+    let attempt = unpack_layer(
+        Layer::new()
+            .add(EntryType::Char, "dev/null", "", b"")
+            .add(EntryType::Char, "/jail/dev/null", "", b"")
+            .add(EntryType::Block, "sda", "", b"")
+            .hard_link("disk", "/sda")
+            .hard_link("same", "disk")
+            .add(EntryType::Char, "replaced", "", b"")
+            .file("replaced", b"x")
+            .hard_link("kept", "replaced"),
+    );
+    attempt.result.as_ref().unwrap();
+    for name in ["dev/null", "jail/dev/null", "sda", "disk", "same"] {
+        assert!(fs::symlink_metadata(attempt.path(name)).is_err(), "{name}");
+    }
+    assert!(attempt.path("jail/dev").is_dir());
+    assert_eq!(fs::read(attempt.path("kept")).unwrap(), b"x");
+}
+
+#[test]
+fn absolute_names_start_in_the_layer() {
+    if !is_root() {
+        return;
+    }
+    let outside = tempfile::tempdir().unwrap();
+    let folder = outside.path().to_str().unwrap();
+    fs::write(outside.path().join("old"), "host").unwrap();
+    let attempt = unpack_layer(
+        Layer::new()
+            .folder("/")
+            .folder(folder)
+            .file(&format!("{folder}/new"), b"layer")
+            .file(&format!("/{folder}/.wh.old"), b"")
+            .hard_link("/bin/link", &format!("{folder}/new"))
+            .symlink("/out", folder)
+            .file("/out/../beside", b""),
+    );
+    attempt.result.as_ref().unwrap();
+    assert_eq!(fs::read(attempt.path("bin/link")).unwrap(), b"layer");
+    assert!(attempt.path(&folder[1..]).join("old").exists());
+    assert!(attempt.path("beside").is_file());
+    assert_eq!(fs::read(outside.path().join("old")).unwrap(), b"host");
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
 }
 
 #[test]

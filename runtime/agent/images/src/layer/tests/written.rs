@@ -200,16 +200,22 @@ fn folders_are_reached_through_links_of_the_layer() {
 }
 
 #[test]
-fn foreign_users_become_nobody_without_special_rights() {
+fn only_users_that_containers_lack_become_nobody_without_special_rights() {
     if !is_root() {
         return;
     }
-    let mut file = header(EntryType::Regular, "a", 0);
-    file.set_uid(70_000);
-    file.set_mode(0o6755);
-    let attempt = unpack_layer(Layer::new().header(file, b""));
-    let metadata = fs::metadata(attempt.path("a")).unwrap();
-    assert_eq!((metadata.uid(), metadata.mode() & 0o7777), (65534, 0o755));
+    for (id, expected) in [
+        (70_000, (70_000, 0o6755)),
+        (1_000_680_000, (1_000_680_000, 0o6755)),
+        (1 << 31, (65534, 0o755)),
+    ] {
+        let mut file = header(EntryType::Regular, "a", 0);
+        file.set_uid(id);
+        file.set_mode(0o6755);
+        let attempt = unpack_layer(Layer::new().header(file, b""));
+        let metadata = fs::metadata(attempt.path("a")).unwrap();
+        assert_eq!((metadata.uid(), metadata.mode() & 0o7777), expected);
+    }
 }
 
 #[test]
