@@ -25,8 +25,10 @@ const CONFIG: &str = r#"{
 
 const SERVES: &str = "busybox nc -l -p 99 < /etc/hostname";
 
-/// Succeeds if the host name stands for an address in the network.
-const NAME_RESOLVES: &str = "busybox hostname -i | grep -q '^10.99.0.'";
+/// Succeeds if the host name stands for an address in the network, and the name server is the
+/// agent's default.
+const NAME_RESOLVES: &str = "grep -qx 'nameserver 10.99.0.53' /etc/resolv.conf && \
+                             busybox hostname -i | grep -q '^10.99.0.'";
 
 fn rules() -> String {
     let rules = Command::new("iptables-save").output().unwrap();
@@ -45,7 +47,7 @@ fn within_namespaces() {
     let configs = tempfile::tempdir().unwrap();
     fs::write(configs.path().join("blue.conflist"), CONFIG).unwrap();
     let folder = format!("--network_cni_config_dir={}", configs.path().display());
-    let mut host = Host::start(&[&folder]);
+    let mut host = Host::start(&[&folder, "--default_container_dns=10.99.0.53"]);
     let mut framework = host.framework(true);
     let server = "while true; do printf 'HTTP/1.0 200 OK\\r\\n\\r\\nblue' | \
                   busybox nc -l -p 80 > /dev/null; done";

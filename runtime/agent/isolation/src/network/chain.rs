@@ -1,7 +1,7 @@
 //! Runs the plug-ins of a network one after the other.
 
 use super::attached::addresses;
-use super::config::{MESOS, NetworkConfig};
+use super::config::{MESOS, NetworkConfig, is_name};
 use super::join::Join;
 use super::plugin::{Action, Plugins, Target};
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,41 @@ impl Joined {
             })?;
         }
         self.check_ports()
+    }
+
+    /// Chooses the newest of the file's versions that all its plug-ins support. If there is none,
+    /// the plug-in that refuses the container explains why.
+    pub fn choose_version(&mut self, plugins: &Plugins) {
+        let mut left = std::mem::take(&mut self.config.offered);
+        if left.len() < 2 {
+            return;
+        }
+        let all = self.config.plugins.iter();
+        let kinds = all.flat_map(|plugin| {
+            [
+                plugin.get("type"),
+                plugin.get("ipam").map(|ipam| &ipam["type"]),
+            ]
+        });
+        let kinds = kinds
+            .flatten()
+            .filter_map(Value::as_str)
+            .filter(|kind| is_name(kind));
+        for supported in kinds.filter_map(|kind| plugins.versions(kind)) {
+            left.retain(|version| supported.iter().any(|one| one == version));
+        }
+        if let Some(newest) = left.first() {
+            self.config.version = Some(String::from(*newest));
+        }
+    }
+
+    /// The container's addresses to which ports of the host lead.
+    pub fn published(&self) -> Vec<IpAddr> {
+        let result = self
+            .result
+            .as_ref()
+            .filter(|_| !self.request.port_mappings.is_empty());
+        result.map(addresses).unwrap_or_default()
     }
 
     /// Attaches the container. `store` is called whenever the result has changed, before the next
@@ -126,6 +161,10 @@ impl Joined {
         if let Some(version) = &self.config.version {
             config.insert(String::from("cniVersion"), Value::from(version.clone()));
         }
+        if self.has_version(1, 0) {
+            // Since then, this field is only for the caller of the plug-in.
+            config.remove("capabilities");
+        }
         if maps_ports(plugin) && !self.request.port_mappings.is_empty() {
             let ports = self.request.runtime_port_mappings();
             let ports = Map::from_iter([(String::from(PORT_MAPPINGS), ports)]);
@@ -193,6 +232,7 @@ mod tests {
             config: NetworkConfig {
                 name: String::from("n"),
                 version: Some(version.to_owned()),
+                offered: Vec::new(),
                 is_check_disabled: false,
                 plugins: vec![plugin.as_object().unwrap().clone()],
                 file: PathBuf::from("/n.conf"),
@@ -214,7 +254,6 @@ mod tests {
                 "type": "portmap",
                 "name": "n",
                 "cniVersion": "1.0.0",
-                "capabilities": {"portMappings": true},
                 "runtimeConfig": {"portMappings": [
                     {"hostPort": 31_000, "containerPort": 80, "protocol": "tcp"}
                 ]},

@@ -9,6 +9,11 @@ use std::path::{Path, PathBuf};
 /// The version of a list of plug-ins that names none: the oldest that supports lists.
 const VERSION_OF_LISTS: &str = "0.3.1";
 
+/// The versions of the plug-ins' interface that a file can offer, the newest first.
+const VERSIONS: [&str; 7] = [
+    "1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0", "0.2.0", "0.1.0",
+];
+
 /// Where Mesos passes the request of a container. A configuration file may not set it.
 pub const MESOS: &str = "org.apache.mesos";
 
@@ -16,8 +21,8 @@ pub const MESOS: &str = "org.apache.mesos";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The network that users of Docker expect. The operator can replace it by a file with this name.
-/// Its addresses are used neither by Docker nor by Podman.
-const BRIDGE: &str = r#"{ "cniVersion": "1.0.0", "name": "bridge", "plugins": [
+/// Its addresses are used neither by Docker nor by Podman. Plug-ins from 0.8 on have this version.
+const BRIDGE: &str = r#"{ "cniVersion": "0.4.0", "name": "bridge", "plugins": [
     { "type": "bridge", "bridge": "tepui0", "isGateway": true, "ipMasq": true, "hairpinMode": true,
       "ipam": { "type": "host-local", "ranges": [[{ "subnet": "10.249.0.0/16" }]],
                 "routes": [{ "dst": "0.0.0.0/0" }] } },
@@ -31,6 +36,9 @@ pub struct NetworkConfig {
     pub name: String,
     /// The version of the plug-ins' interface. `None` if the file names none.
     pub version: Option<String>,
+    /// The versions to choose from, the newest first. Only the choice is stored.
+    #[serde(skip)]
+    pub offered: Vec<&'static str>,
     /// Whether the plug-ins cannot check a container.
     pub is_check_disabled: bool,
     /// Each with at least a `type`.
@@ -126,7 +134,12 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
         Some(other) => return Err(format!("invalid 'cniVersion' {other}")),
         None => None,
     };
-    let is_check_disabled = fields.get("disableCheck") == Some(&Value::Bool(true));
+    let offered = offered(fields.remove("cniVersions"), version.as_deref())?;
+    let version = version.or_else(|| offered.first().map(ToString::to_string));
+    // Version 0.4 describes it as a text.
+    let is_check_disabled = fields
+        .get("disableCheck")
+        .is_some_and(|value| value == true || value == "true");
     let (plugins, version) = match fields.remove("plugins") {
         None => (vec![fields], version),
         Some(Value::Array(plugins)) if !plugins.is_empty() => {
@@ -147,10 +160,29 @@ fn parse(text: &str, file: &Path) -> Result<NetworkConfig, String> {
     Ok(NetworkConfig {
         name,
         version,
+        offered,
         is_check_disabled,
         plugins,
         file: file.to_owned(),
     })
+}
+
+/// The known versions in `cniVersions` and `cniVersion`. Empty if there is no such list.
+fn offered(list: Option<Value>, single: Option<&str>) -> Result<Vec<&'static str>, String> {
+    let Some(list) = list else {
+        return Ok(Vec::new());
+    };
+    let names =
+        Vec::<String>::deserialize(&list).map_err(|_| format!("invalid 'cniVersions' {list}"))?;
+    let is_offered =
+        |version: &&str| single == Some(*version) || names.iter().any(|name| name == version);
+    let known = Vec::from_iter(VERSIONS.into_iter().filter(is_offered));
+    if known.is_empty() && single.is_none() && !names.is_empty() {
+        return Err(format!(
+            "'cniVersions' {list} must include one of {VERSIONS:?}"
+        ));
+    }
+    Ok(known)
 }
 
 fn check(plugin: &Map<String, Value>) -> Result<(), String> {
@@ -200,6 +232,10 @@ mod tests {
             ("[]", "it is not a JSON object"),
             (r#"{"type": "bridge"}"#, "'name' is missing"),
             (r#"{"name": "a/b", "type": "x"}"#, r#"invalid 'name' "a/b""#),
+            (
+                r#"{"name": "a", "cniVersions": 1}"#,
+                "invalid 'cniVersions' 1",
+            ),
             (r#"{"name": "a"}"#, "the 'type' of a plug-in is missing"),
             (
                 r#"{"name": "a", "type": "../sh"}"#,

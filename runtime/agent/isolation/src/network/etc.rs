@@ -4,9 +4,14 @@ use super::attached::{Attached, Dns, Interface};
 use std::fs;
 use std::net::IpAddr;
 
-/// The host's name servers. The second file has the real ones where the first only names a local
-/// cache, which a container cannot reach.
-const RESOLVERS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+/// The host's name servers. Where the first file only names a local cache, which a container cannot
+/// reach, one of the others has the servers behind it.
+const RESOLVERS: [&str; 4] = [
+    "/etc/resolv.conf",
+    "/run/systemd/resolve/resolv.conf",
+    "/run/NetworkManager/no-stub-resolv.conf",
+    "/run/dnsmasq/resolv.conf",
+];
 
 /// The longest host name in Linux.
 const HOSTNAME_BYTES_MAX: usize = 64;
@@ -24,21 +29,38 @@ pub struct EtcFiles {
 
 impl Attached {
     /// The files for a container with this host name. Its name servers are those of its networks,
-    /// otherwise the `default`, otherwise the host's.
+    /// otherwise the `default` for the network of that name, otherwise the host's.
     ///
     /// # Errors
     /// When the host name is invalid.
-    pub fn etc_files(&self, hostname: &str, default: &Dns) -> Result<EtcFiles, String> {
+    pub fn etc_files(
+        &self,
+        hostname: &str,
+        default: impl Fn(&str) -> Dns,
+    ) -> Result<EtcFiles, String> {
         let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
         let length = hostname.len();
         if length == 0 || length > HOSTNAME_BYTES_MAX || !hostname.chars().all(is_valid) {
             return Err(format!("invalid host name '{hostname}'"));
         }
+        let mut addresses = self.interfaces.iter().flat_map(|one| &one.addresses);
+        let has_ipv6 = addresses.any(IpAddr::is_ipv6);
         Ok(EtcFiles {
             hosts: hosts(&self.interfaces, hostname),
             hostname: format!("{hostname}\n"),
-            resolv_conf: resolv_conf(&self.interfaces, default).unwrap_or_else(of_host),
+            resolv_conf: resolv_conf(&self.interfaces, default)
+                .unwrap_or_else(|| of_host(has_ipv6)),
         })
+    }
+}
+
+impl EtcFiles {
+    /// Whether the container has a name server.
+    #[must_use]
+    pub fn resolves_names(&self) -> bool {
+        self.resolv_conf
+            .lines()
+            .any(|line| server_in(line).is_some())
     }
 }
 
@@ -51,11 +73,12 @@ fn hosts(interfaces: &[Interface], hostname: &str) -> String {
 }
 
 /// `None` if neither the networks nor the default name a server.
-fn resolv_conf(interfaces: &[Interface], default: &Dns) -> Option<String> {
+fn resolv_conf(interfaces: &[Interface], default: impl Fn(&str) -> Dns) -> Option<String> {
     let mut merged = Dns::default();
     for interface in interfaces {
         let has_own = !interface.dns.nameservers.is_empty();
-        let dns = if has_own { &interface.dns } else { default };
+        let default = default(&interface.network);
+        let dns = if has_own { &interface.dns } else { &default };
         add(&mut merged.nameservers, &dns.nameservers);
         add(&mut merged.search, &dns.search);
         add(&mut merged.options, &dns.options);
@@ -87,21 +110,41 @@ fn add(list: &mut Vec<String>, more: &[String]) {
     }
 }
 
-/// The host's settings, without name servers that only the host can reach.
-fn of_host() -> String {
-    let read = RESOLVERS.map(|path| fs::read_to_string(path).unwrap_or_default());
-    let usable = read.iter().map(|text| without_local(text));
-    let with_server = |text: &String| text.lines().any(|line| line.starts_with("nameserver"));
-    usable.into_iter().find(with_server).unwrap_or_default()
+/// The name servers that containers on a network get from the host, unless they have IPv6.
+#[must_use]
+pub fn host_name_servers() -> Vec<String> {
+    let text = of_host(false);
+    text.lines()
+        .filter_map(server_in)
+        .map(str::to_owned)
+        .collect()
 }
 
-fn without_local(text: &str) -> String {
-    let is_local = |line: &str| {
-        let server = line.strip_prefix("nameserver").map(str::trim);
-        let address = server.and_then(|server| server.parse().ok());
-        address.is_some_and(|address: IpAddr| address.is_loopback())
+/// The host's settings, without name servers that only the host can reach.
+fn of_host(has_ipv6: bool) -> String {
+    let read = RESOLVERS
+        .iter()
+        .filter_map(|path| fs::read_to_string(path).ok());
+    let mut usable = read.map(|text| without_local(&text, has_ipv6));
+    let with_server = |text: &String| text.lines().any(|line| server_in(line).is_some());
+    usable.find(with_server).unwrap_or_default()
+}
+
+fn server_in(line: &str) -> Option<&str> {
+    line.strip_prefix("nameserver")?
+        .split([' ', '\t', '#', ';'])
+        .find(|word| !word.is_empty())
+}
+
+fn without_local(text: &str, has_ipv6: bool) -> String {
+    let is_reachable = |server: &str| match server.parse().map(|ip: IpAddr| ip.to_canonical()) {
+        Ok(ip) => !ip.is_loopback() && !ip.is_unspecified() && (has_ipv6 || ip.is_ipv4()),
+        // Such as `fe80::1%eth0`, which names an interface of the host.
+        Err(_) => false,
     };
-    let kept = text.lines().filter(|line| !is_local(line));
+    let kept = text
+        .lines()
+        .filter(|line| server_in(line).is_none_or(is_reachable));
     kept.map(|line| format!("{line}\n")).collect()
 }
 
@@ -129,7 +172,7 @@ mod tests {
 
     #[test]
     fn the_networks_name_servers_go_first() {
-        let files = attached(&["10.0.0.1"]).etc_files("web-1", &Dns::default());
+        let files = attached(&["10.0.0.1"]).etc_files("web-1", |_| Dns::default());
         let files = files.unwrap();
         assert_eq!(
             files.hosts,
@@ -144,14 +187,16 @@ mod tests {
             nameservers: vec![String::from("10.9.9.9")],
             ..Dns::default()
         };
-        let files = attached(&[]).etc_files("web-1", &default).unwrap();
+        let files = attached(&[])
+            .etc_files("web-1", |_| default.clone())
+            .unwrap();
         assert_eq!(files.resolv_conf, "nameserver 10.9.9.9\n");
     }
 
     #[test]
     fn a_host_name_cannot_add_lines() {
         for hostname in ["", "a\n1.2.3.4 bank", "a b", &"x".repeat(65)] {
-            let files = attached(&[]).etc_files(hostname, &Dns::default());
+            let files = attached(&[]).etc_files(hostname, |_| Dns::default());
             assert!(files.is_err(), "{hostname}");
         }
     }
@@ -160,8 +205,16 @@ mod tests {
     fn local_caches_are_left_out() {
         let text = "# comment\nnameserver 127.0.0.53\nnameserver 10.0.0.1\nsearch x\n";
         assert_eq!(
-            without_local(text),
+            without_local(text, false),
             "# comment\nnameserver 10.0.0.1\nsearch x\n"
+        );
+        for server in ["127.0.0.1 # dnsmasq", "0.0.0.0", "::1", "fe80::1%eth0"] {
+            assert_eq!(without_local(&format!("nameserver {server}\n"), true), "");
+        }
+        let text = "nameserver fd00::1\n";
+        assert_eq!(
+            [true, false].map(|has_ipv6| without_local(text, has_ipv6)),
+            [text, ""]
         );
     }
 }

@@ -1,11 +1,12 @@
-//! Removes the firewall rules of a container whose network namespace is gone.
+//! The firewall rules that plug-ins do not add, or do not remove.
 //!
-//! The plug-ins write the container's id into the comments of their rules.
+//! The plug-ins write the container's id into the comments of their rules, and so does the agent.
 
 use super::plugin::search_path;
-use super::program::{Children, run};
+use super::program::{Children, Output, run};
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::net::IpAddr;
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,25 +16,87 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The chains that all containers share.
 const SHARED: &str = "CNI-HOSTPORT-";
 
-/// Removes the container's rules for address translation.
+/// The chain of the plug-in `firewall`. It begins with the operator's own rules, in `CNI-ADMIN`.
+const OF_PLUGIN: &str = "CNI-FORWARD";
+
+fn call(
+    children: &dyn Children,
+    program: &str,
+    arguments: &[&str],
+    input: &str,
+) -> Result<Output, String> {
+    let mut command = Command::new(program);
+    command.args(arguments).env("PATH", search_path());
+    run(children, command, input, TIMEOUT)
+}
+
+fn restore(children: &dyn Children, family: &str, script: &str) -> Result<Output, String> {
+    call(
+        children,
+        &format!("{family}-restore"),
+        &["--noflush", "--wait"],
+        script,
+    )
+}
+
+/// Lets other hosts reach the mapped ports of a container with this address. Docker and ufw drop
+/// forwarded packets by default, and the plug-in `firewall` admits no new connections.
+///
+/// # Errors
+/// When the host drops such packets, and the rules cannot be added.
+pub fn admit(children: &dyn Children, container: &str, address: IpAddr) -> Result<(), String> {
+    let family = if address.is_ipv4() {
+        "iptables"
+    } else {
+        "ip6tables"
+    };
+    // A host without this program has no such policy.
+    let Ok(forward) = call(children, family, &["--wait", "-S", "FORWARD"], "") else {
+        return Ok(());
+    };
+    // The rules are also added if nothing is dropped yet: Docker may start later.
+    let chain = match forward.stdout.contains(&format!("-j {OF_PLUGIN}\n")) {
+        true => OF_PLUGIN,
+        false => "FORWARD",
+    };
+    let comment = format!(r#"-m comment --comment "published id: \"{container}\"""#);
+    // `DNAT` matches both directions of the connections that came through a mapped port.
+    let [to, from] = ["-d", "-s"].map(|side| {
+        format!("-A {chain} {side} {address} -m conntrack --ctstate DNAT {comment} -j ACCEPT")
+    });
+    let added = restore(
+        children,
+        family,
+        &format!("*filter\n{to}\n{from}\nCOMMIT\n"),
+    );
+    let reason = match added {
+        Ok(output) if output.status == 0 => return Ok(()),
+        Ok(output) => output.stderr.trim().to_owned(),
+        Err(error) => error,
+    };
+    match forward.stdout.contains("-P FORWARD DROP") {
+        true => Err(format!(
+            "cannot open the ports of container {container} to other hosts: {reason}"
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Removes the container's rules from a table: `nat` has those of plug-ins, `filter` those of
+/// [`admit`].
 ///
 /// # Errors
 /// When there are some, and they cannot be removed.
-pub fn remove_rules(children: &dyn Children, container: &str) -> Result<(), String> {
+pub fn remove_rules(children: &dyn Children, table: &str, container: &str) -> Result<(), String> {
     for family in ["iptables", "ip6tables"] {
-        let call = |program: &str, arguments: &[&str], input: &str| {
-            let mut command = Command::new(format!("{family}-{program}"));
-            command.args(arguments).env("PATH", search_path());
-            run(children, command, input, TIMEOUT)
-        };
         // A host without these programs has no such rules.
-        let Ok(rules) = call("save", &["-t", "nat"], "") else {
+        let Ok(rules) = call(children, &format!("{family}-save"), &["-t", table], "") else {
             continue;
         };
-        let Some(script) = removal(&rules.stdout, container) else {
+        let Some(script) = removal(&rules.stdout, table, container) else {
             continue;
         };
-        let removed = call("restore", &["--noflush"], &script)?;
+        let removed = restore(children, family, &script)?;
         if removed.status != 0 {
             let reason = removed.stderr.trim();
             return Err(format!(
@@ -46,9 +109,9 @@ pub fn remove_rules(children: &dyn Children, container: &str) -> Result<(), Stri
 
 /// The commands that remove the container's rules, and the chains to which only they lead. `None`
 /// if there are no rules.
-fn removal(rules: &str, container: &str) -> Option<String> {
+fn removal(rules: &str, table: &str, container: &str) -> Option<String> {
     let comment = format!("id: \\\"{container}\\\"");
-    let mut script = String::from("*nat\n");
+    let mut script = format!("*{table}\n");
     let mut chains = BTreeSet::new();
     let mut found = false;
     for line in rules.lines().filter(|line| line.contains(&comment)) {
@@ -89,7 +152,7 @@ COMMIT
 -X CNI-aa
 COMMIT
 "#;
-        assert_eq!(removal(rules, "c1").as_deref(), Some(expected));
-        assert_eq!(removal(rules, "c2"), None);
+        assert_eq!(removal(rules, "nat", "c1").as_deref(), Some(expected));
+        assert_eq!(removal(rules, "nat", "c2"), None);
     }
 }

@@ -32,7 +32,7 @@ mod record;
 mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
-pub use etc::EtcFiles;
+pub use etc::{EtcFiles, host_name_servers};
 pub use join::{Join, Label, PortMapping};
 pub use namespace::within;
 pub use networks::{Detaching, Networks, Settings};

@@ -148,13 +148,14 @@ impl Networks {
                 let problems: String = problems.collect();
                 return Err(format!("Unknown CNI network '{name}'{problems}"));
             };
-            let joined = Joined {
+            let mut joined = Joined {
                 config,
                 request: request.clone(),
                 interface: format!("eth{index}"),
                 result: None,
             };
             joined.verify(&self.plugins())?;
+            joined.choose_version(&self.plugins());
             Ok(joined)
         });
         joined.collect()
@@ -185,6 +186,9 @@ impl Networks {
                 record.joined.push(network.clone());
                 record.write(&folder.join(RECORD))
             })?;
+            for address in network.published() {
+                firewall::admit(&*self.children, container, address)?;
+            }
         }
         Ok(attached(namespace, &record))
     }
@@ -249,8 +253,13 @@ impl Networks {
         // record, they cannot be called at all. One that was killed may have removed the addresses,
         // but not their rules.
         let is_incomplete = !is_there || record.is_err() || was_interrupted;
+        let joined = record.unwrap_or_default().joined;
         let mut errors = Vec::new();
-        for network in record.unwrap_or_default().joined.iter().rev() {
+        if is_incomplete || joined.iter().any(|network| !network.published().is_empty()) {
+            // Do this while no other container can get the address.
+            errors.extend(firewall::remove_rules(&*self.children, "filter", container).err());
+        }
+        for network in joined.iter().rev() {
             let target = Target {
                 container,
                 namespace: Some(&namespace).filter(|_| is_there).map(PathBuf::as_path),
@@ -259,7 +268,7 @@ impl Networks {
             errors.extend(network.delete(&self.plugins(), &target).err());
         }
         if is_incomplete {
-            errors.extend(firewall::remove_rules(&*self.children, container).err());
+            errors.extend(firewall::remove_rules(&*self.children, "nat", container).err());
         }
         if !errors.is_empty() {
             return Err(errors.join("; "));

@@ -84,6 +84,23 @@ impl Plugins<'_> {
         }
     }
 
+    /// The versions of the interface that a plug-in supports. `None` if it does not answer.
+    pub fn versions(&self, kind: &str) -> Option<Vec<String>> {
+        let mut command = Command::new(self.find(kind).ok()?);
+        command
+            .env_clear()
+            .env("PATH", search_path())
+            .env("CNI_COMMAND", "VERSION");
+        let output = run(
+            self.children,
+            command,
+            r#"{"cniVersion":"1.0.0"}"#,
+            self.timeout,
+        );
+        let answer: Value = serde_json::from_str(&output.ok()?.stdout).ok()?;
+        serde_json::from_value(answer.get("supportedVersions")?.clone()).ok()
+    }
+
     /// The program of a plug-in.
     ///
     /// # Errors
@@ -93,7 +110,10 @@ impl Plugins<'_> {
         let found = candidates.into_iter().find(|path| path.is_file());
         found.ok_or_else(|| {
             let folders: Vec<_> = self.folders.iter().map(|path| path.display()).collect();
-            format!("the plug-in '{kind}' is not in {folders:?}")
+            format!(
+                "the plug-in '{kind}' is not in {folders:?}: install the CNI plug-ins \
+                 (containernetworking-plugins), or set --network_cni_plugins_dir"
+            )
         })
     }
 

@@ -50,12 +50,12 @@ impl Bed {
         bed
     }
 
-    fn configure(&self, name: &str, text: &str) {
+    pub fn configure(&self, name: &str, text: &str) {
         fs::write(self.folder.path().join("net").join(name), text).unwrap();
     }
 
     /// Installs a shell script as a plug-in.
-    fn install(&self, name: &str, script: &str) {
+    pub fn install(&self, name: &str, script: &str) {
         let path = self.folder.path().join("plugins").join(name);
         fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -105,7 +105,7 @@ fn sweep(networks: &Networks, is_over: impl Fn(&str) -> bool) -> Vec<String> {
     left.filter_map(|left| left.finish().err()).collect()
 }
 
-fn joins(names: &[&str]) -> Vec<Join> {
+pub fn joins(names: &[&str]) -> Vec<Join> {
     let join = |name: &&str| Join {
         name: (*name).to_owned(),
         ..Join::default()
@@ -113,7 +113,7 @@ fn joins(names: &[&str]) -> Vec<Join> {
     names.iter().map(join).collect()
 }
 
-fn output(program: &str, arguments: &[&str]) -> String {
+pub fn output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
     assert!(output.status.success(), "{program}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
@@ -155,7 +155,7 @@ fn a_mapped_port_leads_to_the_container() {
     assert_eq!(send(listen(), "10.77.1.1:31080".parse().unwrap()), "hello");
     assert_eq!(send(listen(), "127.0.0.1:31080".parse().unwrap()), "hello");
     bed.networks.check("web").unwrap();
-    let files = web.etc_files("web-1", &Dns::default()).unwrap();
+    let files = web.etc_files("web-1", |_| Dns::default()).unwrap();
     assert!(files.hosts.ends_with(&format!("\n{address} web-1\n")));
     assert_eq!(files.resolv_conf, "nameserver 10.77.1.1\n");
     bed.networks.detach("web").unwrap();

@@ -14,7 +14,7 @@ use tepui_isolation::spec::{Bind, ContainerSpec, Mount, Namespace, Namespaces, P
 fn a_launched_container_has_its_network_and_group() {
     let bed = Bed::new();
     let attached = bed.join("web", &["front"]);
-    let files = attached.etc_files("web-1", &Dns::default()).unwrap();
+    let files = attached.etc_files("web-1", |_| Dns::default()).unwrap();
     let hosts = bed.folder.path().join("hosts");
     fs::write(&hosts, &files.hosts).unwrap();
     let groups = Groups::find(&format!("tepui-test-{}-launched", std::process::id()));

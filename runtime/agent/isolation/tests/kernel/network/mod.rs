@@ -4,6 +4,7 @@
 //! network, firewall or address leases. They need root, and are skipped without it.
 
 mod cases;
+mod hosts;
 mod launched;
 
 use std::process::Command;
