@@ -48,14 +48,49 @@ pub fn image(registry: &Registry) -> String {
     registry.push(&builder, "lib/web:1", &[])
 }
 
-fn container(image: &str) -> Value {
+pub fn container(image: &str) -> Value {
     json!({ "type": "MESOS", "mesos": { "image": {
         "type": "DOCKER", "docker": { "name": image },
     } } })
 }
 
-fn is_possible() -> bool {
+pub fn is_possible() -> bool {
     is_root() && available(&["docker-registry", "umoci", "skopeo", "busybox"])
+}
+
+#[test]
+fn an_init_system_is_process_1() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let builder = Builder::new();
+    builder
+        .insert(programs().path(), "/bin")
+        .write("/entry", "test $$ = 1\n")
+        .configure(&["--config.env", "S6_VERBOSITY=1"])
+        .configure(&["--config.entrypoint", "/bin/sh", "--config.cmd", "/entry"]);
+    let image = registry.push(&builder, "lib/s6:1", &[]);
+    let host = Host::start(&["--containerizers=mesos"]);
+    let mut framework = host.framework(false);
+    let mut tasks = [
+        ("found", ""),
+        ("chosen", "test $$ = 1"),
+        ("usual", "test $$ = 2"),
+    ]
+    .map(|(id, line)| {
+        let mut task = task(id, line, &little());
+        task["container"] = container(&image);
+        task
+    });
+    tasks[0]["command"] = json!({ "shell": false });
+    tasks[1]["container"] = json!({ "type": "DOCKER", "docker": {
+        "image": image, "parameters": [{ "key": "init", "value": "false" }],
+    } });
+    for task in tasks {
+        framework.launch(std::slice::from_ref(&task));
+        framework.until(task["task_id"]["value"].as_str().unwrap(), "TASK_FINISHED");
+    }
 }
 
 #[test]

@@ -89,6 +89,8 @@ pub struct Container {
     pub(crate) name: String,
     pub(crate) image: String,
     pub(crate) force_pull: bool,
+    /// Whether a parameter says if the container has an init.
+    pub(crate) is_init_chosen: bool,
     pub(crate) body: ContainerCreateBody,
     /// What is mounted from the host, by its place among the body's mounts. These get their paths
     /// when the container starts.
@@ -144,6 +146,10 @@ impl Container {
             name,
             image,
             force_pull: docker.force_pull_image == Some(true),
+            is_init_chosen: docker
+                .parameters
+                .iter()
+                .any(|one| one.key.as_deref() == Some("init")),
             body: draft.body,
             sources,
         })

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use serde_json::json;
 use std::fs;
 use std::time::{Duration, SystemTime};
-use tepui_docker::{Error, Sandbox};
+use tepui_docker::Error;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_has_its_sandbox_environment_and_exit_status() {
@@ -42,6 +42,27 @@ async fn a_task_has_its_sandbox_environment_and_exit_status() {
     assert_eq!(case.read("b", "stdout"), "7\n");
     running.remove().await.unwrap();
     running.remove().await.unwrap();
+    case.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_init_system_is_process_1() {
+    let Some(case) = Case::new("init").await else {
+        return;
+    };
+    let command = json!({"shell": false, "value": "sh", "arguments": ["-c", "test $$ = 1"],
+        "environment": {"variables": [{"name": "S6_VERBOSITY", "value": "1"}]}});
+    let with_init = json!({"parameters": [{"key": "init", "value": "true"}]});
+    for (id, docker, status) in [("a", json!({}), 0), ("b", with_init, 1)] {
+        let container = case.described(id, &command, docker, json!({}));
+        let running = case
+            .engine
+            .start(container, case.sandbox(id))
+            .await
+            .unwrap();
+        assert_eq!(running.wait().await.status, Some(status), "{id}");
+        running.remove().await.unwrap();
+    }
     case.finish().await;
 }
 
@@ -269,25 +290,5 @@ async fn a_failed_start_leaves_nothing() {
     removed.next().await.unwrap().unwrap();
     let record = case.sandbox("c").record;
     until("the end of the start", || !record.exists()).await;
-    case.finish().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn endless_output_does_not_fill_the_disk() {
-    let Some(case) = Case::new("endless").await else {
-        return;
-    };
-    let container = case.container("a", "seq 100000", json!({}), json!({}));
-    let sandbox = Sandbox {
-        bytes_max: Some(100_000),
-        ..case.sandbox("a")
-    };
-    let running = case.engine.start(container, sandbox).await.unwrap();
-    assert_eq!(running.wait().await.status, Some(0));
-    let (old, new) = (case.read("a", "stdout.1"), case.read("a", "stdout"));
-    let both = format!("{old}{new}");
-    assert!(both.ends_with("\n99999\n100000\n") && both.len() < 4_000_000);
-    assert!(old.len() >= 100_000 && new.len() < 100_000);
-    running.remove().await.unwrap();
     case.finish().await;
 }

@@ -4,6 +4,7 @@ use super::attend::Signals;
 use super::program::Program;
 use super::stage::{Role, Stage};
 use super::{Explain, mounts, namespaces, privileges};
+use crate::spec::Namespace;
 use rustix::process::{DumpableBehavior, Pid, Signal, set_child_subreaper, set_dumpable_behavior};
 
 pub(super) const ROLE: Role = Role {
@@ -22,6 +23,10 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     let spec = stage.spec()?;
     let stop = spec.stop_signal.map_or(Ok(Signal::TERM), signal_of)?;
     namespaces::enter(&spec)?;
+    if spec.is_process_1 {
+        // This process stays above the program, so that its end still ends the whole container.
+        namespaces::choose_pids(&Namespace::New)?;
+    }
     // The starter gets ready while the mounts are being made.
     let mut program = Program::start(stage)?;
     let made = mounts::make(&spec, &mut program)?;

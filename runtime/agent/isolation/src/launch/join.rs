@@ -18,22 +18,22 @@ pub fn first_process(supervisor: u32) -> Option<Process> {
     Process::read(children.split_ascii_whitespace().next()?.parse().ok()?)
 }
 
-/// Opens the process whose container is joined, and the container's files.
+/// Opens the process whose container is joined, and the container's files. The processes that this
+/// one starts from now on are members of the container.
 pub(super) fn open(process: Process) -> Result<(OwnedFd, Tree), String> {
     let gone = || format!("the container of process {} has ended", process.pid);
     let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw);
     let opened = pidfd_open(pid.ok_or_else(gone)?, PidfdFlags::empty()).map_err(|_| gone())?;
     let tree = Tree::of_process(process.pid).map_err(|_| gone())?;
-    // Both stay with the same process, so check its start time after opening them.
-    match process.exists() {
-        true => Ok((opened, tree)),
-        false => Err(gone()),
+    // A program that is process 1 has another namespace than the init.
+    let pids = fs::File::open(format!("/proc/{}/ns/pid_for_children", process.pid));
+    let pids = pids.map_err(|_| gone())?;
+    // All three stay with the same process, so check its start time after opening them.
+    if !process.exists() {
+        return Err(gone());
     }
-}
-
-/// Makes the processes that this one starts from now on members of the container.
-pub(super) fn choose_pids(target: &OwnedFd) -> Result<(), String> {
-    setns(target, CloneFlags::CLONE_NEWPID).cannot("enter the container's pid namespace")
+    setns(pids, CloneFlags::CLONE_NEWPID).cannot("enter the container's pid namespace")?;
+    Ok((opened, tree))
 }
 
 /// Moves this process into all other namespaces of the container, in one step: after some of them,

@@ -1,7 +1,7 @@
 //! The program of a container, as the process sees it that starts and attends it.
 
 use super::mounts::{self, Tree};
-use super::stage::{Stage, send};
+use super::stage::{Stage, receive, send};
 use super::terminal::Terminal;
 use super::user::{self, Account};
 use super::{Explain, report, starter};
@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group, prlimit};
 use rustix::stdio::{stderr, stdout};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::Shutdown;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -21,11 +21,14 @@ pub(super) struct Program {
     pid: Pid,
     line: UnixStream,
     is_ready: bool,
+    /// The `/proc` that a starter has made which is process 1.
+    pub(super) proc: Option<OwnedFd>,
 }
 
 /// A program that was started.
 pub(super) struct Running {
     pub(super) pid: Pid,
+    is_process_1: bool,
     /// While it is open, the starter finds that this process runs.
     _line: UnixStream,
     _terminal: Option<OwnedFd>,
@@ -42,7 +45,8 @@ impl Running {
     /// Passes a signal on to the program and what it has started: a shell, for example, does not
     /// tell its children.
     pub(super) fn signal(&self, signal: Signal) {
-        if kill_process_group(self.pid, signal).is_err() {
+        // Process 1 stops its children in an order of its own.
+        if self.is_process_1 || kill_process_group(self.pid, signal).is_err() {
             // It has no group of its own yet. It may also have ended already.
             let _ = kill_process(self.pid, signal);
         }
@@ -57,6 +61,7 @@ impl Program {
             pid,
             line,
             is_ready: false,
+            proc: None,
         })
     }
 
@@ -64,7 +69,10 @@ impl Program {
     pub(super) fn wait_until_ready(&mut self) -> Result<(), String> {
         if !self.is_ready {
             // An error was reported by the starter itself.
-            self.line.read_exact(&mut [0]).map_err(|_| String::new())?;
+            let Ok((1, files)) = receive(&self.line, &mut [0]) else {
+                return Err(String::new());
+            };
+            self.proc = files.into_iter().next();
             self.is_ready = true;
         }
         Ok(())
@@ -75,13 +83,18 @@ impl Program {
     /// [`Program::wait_until_ready`] before.
     pub(super) fn map_ids(
         &self,
-        map: Option<IdMap>,
+        spec: &ContainerSpec,
         proc: Option<&OwnedFd>,
     ) -> Result<Option<OwnedFd>, String> {
-        let (Some(IdMap { first, count }), Some(proc)) = (map, proc) else {
+        let (Some(IdMap { first, count }), Some(proc)) = (spec.id_map, proc) else {
             return Ok(None);
         };
-        let pid = self.pid.as_raw_nonzero();
+        let pid = if spec.is_process_1 {
+            Pid::INIT
+        } else {
+            self.pid
+        };
+        let pid = pid.as_raw_nonzero();
         let open = |name: &str, flags| {
             openat(
                 proc,
@@ -152,6 +165,7 @@ impl Program {
         let terminal = terminal.filter(|_| spec.pid_file.is_some());
         Ok(Running {
             pid: self.pid,
+            is_process_1: spec.is_process_1,
             _line: self.line,
             _terminal: terminal.map(|terminal| terminal.master),
         })

@@ -1,8 +1,8 @@
 //! The last stage: becomes the program.
 
-use super::mounts::Tree;
+use super::mounts::{self, Tree};
 use super::program::Order;
-use super::stage::{Role, Stage, receive};
+use super::stage::{Role, Stage, receive, send};
 use super::{Explain, join, privileges, report};
 use crate::spec::{ContainerSpec, Namespace};
 use nix::sched::{CloneFlags, unshare};
@@ -15,8 +15,8 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 use rustix::thread::set_no_new_privs;
 use std::env::set_current_dir;
 use std::fs;
-use std::io::{Error, ErrorKind, Read, Write};
-use std::os::fd::OwnedFd;
+use std::io::{Error, ErrorKind, Read};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
@@ -36,6 +36,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     // Programs of a container that is joined can see this process. They must not reach its files or
     // memory. This ends when it becomes the program.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the starter")?;
+    // A `/proc` shows the pid namespace of the process that makes it.
+    let proc = spec.is_process_1.then(mounts::proc).transpose()?;
     if let Some(target) = &stage.target {
         join::enter(target, spec.id_map.is_some())?;
     } else if let Some(map) = spec.id_map {
@@ -43,7 +45,9 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         unshare(CloneFlags::CLONE_NEWUSER).cannot("make a user namespace")?;
     }
     // Now the ids can be mapped, and the root file system be replaced.
-    (&stage.line).write_all(&[0]).map_err(parent_is_gone)?;
+    let files = Vec::from_iter(proc.as_ref().map(AsFd::as_fd));
+    send(&stage.line, &[0], &files).map_err(parent_is_gone)?;
+    drop(proc);
     let (order, terminal) = wait(stage)?;
     // A container has a session of its own. On the host, the agent finds the program by its
     // session.

@@ -84,7 +84,6 @@ fn start(stage: &mut Stage, spec: &ContainerSpec) -> Result<Child, String> {
     let tree = match spec.join {
         Some(process) => {
             let (target, tree) = join::open(process)?;
-            join::choose_pids(&target)?;
             stage.target = Some(target);
             tree
         }

@@ -31,6 +31,10 @@ impl ContainerSpec {
                 "device files need a root file system of the container's own",
             ),
             (
+                self.is_process_1 && (self.root.is_none() || self.namespaces.pid != Namespace::New),
+                "a program can only be process 1 with an image and a pid namespace of its own",
+            ),
+            (
                 self.stop_signal.is_some() && self.root.is_none(),
                 "a stop signal needs a root file system of the container's own",
             ),

@@ -7,7 +7,7 @@ mod capabilities;
 mod check;
 mod docker;
 mod identity;
-pub(crate) mod kernel;
+pub mod kernel;
 mod limits;
 mod mount;
 mod seccomp;
@@ -71,6 +71,10 @@ pub struct ContainerSpec {
     pub oom_score_adj: Option<i16>,
     /// The number of the signal that the program receives in place of SIGTERM. It needs a `root`.
     pub stop_signal: Option<i32>,
+    /// Makes the program process 1 of a pid namespace within the container's. It must then reap
+    /// orphans, and it only receives the signals that it handles. It needs a `root`, and
+    /// [`Namespace::New`] for `pid`.
+    pub is_process_1: bool,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,
 }

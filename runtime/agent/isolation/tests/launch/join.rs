@@ -16,6 +16,32 @@ fn joining(supervisor: u32, id_map: Option<IdMap>, script: &str) -> ContainerSpe
 }
 
 #[test]
+fn a_program_that_is_process_1_is_joined_and_stopped() {
+    if !is_root() {
+        return;
+    }
+    for id_map in [Some(IDS), None] {
+        let image = Image::new();
+        let script = "trap 'exit 7' TERM; sleep 1000 & read pid rest </proc/self/stat; \
+                      echo $$ $pid; wait";
+        let spec = ContainerSpec {
+            is_process_1: true,
+            id_map,
+            ..image.run(script)
+        };
+        let mut container = start(&spec, None);
+        assert_eq!(container.line(), "1 1");
+        let script = "cat /proc/1/comm /proc/$$/comm";
+        assert_eq!(
+            output(&joining(container.supervisor.id(), id_map, script)),
+            "sh\nsh\n"
+        );
+        container.signal(Signal::TERM);
+        assert_eq!(container.finish().code, 7);
+    }
+}
+
+#[test]
 fn a_joined_program_shares_everything() {
     if !is_root() {
         return;

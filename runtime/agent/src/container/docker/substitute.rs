@@ -2,6 +2,7 @@
 
 use crate::container::claims::{Ability, Missing};
 use crate::container::kind::Kind;
+use tepui_docker::INIT_VARIABLE;
 use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 use tepui_mesos::v1::container_info::{self, DockerInfo, MesosInfo};
 use tepui_mesos::v1::{self, image, network_info};
@@ -63,7 +64,13 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
         }
         _ => Vec::new(),
     };
+    let mut run = kind.run.clone();
+    if let (Some(run), Some(init)) = (&mut run, docker.parameters.iter().rev().find_map(init_of)) {
+        run.environment
+            .push((INIT_VARIABLE.to_owned(), init.to_string()));
+    }
     Ok(Kind {
+        run,
         container: Some(v1::ContainerInfo {
             r#type: Some(container_info::Type::Mesos),
             docker: None,
@@ -76,6 +83,12 @@ pub(super) fn with_own_image(kind: &Kind) -> Result<Kind, String> {
     })
 }
 
+/// The value of the parameter `init`, which the agent can follow itself.
+fn init_of(parameter: &v1::Parameter) -> Option<bool> {
+    let value = parameter.value.as_ref()?.parse().ok();
+    value.filter(|_| parameter.key.as_deref() == Some("init"))
+}
+
 /// The field that asks for more than an image.
 fn needs_engine(docker: &DockerInfo) -> Option<&'static str> {
     let is_on_host = matches!(docker.network, None | Some(Network::Host));
@@ -86,7 +99,10 @@ fn needs_engine(docker: &DockerInfo) -> Option<&'static str> {
             is_on_host && !docker.port_mappings.is_empty(),
         ),
         ("privileged", docker.privileged == Some(true)),
-        ("parameters", !docker.parameters.is_empty()),
+        (
+            "parameters",
+            docker.parameters.iter().any(|one| init_of(one).is_none()),
+        ),
         ("volume_driver", docker.volume_driver.is_some()),
     ]
     .iter()

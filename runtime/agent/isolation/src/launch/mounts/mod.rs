@@ -12,6 +12,7 @@ mod volumes;
 
 pub(super) use owner::{give, give_output, set_owner};
 pub(super) use root::try_layer;
+pub(super) use system::proc;
 pub(super) use tree::Tree;
 
 use super::Explain;
@@ -55,10 +56,13 @@ pub(super) fn make(spec: &ContainerSpec, program: &mut Program) -> Result<Made, 
     let host_umask = umask(Mode::empty());
     let owner = spec.id_map.map_or(0, |map| map.first);
     // Do as much as possible before the starter is needed: it makes its user namespace meanwhile.
-    let system = System::make(spec, owner)?;
+    let mut system = System::make(spec, owner)?;
     let volumes = volumes::prepare(&spec.mounts)?;
     program.wait_until_ready()?;
-    let user_namespace = program.map_ids(spec.id_map, system.proc())?;
+    if let Some(proc) = program.proc.take() {
+        system.replace_proc(proc);
+    }
+    let user_namespace = program.map_ids(spec, system.proc())?;
     let mut tree = match &spec.root {
         Some(root) => Tree::own(root::open(root, user_namespace.as_ref(), owner)?, owner)?,
         None => Tree::of_host()?,

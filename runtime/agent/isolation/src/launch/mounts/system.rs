@@ -86,7 +86,7 @@ impl System {
         let is_complete = spec.root.is_some();
         let mut mounts = Vec::new();
         if is_complete || has_own_pids(spec) {
-            mounts.push((PROC, filesystem("proc", &[], HARMLESS)?));
+            mounts.push((PROC, proc()?));
         }
         if is_complete {
             let attributes = HARMLESS | MountAttrFlags::MOUNT_ATTR_RDONLY;
@@ -118,6 +118,11 @@ impl System {
         found.map(|(_, mount)| mount)
     }
 
+    pub(super) fn replace_proc(&mut self, proc: OwnedFd) {
+        self.mounts.retain(|(path, _)| *path != PROC);
+        self.mounts.insert(0, (PROC, proc));
+    }
+
     /// Attaches the file systems, and protects the host's settings in them.
     pub(super) fn attach(&self, tree: &mut Tree) -> Result<(), String> {
         for (path, mount) in &self.mounts {
@@ -129,6 +134,11 @@ impl System {
             false => Ok(()),
         }
     }
+}
+
+/// Makes a `/proc` for the pid namespace of this process.
+pub(in crate::launch) fn proc() -> Result<OwnedFd, String> {
+    filesystem("proc", &[], HARMLESS)
 }
 
 /// Makes a `/dev` with the devices that are safe in any container, and those of the record.
