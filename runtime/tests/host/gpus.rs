@@ -1,6 +1,8 @@
 //! A GPU belongs to one task. The test makes device files for GPUs that the host does not have: the
 //! kernel still tells whether a task may open them.
 
+use super::images::{container, image, is_possible};
+use super::installed::Registry;
 use super::{Host, sandboxes, through};
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount, default_executor, little, task};
@@ -21,11 +23,17 @@ const OWN_DEVICES: &str = "set -e; mount -t tmpfs -o mode=755 tmpfs \"$0\"; cd \
 /// A host whose agent alone sees the devices. The agents of other tests would detect them too, and
 /// would then be offered only to frameworks that accept GPUs.
 fn host() -> Host {
+    host_after("")
+}
+
+/// `script` runs first, in the agent's mount namespace.
+fn host_after(script: &str) -> Host {
     let mut cluster = Cluster::start(1, 0);
     let devices = cluster.path("dev");
     fs::create_dir(&devices).unwrap();
     let devices = devices.to_str().unwrap();
-    let outer = ["unshare", "--mount", "sh", "-c", OWN_DEVICES, devices];
+    let script = format!("{script}{OWN_DEVICES}");
+    let outer = ["unshare", "--mount", "sh", "-c", &script, devices];
     let flags = [super::RESOURCES, "--nvidia_gpu_devices=197,198"];
     cluster.add_agent_with(|agent| through(&outer, &agent), &flags);
     Host(cluster)
@@ -124,6 +132,35 @@ fn a_running_executor_gets_gpus_and_returns_them() {
     let line = "cat /dev/nvidia197 2>&1 | grep 'not permitted'";
     framework.launch_group(&executor, &[task("without", line, &little())]);
     framework.until("without", "TASK_FINISHED");
+}
+
+/// Adds made-up files of a driver to `/usr`. One library has 32 bits.
+const DRIVER: &str = r#"set -e; mkdir "$0.usr"; cd "$0.usr"; mkdir bin lib
+    printf '\177ELF\2cuda' >lib/libcuda.so.1.2; ln -s libcuda.so.1.2 lib/libcuda.so.1
+    printf '\177ELF\1' >lib/libnvidia-ml.so.1
+    printf '#!/bin/sh\necho listed' >bin/nvidia-smi
+    printf '#!/bin/sh\ntest $1 = -u && mknod /dev/nvidia-uvm c 195 199' >bin/nvidia-modprobe
+    chmod -R 755 .; mount -t overlay -o "lowerdir=$PWD:/usr" overlay /usr; "#;
+
+#[test]
+fn an_image_with_a_gpu_gets_the_hosts_driver() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let host = host_after(DRIVER);
+    let mut framework = framework(&host);
+    let line = "test -c /dev/nvidia-uvm && test $(nvidia-smi) = listed && cd $LD_LIBRARY_PATH && \
+                grep -q cuda libcuda.so.1 && ! test -e libnvidia-ml.so.1";
+    let mut resources = little();
+    resources.push(amount("gpus", 1.0));
+    let without = task("without", "! test -e /usr/local/nvidia", &little());
+    for mut task in [task("with", line, &resources), without] {
+        task["container"] = container(&image);
+        framework.launch(std::slice::from_ref(&task));
+        framework.until(task["task_id"]["value"].as_str().unwrap(), "TASK_FINISHED");
+    }
 }
 
 #[test]

@@ -6,11 +6,10 @@ use super::environment::MARK;
 use super::launch::Containers;
 use super::mounts::Place;
 use super::pid_file::Fields;
-use super::recipe;
 use super::roots::RootFs;
 use super::start::{Order, Parts};
 use super::user::User;
-use super::volumes;
+use super::{gpus, name_servers, recipe, volumes};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,6 @@ use std::slice;
 use tepui_core::model::CommandInfo;
 use tepui_images::{Command, Config, Image, command};
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::network::Dns;
 use tepui_isolation::spec::{
     self, Bind, ContainerSpec, Mount, Namespace, PidFile, Program, TerminalSize,
 };
@@ -124,6 +122,7 @@ impl Containers {
                 spec.mounts.push(place.mount(volume)?);
             }
         }
+        spec.is_process_1 = is_process_1(&spec);
         let common = Common {
             has_root,
             is_docker: false,
@@ -218,8 +217,11 @@ impl Containers {
             }
             _ => order.id.to_owned(),
         };
-        spec.devices
-            .extend(settings.isolation.gpus().files(&holder));
+        let devices = settings.isolation.gpus().files(&holder);
+        if !devices.is_empty() {
+            gpus::add_driver(spec);
+        }
+        spec.devices.extend(devices);
         spec.mounts.push(Mount::Bind(Bind {
             source: PathBuf::from(OWN_SANDBOX),
             target: inside.clone(),
@@ -270,13 +272,6 @@ impl Containers {
         order: &Order<'_>,
         parts: &Parts,
     ) -> Result<(), String> {
-        let bind = |source: &Path, target: &str| {
-            Mount::Bind(Bind {
-                source: source.to_owned(),
-                target: target.into(),
-                ..Bind::default()
-            })
-        };
         let is_on_host = |path: &str| Path::new(path).exists();
         // Nested containers are in the network of the outermost one.
         let (owner, network) = match (&parts.network, order.outer.network.and(order.name.first())) {
@@ -284,16 +279,25 @@ impl Containers {
             (own, _) => (order.id, own.clone()),
         };
         let Some(network) = network else {
-            let files = OF_NETWORK.into_iter();
-            let files = files.filter(|path| parts.root.is_some() && is_on_host(path));
-            spec.mounts
-                .extend(files.map(|path| bind(Path::new(path), path)));
+            let Some(root) = &parts.root else {
+                return Ok(());
+            };
+            // Copies, as in Docker: programs in images change these files.
+            for path in OF_NETWORK.into_iter().filter(|path| is_on_host(path)) {
+                let text = std::fs::read(path);
+                let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
+                add_file(spec, root, path, &text)?;
+            }
             return Ok(());
         };
         let given = order.container.and_then(|info| info.hostname.clone());
         let given = given.filter(|name| !name.is_empty());
         let name = given.unwrap_or_else(|| owner.chars().take(HOSTNAME_BYTES_MAX).collect());
-        let mut files = network.etc_files(&name, &Dns::default())?;
+        let servers = &self.settings().name_servers;
+        let mut files = network.etc_files(&name, |network| servers.of(network))?;
+        if !files.resolves_names() {
+            name_servers::warn_of_none();
+        }
         if parts.root.is_none() {
             // The host's programs may need the host's entries. The container's own come first.
             files.hosts.push_str(&entries_of_host());
@@ -301,8 +305,7 @@ impl Containers {
         let files = [files.hosts, files.hostname, files.resolv_conf];
         for (path, text) in OF_NETWORK.into_iter().zip(files) {
             if let Some(root) = &parts.root {
-                let name = path.rsplit('/').next().unwrap_or_default();
-                spec.mounts.push(bind(&root.write(name, &text)?, path));
+                add_file(spec, root, path, text.as_bytes())?;
             } else if is_on_host(path) {
                 // A file that the host lacks cannot be covered, and is not created there.
                 let target = path.into();
@@ -313,6 +316,40 @@ impl Containers {
         spec.hostname = Some(name);
         Ok(())
     }
+}
+
+/// Whether the program of an image must be process 1, and can be.
+fn is_process_1(spec: &ContainerSpec) -> bool {
+    let Program {
+        path,
+        arguments,
+        environment,
+        ..
+    } = &spec.program;
+    let command = [path].into_iter().chain(arguments.iter().skip(1));
+    let command = Vec::from_iter(command.map(String::as_str));
+    let variables = environment
+        .iter()
+        .map(|(name, value)| (&name[..], &value[..]));
+    spec.root.is_some()
+        && spec.namespaces.pid == Namespace::New
+        && tepui_docker::is_process_1(&command, variables)
+}
+
+/// Mounts a file of the container's own at `path` in its image.
+fn add_file(
+    spec: &mut ContainerSpec,
+    root: &RootFs,
+    path: &str,
+    text: &[u8],
+) -> Result<(), String> {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    spec.mounts.push(Mount::Bind(Bind {
+        source: root.write(name, text, spec.id_map)?,
+        target: path.into(),
+        ..Bind::default()
+    }));
+    Ok(())
 }
 
 /// The lines of the host's `/etc/hosts` that fit in [`HOSTS_BYTES_MAX`]. Empty if it is unreadable.

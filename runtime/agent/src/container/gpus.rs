@@ -1,5 +1,9 @@
 //! Allocates GPUs to containers. Each belongs to one container until that has ended.
 
+mod driver;
+
+pub(super) use driver::add_driver;
+
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -134,6 +138,11 @@ fn file_of(number: u32) -> PathBuf {
 /// The numbers of this host's GPUs.
 #[must_use]
 pub fn find() -> Vec<u32> {
+    driver::make_devices();
+    numbers()
+}
+
+fn numbers() -> Vec<u32> {
     let files = fs::read_dir("/dev").into_iter().flatten().flatten();
     let mut found: Vec<u32> = files
         .filter_map(|file| {
@@ -150,6 +159,7 @@ pub fn find() -> Vec<u32> {
 /// # Errors
 /// When the host has no such GPU.
 pub fn parse(text: &str) -> Result<u32, String> {
+    driver::make_devices();
     let number = text.trim().parse();
     let number = number.map_err(|_| String::from("expected numbers, for example 0,1"))?;
     Device::at(Path::new(&file_of(number))).map(|_| number)

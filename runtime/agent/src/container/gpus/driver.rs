@@ -1,0 +1,145 @@
+//! The parts of NVIDIA's driver that programs need: device files, and libraries whose version is
+//! that of the host's kernel module. Written from NVIDIA's documents, and not tried with a GPU.
+
+use super::file_of;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Once;
+use tepui_isolation::spec::{Bind, ContainerSpec, Mount};
+
+/// CUDA does not start without this device. Nothing creates it when a host boots.
+const MEMORY: &str = "/dev/nvidia-uvm";
+
+/// The libraries for monitoring, computing and video.
+const LIBRARIES: &str = "libcuda libcudadebugger libnvcuvid libnvidia-allocator libnvidia-cfg \
+    libnvidia-compiler libnvidia-encode libnvidia-fatbinaryloader libnvidia-gpucomp libnvidia-ml \
+    libnvidia-nscq libnvidia-nvvm libnvidia-nvvm70 libnvidia-opencl libnvidia-opticalflow \
+    libnvidia-pkcs11 libnvidia-pkcs11-openssl3 libnvidia-ptxjitcompiler libnvidia-tileiras";
+
+const PROGRAMS: [&str; 4] = [
+    "nvidia-cuda-mps-control",
+    "nvidia-cuda-mps-server",
+    "nvidia-debugdump",
+    "nvidia-smi",
+];
+
+/// Where NVIDIA's images look for the driver.
+const INSIDE: [(&str, &str); 2] = [
+    ("LD_LIBRARY_PATH", "/usr/local/nvidia/lib64"),
+    ("PATH", "/usr/local/nvidia/bin"),
+];
+
+/// Creates the device files of the GPUs that the kernel module has found, once.
+pub(super) fn make_devices() {
+    static MADE: Once = Once::new();
+    MADE.call_once(|| {
+        let gpus = fs::read_dir("/proc/driver/nvidia/gpus")
+            .into_iter()
+            .flatten()
+            .flatten();
+        let texts = gpus.filter_map(|gpu| fs::read_to_string(gpu.path().join("information")).ok());
+        let numbers = texts.filter_map(|text| {
+            let minor = text
+                .lines()
+                .find_map(|line| line.strip_prefix("Device Minor:"))?;
+            minor.trim().parse::<u32>().ok()
+        });
+        for number in numbers {
+            // 255 is the number of `/dev/nvidiactl`.
+            make(&file_of(number), &["-c", &number.to_string(), "-c", "255"]);
+        }
+        if !super::numbers().is_empty() {
+            make(Path::new(MEMORY), &["-u", "-c", "0"]);
+        }
+    });
+}
+
+fn make(device: &Path, arguments: &[&str]) {
+    if device.exists() {
+        return;
+    }
+    // The device shows whether this has worked.
+    let _ = Command::new("nvidia-modprobe")
+        .args(arguments)
+        .stdin(Stdio::null())
+        .status();
+    if !device.exists() {
+        tracing::warn!(
+            "{} is missing, so CUDA cannot start in tasks: run `nvidia-modprobe {}` as root",
+            device.display(),
+            arguments.join(" ")
+        );
+    }
+}
+
+/// Mounts the host's driver in a container with an image. The files are looked up each time,
+/// because their names change with an upgrade of the driver.
+pub(in crate::container) fn add_driver(spec: &mut ContainerSpec) {
+    let libraries = libraries();
+    if !libraries.contains_key("libcuda.so.1") {
+        tracing::warn!(
+            "images get no libcuda.so.1, because this host has none: install NVIDIA's driver"
+        );
+    }
+    let programs = PROGRAMS.into_iter().filter_map(|name| {
+        let folders = ["/usr/bin", "/usr/local/bin"].map(Path::new).into_iter();
+        let mut paths = folders.filter_map(|folder| folder.join(name).canonicalize().ok());
+        Some((name.to_owned(), paths.next()?))
+    });
+    for ((variable, folder), files) in INSIDE.into_iter().zip([libraries, programs.collect()]) {
+        if files.is_empty() {
+            continue;
+        }
+        spec.mounts.extend(files.into_iter().map(|(name, source)| {
+            Mount::Bind(Bind {
+                source,
+                target: Path::new(folder).join(name),
+                read_only: true,
+                ..Bind::default()
+            })
+        }));
+        // The last variable of a name counts.
+        let environment = &mut spec.program.environment;
+        match environment.iter_mut().rfind(|(name, _)| name == variable) {
+            Some((_, value)) if value.split(':').any(|one| one == folder) => {}
+            Some((_, value)) if !value.is_empty() => *value = format!("{value}:{folder}"),
+            _ => environment.push((variable.to_owned(), folder.to_owned())),
+        }
+    }
+}
+
+/// The files of the driver's libraries, by all their names.
+fn libraries() -> BTreeMap<String, PathBuf> {
+    let of_debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    let folders = [
+        &format!("{of_debian}/nvidia/current"),
+        &of_debian,
+        "/usr/lib64",
+        "/usr/lib",
+    ];
+    // Of two files with the same name, the one that is inserted last stays.
+    let files = folders
+        .into_iter()
+        .rev()
+        .filter_map(|folder| fs::read_dir(folder).ok());
+    let found = files.flatten().flatten().filter_map(|file| {
+        let name = file.file_name().into_string().ok()?;
+        let (stem, _) = name.split_once(".so")?;
+        LIBRARIES.split(' ').find(|known| *known == stem)?;
+        let path = file.path().canonicalize().ok()?;
+        has_64_bits(&path).then_some((name, path))
+    });
+    let mut libraries = BTreeMap::new();
+    libraries.extend(found);
+    libraries
+}
+
+/// Some hosts have the 32-bit libraries in `/usr/lib`.
+fn has_64_bits(path: &Path) -> bool {
+    let mut start = [0; 5];
+    let read = File::open(path).and_then(|mut file| file.read_exact(&mut start));
+    read.is_ok() && start == *b"\x7fELF\x02"
+}
