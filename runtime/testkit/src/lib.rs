@@ -15,6 +15,7 @@
 //! - [`left`]: what processes use, and what is left behind.
 //! - [`contain`]: makes sure that no process outlives a program.
 //! - [`docker`]: a Docker Engine that can be killed.
+//! - [`systemd`]: a host with a real systemd.
 //! - [`framework`]: a small framework in JSON.
 //! - [`registry`]: a registry for container images, and images for it.
 //! - [`http`], [`client`]: HTTP requests to nodes, wherever they run.
@@ -58,6 +59,7 @@ pub mod random;
 pub mod registry;
 pub mod soak;
 pub mod support;
+pub mod systemd;
 pub mod writes;
 
 pub use tepui_harness::{client, cluster, framework, http, ledger, network, node, ports};

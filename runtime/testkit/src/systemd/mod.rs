@@ -1,0 +1,126 @@
+//! A host with a real systemd, in namespaces. It boots in about a second.
+//!
+//! It shares this machine's kernel, so it only has the controllers of cgroup v2 that this machine
+//! does not use in v1. `root.sh` makes its Debian system, and `host.sh` boots it.
+
+use crate::support::needs::{available, is_root};
+use crate::support::{binary, until};
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use tempfile::TempDir;
+use tepui_check::skip;
+
+const SCRIPT: &str = include_str!("host.sh");
+
+/// The hierarchies of control groups that systemd uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Layout {
+    /// Version 2.
+    Unified,
+    /// Version 2 tracks services, and version 1 limits them.
+    Hybrid,
+    /// Version 1.
+    Legacy,
+}
+
+/// A running host. It ends with this value, and also if this process is killed. All functions panic
+/// when something fails.
+#[derive(Debug)]
+pub struct SystemdHost {
+    script: Child,
+    folder: TempDir,
+}
+
+impl SystemdHost {
+    /// Boots a host in the network namespace of the calling thread, which must not be this
+    /// machine's own. If that is not possible here, reports the test as skipped.
+    #[must_use]
+    pub fn boot(name: &str, layout: Layout) -> Option<SystemdHost> {
+        if !is_root() || !available(&["unshare", "nsenter", "findmnt"]) {
+            return None;
+        }
+        let beside = || binary().ancestors().nth(2).unwrap().join("tools");
+        let tools = std::env::var_os("TEPUI_TOOLS").map_or_else(beside, PathBuf::from);
+        let Ok(root) = tools.join("systemd-root").canonicalize() else {
+            skip("needs a root file system with systemd: .ci/tools makes it with mmdebstrap");
+            return None;
+        };
+        let has_tracking = fs::read_to_string("/proc/self/cgroup").unwrap();
+        if layout != Layout::Unified && !has_tracking.contains(":name=systemd:") {
+            skip("needs root and /sys/fs/cgroup/systemd");
+            return None;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        fs::write(path("host.sh"), SCRIPT).unwrap();
+        let log = File::create(path("log")).unwrap();
+        let script = Command::new("sh")
+            .args([&path("host.sh"), &root, folder.path()])
+            .args([name, &format!("{layout:?}").to_lowercase()])
+            // Ctrl-C ends this program, but not the script, which removes what the host has left.
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap();
+        let mut host = SystemdHost { script, folder };
+        until("systemd runs", || {
+            let log = || fs::read_to_string(host.folder.path().join("log")).unwrap();
+            assert!(host.script.try_wait().unwrap().is_none(), "{}", log());
+            host.folder.path().join("enter").exists().then_some(())
+        });
+        host.run("systemctl is-system-running --wait || { systemctl --failed; false; }");
+        Some(host)
+    }
+
+    /// The command that runs these lines in a shell of the host, as root and outside of all units.
+    #[must_use]
+    pub fn shell(&self, lines: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.arg(self.folder.path().join("enter"));
+        command.args(["sh", "-ec", lines]).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs lines that must succeed. Returns their output.
+    #[track_caller]
+    pub fn run(&self, lines: &str) -> String {
+        let output = self.shell(lines).output().unwrap();
+        assert!(output.status.success(), "{lines}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Writes a file on the host, and creates its folder.
+    pub fn write(&self, path: &str, text: &str) {
+        let mut command = self.shell(&format!("install -D -m 644 /dev/stdin '{path}'"));
+        let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+        let mut input = child.stdin.take().unwrap();
+        input.write_all(text.as_bytes()).unwrap();
+        drop(input);
+        assert!(child.wait().unwrap().success(), "cannot write {path}");
+    }
+
+    /// Copies a program of this machine to `path` on the host.
+    pub fn install(&self, program: &Path, path: &str) {
+        let mut command = self.shell(&format!("cat >'{path}'; chmod 755 '{path}'"));
+        let status = command.stdin(File::open(program).unwrap()).status();
+        assert!(status.unwrap().success(), "cannot install {path}");
+    }
+}
+
+impl Drop for SystemdHost {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let journal = self.shell("journalctl --no-pager --lines=60").output();
+            let journal = journal.map(|output| output.stdout).unwrap_or_default();
+            println!("{}", String::from_utf8_lossy(&journal));
+        }
+        drop(self.script.stdin.take());
+        // The script cannot fail in a way that matters here.
+        let _ = self.script.wait();
+    }
+}
