@@ -41,6 +41,8 @@ enum Command {
     Masters(Box<masters::Flags>),
     /// Run one agent on this host.
     Agent(Box<tepui_agent::cli::Flags>),
+    /// Check whether this host has what an agent needs, and print the cure for what it lacks.
+    Doctor(Box<tepui_agent::cli::doctor::Flags>),
     /// Run one instance of the scheduler that keeps services running, with Marathon's API.
     Service(Box<schedulers::service::Flags>),
     /// Run one instance of the scheduler that runs jobs on time, with Chronos' API.
@@ -92,6 +94,7 @@ pub fn main() -> ExitCode {
         Command::Master(flags) => tepui_master::cli::run(&flags),
         Command::Masters(flags) => masters::run(&flags),
         Command::Agent(flags) => tepui_agent::cli::run(&flags),
+        Command::Doctor(flags) => tepui_agent::cli::doctor::run(&flags),
         Command::Service(flags) => schedulers::service::run(&flags),
         Command::Cron(flags) => schedulers::cron::run(&flags),
         Command::Dns(flags) => discovery::dns(*flags),
@@ -129,6 +132,8 @@ fn arguments_given() -> Arguments {
         let prefix = match role.get_name() {
             "service" => "MARATHON",
             "cron" => "CHRONOS",
+            // It must see the flags that the agent will.
+            "doctor" => "MESOS",
             name if OF_MESOS.contains(&name) => "MESOS",
             _ => return role,
         };

@@ -8,7 +8,7 @@ use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
 use clap::{ArgAction, Args, ValueEnum};
 use rustix::process::geteuid;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_isolation::cgroup::enclosing_service;
 use tepui_isolation::launch::ImagePlaces;
@@ -107,7 +107,6 @@ impl IsolationFlags {
         work_dir: &WorkDir,
         run_dir: &RunDir,
     ) -> Isolation {
-        let store = containers.docker_store_dir.clone();
         let isolation = Isolation::find(Options {
             off: self.no_isolation.iter().copied().collect(),
             cgroups_root: self.cgroups_root.clone(),
@@ -116,15 +115,12 @@ impl IsolationFlags {
             gpus: Gpus::open(&self.gpus(), run_dir.gpus_file()),
             root_tasks: self.task_users == TaskUsers::Root,
             seccomp_folder: containers.seccomp_config_dir.clone(),
-            images: ImagePlaces {
-                layers: store.unwrap_or_else(|| work_dir.root().join("images")),
-                written: work_dir.root().to_owned(),
-            },
+            images: containers.image_places(work_dir.root()),
             favordynmods: self.cgroups_favordynmods,
         });
         if !isolation.missing().is_empty() {
             tracing::warn!(
-                "containers lack protection: {}",
+                "containers lack protection: {}. 'tepui doctor' prints the cure",
                 isolation.explain_missing()
             );
         }
@@ -136,12 +132,23 @@ impl IsolationFlags {
         }
         if let Some(service) = enclosing_service(&self.cgroups_root) {
             tracing::warn!(
-                "tasks end when {service} is stopped or restarted, because the agent may create \
-                 no control group outside of it: run the agent as root, or give its user a slice \
-                 (see hosts.md)"
+                "systemd ends the tasks when {service} stops or restarts, unless it has \
+                 KillMode=process: the agent may create no control group outside of it. An agent \
+                 that is root can"
             );
         }
         isolation
+    }
+}
+
+impl ContainerFlags {
+    /// Where an agent with this work directory has the files of images.
+    pub(super) fn image_places(&self, work_dir: &Path) -> ImagePlaces {
+        let store = self.docker_store_dir.clone();
+        ImagePlaces {
+            layers: store.unwrap_or_else(|| work_dir.join("images")),
+            written: work_dir.to_owned(),
+        }
     }
 }
 

@@ -2,7 +2,6 @@
 //! sessions of clients.
 
 use super::describe::{program, user_of_image};
-use super::isolation::follow_root;
 use super::launch::Containers;
 use super::pid_file::PidFile;
 use super::recipe;
@@ -77,7 +76,7 @@ impl Containers {
             // The container has its device files already.
             spec.devices.clear();
             let first = file.tree("").first_process();
-            follow_root(&mut spec, first.ok_or("the container has ended")?.pid);
+            isolation.follow_root(&mut spec, first.ok_or("the container has ended")?.pid);
         }
         if let Some(text) = &common.restrictions {
             let info = json::decode(text.as_bytes()).map_err(|error| error.to_string())?;

@@ -3,8 +3,6 @@
 
 mod images;
 
-pub(super) use images::follow_root;
-
 use super::devices::AllowedDevices;
 use super::gpus::Gpus;
 use super::privileges::IDS;

@@ -11,7 +11,7 @@ use tepui_isolation::spec::{Capabilities, ContainerSpec, DockerProfile, IdMap, S
 /// to users, to their own containers, and to services.
 pub(super) const IDS: IdMap = IdMap {
     first: 2_000_000_000,
-    count: 65_536,
+    count: tepui_images::ID_COUNT,
 };
 
 /// The capabilities that give a user of the host no power over others. With `NET_RAW` a task could
@@ -66,20 +66,24 @@ impl Isolation {
         spec.devices = self.device_files().to_vec();
     }
 
-    /// Checks that a container may have these capabilities. `has_ids` tells whether they only count
-    /// for users of the container.
-    pub(super) fn allow_capabilities(&self, names: &[&str], has_ids: bool) -> Result<(), String> {
-        let usual = Capabilities::docker();
-        let is_allowed = |name: &&str| match has_ids {
-            true => usual.has(name),
-            false => HARMLESS.contains(name),
-        };
+    /// Checks that a container may have these capabilities. `of_image` are those that root has by
+    /// default, if the container has an image.
+    pub(super) fn allow_capabilities(
+        &self,
+        names: &[&str],
+        of_image: Option<Capabilities>,
+    ) -> Result<(), String> {
+        let is_allowed =
+            |name: &&str| HARMLESS.contains(name) || of_image.is_some_and(|usual| usual.has(name));
         if self.trusts_tasks() || names.iter().all(is_allowed) {
             return Ok(());
         }
-        let allowed = match has_ids {
-            true => String::from("those of Docker's containers"),
-            false => format!("'{}'", HARMLESS.join(", ")),
+        let allowed = match of_image {
+            Some(usual) if usual == Capabilities::docker() => {
+                String::from("those of Docker's containers")
+            }
+            Some(_) => String::from("those of Docker's containers but MKNOD, NET_RAW and SETFCAP"),
+            None => format!("'{}'", HARMLESS.join(", ")),
         };
         let names = names.join(", ");
         Err(format!(

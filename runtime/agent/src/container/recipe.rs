@@ -84,7 +84,7 @@ pub(super) fn restrict(
         return Ok(());
     };
     if let Some((names, capabilities)) = capabilities(linux)? {
-        isolation.allow_capabilities(&names, spec.id_map.is_some())?;
+        isolation.allow_capabilities(&names, spec.capabilities)?;
         spec.capabilities = Some(capabilities);
     }
     let Some(seccomp) = &linux.seccomp else {

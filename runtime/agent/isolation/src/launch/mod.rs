@@ -36,7 +36,7 @@ pub use builder::{Helper, Launch, Waiting};
 pub use join::first_process;
 pub use record::stat_line;
 pub use report::{Report, Started};
-pub use support::{ImagePlaces, Part, Support, host_support};
+pub use support::{ImagePlaces, Part, Support, host_support, nearest_folder};
 pub use terminal::{resize, terminal_of};
 
 use stage::Stage;

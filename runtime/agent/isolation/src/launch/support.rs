@@ -21,8 +21,8 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf, absolute};
 use std::thread;
 
-/// The file systems that cannot hold the upper layer of an overlay, by the kernel's numbers.
-const NOT_WRITABLE: [(u32, &str); 4] = [
+/// The file systems that cannot hold the layers of an overlay, by the kernel's numbers.
+const UNFIT: [(u32, &str); 4] = [
     (0x794c_7630, "overlayfs"),
     (0x6969, "NFS"),
     (0xff53_4d42, "CIFS"),
@@ -110,9 +110,13 @@ fn try_all(places: &ImagePlaces, ids: IdMap) -> BTreeMap<Part, String> {
         (Part::Networks, CloneFlags::CLONE_NEWNET),
         (Part::Pids, CloneFlags::CLONE_NEWPID),
     ];
+    // This comes first: the kernel refuses it once something is mounted on top of the root folder.
+    let namespace = can_make_user_namespace(ids);
     let mounts = explain(unshare(CloneFlags::CLONE_NEWNS));
     let overlay = mounts.clone().and_then(|()| can_mount_images(places));
-    let id_maps = overlay.clone().and_then(|()| can_map_ids(places, ids));
+    let id_maps = overlay
+        .clone()
+        .and_then(|()| can_map_ids(places, &namespace?));
     let mut parts = vec![
         (Part::Users, can_switch_users()),
         (Part::Mounts, mounts),
@@ -153,7 +157,8 @@ fn can_switch_users() -> Result<(), String> {
 }
 
 /// The folder, or the innermost one around it that exists.
-fn existing(folder: &Path) -> PathBuf {
+#[must_use]
+pub fn nearest_folder(folder: &Path) -> PathBuf {
     let folder = absolute(folder).unwrap_or_default();
     let found = folder.ancestors().find(|folder| folder.is_dir());
     found.unwrap_or(Path::new("/")).to_owned()
@@ -172,30 +177,40 @@ fn can_mount_images(places: &ImagePlaces) -> Result<(), String> {
             "pivot_root is refused: in a container, switch its Seccomp filter off",
         ));
     }
-    let written = existing(&places.written);
-    let path = written.display();
-    let kind = statfs(&written).cannot(format_args!("examine {path}"))?;
-    let is_kind = |(number, _): &&(u32, &str)| u32::try_from(kind.f_type) == Ok(*number);
-    if let Some((_, name)) = NOT_WRITABLE.iter().find(is_kind) {
-        return Err(format!(
-            "{path} is on {name}, which cannot hold what containers write: put --work_dir on a \
-             local disk, or in a container on a volume"
-        ));
-    }
-    try_layer(&existing(&places.layers), None)
+    let layers = nearest_folder(&places.layers);
+    check_file_system(&nearest_folder(&places.written), "--work_dir")?;
+    check_file_system(&layers, "--docker_store_dir")?;
+    try_layer(&layers, None)
 }
 
-/// Call this after [`can_mount_images`].
-fn can_map_ids(places: &ImagePlaces, ids: IdMap) -> Result<(), String> {
+/// `flag` is the one that moves the folder.
+fn check_file_system(folder: &Path, flag: &str) -> Result<(), String> {
+    let path = folder.display();
+    let kind = statfs(folder).cannot(format_args!("examine {path}"))?;
+    let is_kind = |(number, _): &&(u32, &str)| u32::try_from(kind.f_type) == Ok(*number);
+    match UNFIT.iter().find(is_kind) {
+        Some((_, name)) => Err(format!(
+            "{path} is on {name}, which cannot hold the files of images: put {flag} on a local \
+             disk, or in a container on a volume"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn can_make_user_namespace(ids: IdMap) -> Result<OwnedFd, String> {
     const LIMIT: &str = "/proc/sys/user/max_user_namespaces";
     let limit = fs::read_to_string(LIMIT).cannot("use user namespaces")?;
     if limit.trim() == "0" {
         return Err(format!("user namespaces are turned off: {LIMIT} is 0"));
     }
     can_switch_users()?;
-    let namespace = user_namespace(ids).cannot("make a user namespace")?;
-    let layers = existing(&places.layers);
-    try_layer(&layers, Some(&namespace)).map_err(|_| {
+    user_namespace(ids).cannot("make a user namespace")
+}
+
+/// Call this after [`can_mount_images`].
+fn can_map_ids(places: &ImagePlaces, namespace: &OwnedFd) -> Result<(), String> {
+    let layers = nearest_folder(&places.layers);
+    try_layer(&layers, Some(namespace)).map_err(|_| {
         let path = layers.display();
         format!(
             "overlayfs cannot map the ids of {path}: that needs Linux 5.19 or a backport, and a \
@@ -243,13 +258,31 @@ fn user_namespace(IdMap { first, count }: IdMap) -> io::Result<OwnedFd> {
 mod tests {
     use super::*;
 
+    const IDS: IdMap = IdMap {
+        first: 100_000,
+        count: 65_536,
+    };
+
+    #[test]
+    fn mapped_ids_are_found_by_trying() {
+        if !geteuid().is_root() {
+            return tepui_check::skip("needs root");
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let of = |layers: &Path| {
+            let (layers, written) = (layers.to_owned(), folder.path().to_owned());
+            let support = host_support(ImagePlaces { layers, written }, IDS);
+            assert_eq!(support.of(Part::Overlay), Ok(()));
+            support.of(Part::IdMaps)
+        };
+        assert_eq!(of(folder.path()), Ok(()));
+        // The kernel refuses for this file system what older ones refuse for all.
+        assert!(of(Path::new("/sys")).unwrap_err().contains("Linux 5.19"));
+    }
+
     #[test]
     fn every_missing_part_has_a_reason() {
-        let ids = IdMap {
-            first: 100_000,
-            count: 65_536,
-        };
-        let support = host_support(ImagePlaces::default(), ids);
+        let support = host_support(ImagePlaces::default(), IDS);
         println!("{support:?}");
         assert!(support.missing().all(|(_, reason)| !reason.is_empty()));
         if geteuid().is_root() {

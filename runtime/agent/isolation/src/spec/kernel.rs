@@ -2,7 +2,7 @@
 
 /// The first two numbers of the kernel's release.
 #[must_use]
-pub(crate) fn version() -> (u32, u32) {
+pub fn version() -> (u32, u32) {
     parse(&rustix::system::uname().release().to_string_lossy())
 }
 

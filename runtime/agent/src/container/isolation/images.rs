@@ -32,17 +32,18 @@ impl Isolation {
     pub(in crate::container) fn limit_root(&self, spec: &mut ContainerSpec) {
         set_root(spec, self.has(Isolator::UserNamespace));
     }
-}
 
-/// Gives a program the root of the container with the process `pid`. An agent with other flags may
-/// have started that container.
-pub(in crate::container) fn follow_root(spec: &mut ContainerSpec, pid: u32) {
-    // The process enters its user namespace only when the container is complete, and then drops its
-    // capabilities. Until then, assume one: the kernel then refuses to let the program in.
-    let is_complete = has_dropped_capabilities(pid).unwrap_or(false);
-    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/user")).ok();
-    let is_on_host = is_complete && namespace(&pid.to_string()) == namespace("self");
-    set_root(spec, !is_on_host);
+    /// Gives a program the root of the container with the process `pid`. An agent with other flags
+    /// may have started that container.
+    pub(in crate::container) fn follow_root(&self, spec: &mut ContainerSpec, pid: u32) {
+        // The process enters its user namespace only when the container is complete, and then drops
+        // its capabilities. So look at those first.
+        if !has_dropped_capabilities(pid).unwrap_or(false) {
+            return self.limit_root(spec);
+        }
+        let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/user")).ok();
+        set_root(spec, namespace(&pid.to_string()) != namespace("self"));
+    }
 }
 
 fn has_dropped_capabilities(pid: u32) -> Option<bool> {

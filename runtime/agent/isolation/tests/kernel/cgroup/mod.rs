@@ -4,5 +4,6 @@
 //! kernel that has only version 2. They need root, and are skipped without it.
 
 mod cases;
+mod enclosed;
 mod hosts;
 mod uml;

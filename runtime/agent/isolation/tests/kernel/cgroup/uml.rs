@@ -19,7 +19,8 @@ export OWN_KERNEL=1
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-\"$TEST_BINARY\" cgroup::cases:: --include-ignored --test-threads=1 --nocapture 2>&1
+\"$TEST_BINARY\" cgroup::cases:: cgroup::enclosed:: --include-ignored \
+    --test-threads=1 --nocapture 2>&1
 echo \"all cases ended with status $?\"
 echo o > /proc/sysrq-trigger
 sleep 10

@@ -1,0 +1,144 @@
+//! Looks at the host. What the agent finds out at its start is found out by the same code here.
+
+use super::Flags;
+use crate::cli::container_flags::Containerizer;
+use crate::container::isolation::probe;
+use rustix::fs::{StatVfsMountFlags, statfs, statvfs};
+use std::collections::BTreeMap;
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+use tepui_docker::Engine;
+use tepui_isolation::cgroup::{Controller, Groups};
+use tepui_isolation::launch::{Part, Support, nearest_folder};
+use tepui_isolation::network::host_name_servers;
+use tepui_isolation::spec::kernel;
+
+const KERNEL_MIN: (u32, u32) = (5, 14);
+
+/// The kernel's numbers for tmpfs and ramfs.
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// The plug-ins of the network `bridge`.
+const PLUGINS: [&str; 4] = ["bridge", "host-local", "portmap", "firewall"];
+
+/// Where Debian, Red Hat, SUSE and Alpine keep the certificate authorities.
+const AUTHORITIES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// What several checks share, or takes time to find out.
+pub(super) struct Survey<'a> {
+    flags: &'a Flags,
+    pub support: Support,
+    missing_controllers: BTreeMap<Controller, String>,
+    pub docker: Result<(), String>,
+}
+
+impl Survey<'_> {
+    pub async fn take(flags: &Flags) -> Survey<'_> {
+        Survey {
+            flags,
+            support: probe(flags.containers.image_places(&flags.work_dir)),
+            missing_controllers: Groups::survey(&flags.isolation.cgroups_root),
+            docker: docker(flags).await,
+        }
+    }
+
+    pub fn controller(&self, controller: Controller) -> Result<(), String> {
+        let why = self.missing_controllers.get(&controller);
+        why.cloned().map_or(Ok(()), Err)
+    }
+
+    pub fn all_of(&self, parts: &[Part]) -> Result<(), String> {
+        parts.iter().try_for_each(|part| self.support.of(*part))
+    }
+}
+
+fn require(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
+    holds.then_some(()).ok_or_else(|| otherwise.into())
+}
+
+async fn docker(flags: &Flags) -> Result<(), String> {
+    let containers = &flags.containers;
+    let is_used = containers.containerizers.contains(&Containerizer::Docker);
+    require(is_used, "--containerizers does not name it")?;
+    let socket = &containers.docker_socket;
+    require(socket.exists(), format!("no {}", socket.display()))?;
+    // The owner only matters for containers.
+    let info = Engine::connect(socket, "doctor").info().await;
+    let warnings = info.map_err(|error| error.to_string())?.warnings;
+    require(warnings.is_empty(), warnings.join(". "))
+}
+
+pub(super) fn kernel() -> Result<(), String> {
+    let found @ (major, minor) = kernel::version();
+    require(found >= KERNEL_MIN, format!("Linux {major}.{minor}"))
+}
+
+pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
+    let folder = nearest_folder(&survey.flags.work_dir);
+    let path = folder.display();
+    let failed = |error| format!("cannot examine {path}: {error}");
+    let options = statvfs(&folder).map_err(failed)?.f_flag;
+    let lacks = |option| !options.contains(option);
+    let (read_only, noexec) = (StatVfsMountFlags::RDONLY, StatVfsMountFlags::NOEXEC);
+    require(lacks(read_only), format!("{path} is read-only"))?;
+    require(lacks(noexec), format!("{path} is mounted with noexec"))?;
+    let kind = u32::try_from(statfs(&folder).map_err(failed)?.f_type);
+    let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
+    require(!is_in_memory, format!("{path} is in memory"))
+}
+
+/// Checks that each of the files is in one of the folders.
+fn find_all(names: &[&str], folders: &[PathBuf]) -> Result<(), String> {
+    let is_missing = |name: &&str| !folders.iter().any(|folder| folder.join(name).is_file());
+    let missing: Vec<&str> = names.iter().copied().filter(is_missing).collect();
+    require(missing.is_empty(), format!("no {}", missing.join(", ")))
+}
+
+pub(super) fn programs(names: &[&str]) -> Result<(), String> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    // A service has these in its path, also if the user who checks does not.
+    let of_services = ["/usr/sbin", "/sbin"].map(PathBuf::from);
+    let folders: Vec<PathBuf> = env::split_paths(&path).chain(of_services).collect();
+    find_all(names, &folders)
+}
+
+pub(super) fn networks(survey: &Survey<'_>) -> Result<(), String> {
+    survey.all_of(&[Part::Networks, Part::HostNames])?;
+    let folders = &survey.flags.containers.network_cni_plugins_dir;
+    find_all(&PLUGINS, folders).map_err(|why| why + " in --network_cni_plugins_dir")?;
+    programs(&["iptables"])
+}
+
+pub(super) fn name_server(survey: &Survey<'_>) -> Result<(), String> {
+    let is_given = survey.flags.containers.default_container_dns.is_some();
+    let has_one = is_given || !host_name_servers().is_empty();
+    require(has_one, "the host has none")
+}
+
+pub(super) fn certificates() -> Result<(), String> {
+    let given = ["SSL_CERT_FILE", "SSL_CERT_DIR"].map(env::var_os);
+    let mut places: Vec<PathBuf> = given.iter().flatten().flat_map(env::split_paths).collect();
+    if places.is_empty() {
+        places.extend(AUTHORITIES.map(PathBuf::from));
+    }
+    let why = format!("no {}", places[0].display());
+    require(places.iter().any(|place| place.exists()), why)
+}
+
+pub(super) fn pressure() -> Result<(), String> {
+    const FILE: &str = "/proc/pressure/memory";
+    // Some kernels have the file, but refuse to read it while the feature is off.
+    let text = fs::read(FILE).map_err(|error| format!("cannot read {FILE}: {error}"));
+    text.map(drop)
+}
+
+pub(super) fn gpus(survey: &Survey<'_>) -> Result<(), String> {
+    require(!survey.flags.isolation.gpus().is_empty(), "no /dev/nvidia0")?;
+    require(Path::new("/dev/nvidiactl").exists(), "no /dev/nvidiactl")
+}

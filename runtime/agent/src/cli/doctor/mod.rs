@@ -1,0 +1,79 @@
+//! `tepui doctor`: checks this host against what an agent needs. Changes nothing.
+
+mod checks;
+mod needs;
+
+use super::container_flags::ContainerFlags;
+use super::isolation_flags::IsolationFlags;
+use checks::Survey;
+use clap::Args;
+use needs::{NEEDS, Need};
+use std::io::{Write, stdout};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use tepui_base::cli::{Failure, process};
+
+/// Flags of `tepui doctor`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    /// The agent's folder. It need not exist yet.
+    #[arg(
+        long = "work_dir",
+        env = "TEPUI_WORK_DIR",
+        default_value = "/var/lib/tepui/agent"
+    )]
+    work_dir: PathBuf,
+    #[command(flatten, next_help_heading = "Flags that the agent will have")]
+    isolation: IsolationFlags,
+    #[command(flatten)]
+    containers: ContainerFlags,
+}
+
+/// Prints a line for each need, and the cure for each that is not met. The exit code is 1 if one
+/// is missing that is neither optional nor switched off.
+///
+/// # Errors
+/// When no thread can be started.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    process::block_on(1, async {
+        let survey = Survey::take(flags).await;
+        let (mut text, mut missing) = (String::new(), Vec::new());
+        for need in &NEEDS {
+            let found = (need.check)(&survey);
+            let word = match found {
+                _ if is_off(need, flags) => "off",
+                Ok(()) => "ok",
+                Err(_) if need.is_optional => "absent",
+                Err(_) => {
+                    missing.push(need.name);
+                    "MISSING"
+                }
+            };
+            text += &format!("{word:<8} {:<15} {}\n", need.name, plain(need.what));
+            if let (Err(why), false) = (found, is_off(need, flags)) {
+                let details = [("found", &*why), ("lost", need.lost), ("cure", need.cure)];
+                for (label, detail) in details {
+                    text += &format!("{:<8} {label:>14}: {}\n", "", plain(detail));
+                }
+            }
+        }
+        text += &match missing.is_empty() {
+            true => String::from("\nThis host has all that an agent needs.\n"),
+            false => format!("\nThis host lacks: {}.\n", missing.join(", ")),
+        };
+        // The exit code is of use even if the output was closed.
+        let _ = stdout().write_all(text.as_bytes());
+        Ok(ExitCode::from(u8::from(!missing.is_empty())))
+    })
+}
+
+/// Whether the operator has accepted the loss with `--no_isolation`.
+fn is_off(need: &Need, flags: &Flags) -> bool {
+    let mut off = flags.isolation.no_isolation.iter();
+    off.any(|isolator| isolator.to_string() == need.name)
+}
+
+/// The text without Markdown.
+fn plain(text: &str) -> String {
+    text.replace('`', "")
+}

@@ -1,0 +1,213 @@
+//! What an agent needs from its host. `docs/hosts.md` has the same table.
+
+use super::checks::{self, Survey};
+use tepui_isolation::cgroup::Controller;
+use tepui_isolation::launch::Part;
+
+/// One row of the table. The texts are Markdown.
+pub(super) struct Need {
+    /// For a protection, its name in `--no_isolation`.
+    pub name: &'static str,
+    /// Whether only some tasks use it.
+    pub is_optional: bool,
+    pub what: &'static str,
+    pub lost: &'static str,
+    pub cure: &'static str,
+    /// The error tells what was found instead.
+    pub check: fn(&Survey<'_>) -> Result<(), String>,
+}
+
+const CURE_OF_GROUPS: &str = "run the agent as root, or with `Delegate=yes`. In a container, make \
+    `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's arguments";
+
+const CURE_OF_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
+
+pub(super) const NEEDS: [Need; 20] = [
+    Need {
+        name: "linux",
+        is_optional: false,
+        what: "Linux 5.14 or later",
+        lost: "containers may fail to start",
+        cure: "upgrade the kernel",
+        check: |_| checks::kernel(),
+    },
+    Need {
+        name: "root",
+        is_optional: false,
+        what: "an agent that is root",
+        lost: "images, volumes and networks. All tasks have the agent's user",
+        cure: "run the agent, and this check, as root",
+        check: |survey| survey.support.of(Part::Users),
+    },
+    Need {
+        name: "work_dir",
+        is_optional: false,
+        what: "`--work_dir` on a writable disk without `noexec`",
+        lost: "programs in sandboxes cannot run. In memory, a reboot deletes persistent volumes",
+        cure: "choose another folder, or remount its file system",
+        check: checks::work_dir,
+    },
+    Need {
+        name: "memory",
+        is_optional: false,
+        what: "the cgroup controller `memory`",
+        lost: "a task can take all memory of the host, and its use is not measured",
+        cure: CURE_OF_GROUPS,
+        check: |survey| survey.controller(Controller::Memory),
+    },
+    Need {
+        name: "cpu",
+        is_optional: false,
+        what: "the cgroup controller `cpu`",
+        lost: "a busy CPU is not shared by what tasks requested",
+        cure: CURE_OF_GROUPS,
+        check: |survey| survey.controller(Controller::Cpu),
+    },
+    Need {
+        name: "processes",
+        is_optional: false,
+        what: "the cgroup controller `pids`",
+        lost: "a task can start processes without limit",
+        cure: CURE_OF_GROUPS,
+        check: |survey| survey.controller(Controller::Pids),
+    },
+    Need {
+        name: "devices",
+        is_optional: false,
+        what: "the cgroup controller `devices`, or BPF on cgroup v2",
+        lost: "a task can open all devices that its user may, also the GPUs of others",
+        cure: "run the agent as root, with a writable `/sys/fs/cgroup`",
+        check: |survey| survey.controller(Controller::Devices),
+    },
+    Need {
+        name: "pid_namespace",
+        is_optional: false,
+        what: "PID and mount namespaces",
+        lost: "tasks see all processes of the host, and can mount no volumes",
+        cure: CURE_OF_NAMESPACES,
+        check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
+    },
+    Need {
+        name: "ipc_namespace",
+        is_optional: false,
+        what: "IPC namespaces",
+        lost: "tasks share `/dev/shm` and semaphores",
+        cure: CURE_OF_NAMESPACES,
+        check: |survey| survey.support.of(Part::Ipc),
+    },
+    Need {
+        name: "seccomp",
+        is_optional: false,
+        what: "filters for system calls",
+        lost: "tasks can use all system calls",
+        cure: "use a kernel with `CONFIG_SECCOMP_FILTER`",
+        check: |survey| survey.support.of(Part::Seccomp),
+    },
+    Need {
+        name: "overlayfs",
+        is_optional: false,
+        what: "overlayfs, and `--work_dir` on neither overlayfs nor a network",
+        lost: "images, except through Docker Engine",
+        cure: "as root, `modprobe overlay`. In a container, put `--work_dir` on a volume",
+        check: |survey| survey.support.of(Part::Overlay),
+    },
+    Need {
+        name: "user_namespace",
+        is_optional: false,
+        what: "user namespaces, and overlayfs with mapped ids (Linux 5.19)",
+        lost: "root in an image would be root of the host, so images are refused",
+        cure: "upgrade the kernel and allow user namespaces, or accept the loss with \
+               `--no_isolation=user_namespace`",
+        check: |survey| survey.support.of(Part::IdMaps),
+    },
+    Need {
+        name: "networks",
+        is_optional: true,
+        what: "CNI plug-ins and `iptables`",
+        lost: "networks of containers, and `--publish`",
+        cure: "install `containernetworking-plugins` and `iptables`",
+        check: checks::networks,
+    },
+    Need {
+        name: "name_server",
+        is_optional: true,
+        what: "a name server that is not on loopback",
+        lost: "containers on a network resolve no names",
+        cure: "name one in `/etc/resolv.conf`, or in `--default_container_dns`",
+        check: checks::name_server,
+    },
+    Need {
+        name: "certificates",
+        is_optional: true,
+        what: "certificate authorities",
+        lost: "images and files from `https` addresses",
+        cure: "install `ca-certificates`",
+        check: |_| checks::certificates(),
+    },
+    Need {
+        name: "archives",
+        is_optional: true,
+        what: "`tar`, `gzip`, `bzip2`, `xz`, `zstd` and `unzip`",
+        lost: "fetched archives of that kind cannot be extracted",
+        cure: "install the packages of these names (`xz` is in `xz-utils`)",
+        check: |_| checks::programs(&["tar", "gzip", "bzip2", "xz", "zstd", "unzip"]),
+    },
+    Need {
+        name: "ftp",
+        is_optional: true,
+        what: "`curl`",
+        lost: "files from `ftp` addresses",
+        cure: "install `curl`",
+        check: |_| checks::programs(&["curl"]),
+    },
+    Need {
+        name: "docker",
+        is_optional: true,
+        what: "Docker Engine, with `live-restore`",
+        lost: "`privileged`, `parameters` and named volumes. Without `live-restore`, a restart of \
+               the engine ends its tasks",
+        cure: "install it, and set `\"live-restore\": true` in `/etc/docker/daemon.json`",
+        check: |survey| survey.docker.clone(),
+    },
+    Need {
+        name: "pressure",
+        is_optional: true,
+        what: "`/proc/pressure`",
+        lost: "tasks with revocable resources are not ended when the host stalls for memory",
+        cure: "add `psi=1` to the kernel's arguments",
+        check: |_| checks::pressure(),
+    },
+    Need {
+        name: "gpus",
+        is_optional: true,
+        what: "NVIDIA's driver (untried)",
+        lost: "the resource `gpus`",
+        cure: "on a host with GPUs, install the driver and `nvidia-modprobe`, and run `nvidia-smi` \
+               once before the agent starts",
+        check: checks::gpus,
+    },
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GUIDE: &str = include_str!("../../../../docs/hosts.md");
+
+    #[test]
+    fn the_guide_has_the_same_table() {
+        let mut cure_above = "";
+        let row = |need: &Need| {
+            let Need {
+                name, what, lost, ..
+            } = need;
+            let optional = if need.is_optional { " (optional)" } else { "" };
+            let is_same = std::mem::replace(&mut cure_above, need.cure) == need.cure;
+            let cure = if is_same { "the same" } else { need.cure };
+            format!("| `{name}`{optional} | {what} | {lost} | {cure} |\n")
+        };
+        let rows: String = NEEDS.iter().map(row).collect();
+        let table = format!("|---|---|---|---|\n{rows}\n");
+        assert!(GUIDE.contains(&table), "hosts.md must have:\n{table}");
+    }
+}

@@ -1,0 +1,171 @@
+//! Hosts that lack something: what the agent does there, and what `tepui doctor` says.
+
+use super::images::image;
+use super::installed::{Registry, run};
+use super::{Host, through};
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, little, task};
+use crate::support::needs::{apart, available, is_root};
+use crate::support::{Folder, binary, tepui};
+use serde_json::{Value, json};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+use tepui_testkit::docker::Engine;
+
+/// Runs `inner` with a mount namespace that `script` prepares. There, `$0` is `folder`.
+fn prepared(script: &str, folder: &Path, inner: &Command) -> Command {
+    let script = format!("{script}\nexec \"$@\"");
+    let folder = folder.to_str().unwrap();
+    through(&["unshare", "--mount", "sh", "-ec", &script, folder], inner)
+}
+
+/// Makes it seem that ids cannot be mapped, as before Linux 5.19.
+const NO_ID_MAPS: &str = "echo 0 >$0/zero; mount --bind $0/zero /proc/sys/user/max_user_namespaces";
+
+fn in_image(name: &str, line: &str, image: &str) -> Value {
+    let mut task = task(name, line, &little());
+    task["command"]["user"] = "root".into();
+    task["container"] = json!({ "type": "MESOS", "mesos": { "image": {
+        "type": "DOCKER", "docker": { "name": image },
+    } } });
+    task
+}
+
+#[test]
+fn without_mapped_ids_the_operator_decides_whether_images_run() {
+    if !is_root() || !available(&["docker-registry", "umoci", "skopeo", "busybox"]) {
+        return;
+    }
+    let (registry, folder) = (Registry::start(), Folder::new());
+    let image = image(&registry);
+    let start = |flags: &[&str]| {
+        let adapt = |agent| prepared(NO_ID_MAPS, folder.path(), &agent);
+        Host::start_with(adapt, &[&["--containerizers=mesos"], flags].concat())
+    };
+    {
+        let host = start(&["--task_users=ordinary"]);
+        let mut framework = host.framework(false);
+        framework.launch(&[in_image("refused", "true", &image)]);
+        let message = framework.until("refused", "TASK_FAILED")["message"].to_string();
+        let cure = "--no_isolation=user_namespace";
+        assert!(message.contains(cure), "{message}");
+    }
+    let accepted = ["--task_users=ordinary", "--no_isolation=user_namespace"];
+    for flags in [&accepted[..], &["--task_users=root"]] {
+        let host = start(flags);
+        let mut framework = host.framework(false);
+        // Docker's capabilities, without MKNOD, NET_BIND_SERVICE, NET_RAW and SETFCAP.
+        let is_confined = "grep CapBnd:.00000000000401fb /proc/self/status && \
+            grep 4294967295 /proc/self/uid_map && touch /etc/of-image $MESOS_SANDBOX/file";
+        let mut checked = in_image("checked", &format!("{is_confined} && sleep 1000"), &image);
+        checked["health_check"] = json!({
+            "type": "COMMAND", "command": { "value": is_confined },
+            "delay_seconds": 0.0, "interval_seconds": 0.1, "grace_period_seconds": 0.0,
+        });
+        framework.launch(&[checked]);
+        framework.until("checked", "TASK_RUNNING");
+        let status = framework.until_any("checked");
+        assert_eq!(status["healthy"], true, "{status}");
+
+        let line = "test $(id -u) = 7 && touch $MESOS_SANDBOX/file";
+        let mut ordinary = in_image("ordinary", line, &image);
+        ordinary["command"]["user"] = "web".into();
+        let only = json!({ "effective_capabilities": { "capabilities": ["CHOWN"] } });
+        ordinary["container"]["linux_info"] = only;
+        framework.launch(&[ordinary]);
+        framework.until("ordinary", "TASK_FINISHED");
+    }
+}
+
+#[test]
+fn doctor_names_what_is_missing_and_the_cure() {
+    if !is_root() {
+        return;
+    }
+    let folder = Folder::new();
+    let doctor = |script: &str, flags: &[&str]| {
+        let mut command = tepui();
+        command.current_dir(folder.path()).arg("doctor").args(flags);
+        let within =
+            |flag: &str, name: &str| format!("--{flag}={}/{name}", folder.path().display());
+        command.args([within("work_dir", "a/b"), within("docker_socket", "none")]);
+        command.args([
+            &within("docker_store_dir", "store"),
+            "--cgroups_root=tepui-doctor",
+        ]);
+        let output = prepared(script, folder.path(), &command).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.success(), !text.contains("MISSING"), "{text}");
+        text
+    };
+    let text = doctor("", &[]);
+    assert!(text.ends_with("all that an agent needs.\n"), "{text}");
+    assert!(text.contains("absent   docker"), "{text}");
+    let created = run(
+        "find",
+        &["/sys/fs/cgroup", "-maxdepth", "2", "-name", "tepui-doctor"],
+    );
+    assert!(created.is_empty() && !folder.path().join("a").exists());
+
+    let text = doctor(NO_ID_MAPS, &[]);
+    assert!(text.ends_with("lacks: user_namespace.\n"), "{text}");
+    assert!(text.contains("loss with --no_isolation=user_namespace"));
+    let text = doctor(NO_ID_MAPS, &["--no_isolation=user_namespace"]);
+    assert!(text.contains("off      user_namespace") && !text.contains("MISSING"));
+
+    let text = doctor("mkdir $0/a; mount -t tmpfs -o noexec none $0/a", &[]);
+    assert!(text.ends_with("lacks: work_dir.\n"), "{text}");
+    let stacked = "mkdir low upper work; mount -t overlay -o lowerdir=low,upperdir=upper,\
+        workdir=work none a";
+    let text = doctor(&format!("cd $0; {stacked}"), &[]);
+    assert!(text.contains("is on overlayfs") && text.contains("MISSING  overlayfs"));
+    let text = doctor("mount -t tmpfs -o ro none /sys/fs/cgroup", &[]);
+    let lacks = "lacks: memory, cpu, processes, devices.\n";
+    assert!(text.ends_with(lacks), "{text}");
+}
+
+/// `--privileged` fails on hosts that lack a capability themselves, so its parts are named.
+const PRIVILEGED: &str = "--cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined \
+    --security-opt=apparmor=unconfined";
+
+/// What `--privileged` would do as well.
+const WRITABLE_GROUPS: &str = "findmnt -nl -t cgroup,cgroup2 -o TARGET | \
+    xargs -n 1 mount -o remount,bind,rw; exec \"$@\"";
+
+#[test]
+fn an_agent_runs_in_a_container() {
+    let needed = ["dockerd", "docker-registry", "umoci", "skopeo", "busybox"];
+    if !available(&needed) || !apart(module_path!(), "an_agent_runs_in_a_container", "") {
+        return;
+    }
+    let cluster = Cluster::with_masters(1, &[]);
+    let (engine, registry) = (Engine::start(false).unwrap(), Registry::start());
+    // An image that gets its programs from this host.
+    let files = cluster.path("files");
+    fs::create_dir_all(files.join("etc")).unwrap();
+    fs::copy("/etc/passwd", files.join("etc/passwd")).unwrap();
+    for name in ["bin", "lib", "lib64", "sbin"] {
+        symlink(format!("usr/{name}"), files.join(name)).unwrap();
+    }
+    let docker = format!("docker --host=unix://{}", engine.socket());
+    let (files, binary, master) = (files.display(), binary(), cluster.master());
+    let script = format!(
+        "tar -C {files} -c . | {docker} import - host
+        {docker} run --detach --network=host {PRIVILEGED} -v /usr:/usr:ro -v /var/lib/tepui \
+        -v {}:/tepui:ro host sh -ec '{WRITABLE_GROUPS}' sh /tepui agent --master={master} \
+        --ip=127.0.0.1 --work_dir=/var/lib/tepui --containerizers=mesos --gc_disk_headroom=0 \
+        --resources='cpus:4;mem:1024;disk:1024' --cgroups_favordynmods=false",
+        binary.display()
+    );
+    run("sh", &["-ec", &script]);
+    let mut framework = Framework::subscribe(master, &json!({ "user": "nobody", "name": "test" }));
+    let hungry = "head -c 100000000 /dev/zero | tail";
+    framework.launch(&[task("hungry", hungry, &little())]);
+    let failed = framework.until("hungry", "TASK_FAILED");
+    let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
+    assert_eq!(failed["reason"], reason, "{failed}");
+    framework.launch(&[in_image("image", "cat /etc/of-image", &image(&registry))]);
+    framework.until("image", "TASK_FINISHED");
+}
