@@ -4,6 +4,7 @@
 //! for the length of names, and rejects attributes with line breaks.
 
 use super::refused;
+use super::sparse::Sparse;
 use std::io::{self, ErrorKind, Read};
 use tar::{EntryType, Header};
 
@@ -27,6 +28,7 @@ pub(super) struct Member {
     /// Seconds since 1970.
     pub(super) modified: i64,
     pub(super) attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(super) sparse: Option<Sparse>,
 }
 
 /// The contents of extended headers, which replace values in the next member's header.
@@ -38,6 +40,7 @@ struct Extension {
     user: Option<u64>,
     group: Option<u64>,
     modified: Option<i64>,
+    sparse: Option<Sparse>,
     attributes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -189,8 +192,13 @@ impl<R: Read> Read for Archive<R> {
 }
 
 fn member(header: &Header, extension: Extension) -> io::Result<Member> {
-    let name = extension
-        .name
+    // The other names of a sparse file are for programs that cannot restore it.
+    let real_name = extension
+        .sparse
+        .as_ref()
+        .and_then(|sparse| sparse.name.clone());
+    let name = real_name
+        .or(extension.name)
         .unwrap_or_else(|| header.path_bytes().into_owned());
     let link = extension
         .link
@@ -215,6 +223,7 @@ fn member(header: &Header, extension: Extension) -> io::Result<Member> {
             .map_or_else(|| field(&old.gid, header.gid()), Ok)?,
         modified: extension.modified.or_else(modified).unwrap_or_default(),
         attributes: extension.attributes,
+        sparse: extension.sparse,
     })
 }
 
@@ -255,12 +264,11 @@ fn read_records(mut records: &[u8], extension: &mut Extension) -> io::Result<()>
                 let seconds = value.split(|byte| *byte == b'.').next().unwrap_or_default();
                 extension.modified = number(seconds);
             }
-            _ if key.starts_with(b"GNU.sparse.") => {
-                return Err(refused("it has sparse files, which are not supported"));
-            }
             _ => {
                 if let Some(name) = key.strip_prefix(ATTRIBUTE_PREFIX) {
                     extension.attributes.push((name.to_vec(), value.to_vec()));
+                } else if let Some(key) = key.strip_prefix(b"GNU.sparse.") {
+                    extension.sparse.get_or_insert_default().set(key, value)?;
                 }
             }
         }
@@ -268,6 +276,6 @@ fn read_records(mut records: &[u8], extension: &mut Extension) -> io::Result<()>
     Ok(())
 }
 
-fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
+pub(super) fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }

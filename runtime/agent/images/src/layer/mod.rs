@@ -6,6 +6,7 @@
 mod archive;
 mod attributes;
 mod compression;
+mod sparse;
 mod tree;
 mod writer;
 

@@ -2,6 +2,7 @@
 
 use super::archive::{Archive, Member};
 use super::attributes::{self, OPAQUE};
+use super::sparse::Sparse;
 use super::tree::{Found, Tree, look, make_folder, parts};
 use super::{Guard, Unpacked, refused};
 use crate::error::Error;
@@ -14,7 +15,7 @@ use rustix::io::Errno;
 use rustix::process::{Gid, Uid};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use tar::EntryType;
@@ -123,7 +124,9 @@ impl<'a> Writer<'a> {
             EntryType::Link => self.hard_link(&parent, name, member),
             EntryType::Symlink => self.symbolic_link(&parent, name, member),
             EntryType::Fifo => self.pipe(&parent, name, member),
-            EntryType::GNUSparse => Err(refused("it is a sparse file, which is not supported")),
+            EntryType::GNUSparse => Err(refused(
+                "it is a sparse file in the old format of GNU tar: pack it with --format=posix",
+            )),
             other => Err(refused(format!(
                 "it has the unknown type {}",
                 other.as_byte()
@@ -219,20 +222,10 @@ impl<'a> Writer<'a> {
         let private = Mode::from_raw_mode(0o600);
         let file = self.make(parent, name, || openat(parent, name, flags, private))?;
         let mut file = File::from(file);
-        let mut buffer = std::mem::take(&mut self.buffer);
-        let mut length = 0;
-        loop {
-            let count = archive.read(&mut buffer)?;
-            if count == 0 {
-                break;
-            }
-            // Files occupy whole blocks.
-            let blocks = |length: u64| length.div_ceil(BLOCK) * BLOCK;
-            self.charge(blocks(length + count as u64) - blocks(length))?;
-            length += count as u64;
-            file.write_all(&buffer[..count])?;
+        match &member.sparse {
+            Some(sparse) => self.copy_parts(sparse, archive, &mut file)?,
+            None => self.copy(archive, &mut file).map(drop)?,
         }
-        self.buffer = buffer;
         let owner = Owner::of(member);
         // The order matters: changing the owner clears set-user-id bits and capabilities.
         fchown(&file, Some(owner.user), Some(owner.group))?;
@@ -240,6 +233,44 @@ impl<'a> Writer<'a> {
         attributes::copy(&file, &member.attributes)?;
         futimens(&file, &times(member.modified))?;
         Ok(())
+    }
+
+    /// Returns the number of bytes.
+    fn copy(&mut self, content: &mut impl Read, file: &mut File) -> io::Result<u64> {
+        let mut length = 0;
+        loop {
+            let count = content.read(&mut self.buffer)?;
+            if count == 0 {
+                return Ok(length);
+            }
+            // Files occupy whole blocks.
+            let blocks = |length: u64| length.div_ceil(BLOCK) * BLOCK;
+            self.charge(blocks(length + count as u64) - blocks(length))?;
+            length += count as u64;
+            file.write_all(&self.buffer[..count])?;
+        }
+    }
+
+    fn copy_parts(
+        &mut self,
+        sparse: &Sparse,
+        content: &mut impl Read,
+        file: &mut File,
+    ) -> io::Result<()> {
+        let (size, parts) = sparse.parts(content)?;
+        // Holes need no space here, but may in a copy.
+        if size > self.guard.limits.layer_bytes {
+            return Err(refused("the layer is larger than this agent allows"));
+        }
+        for (offset, length) in parts {
+            // A part may begin within a block, and so need one more.
+            self.charge(BLOCK)?;
+            file.seek(SeekFrom::Start(offset))?;
+            if self.copy(&mut content.by_ref().take(length), file)? < length {
+                return Err(refused("it is a sparse file whose parts are missing"));
+            }
+        }
+        file.set_len(size)
     }
 
     fn hard_link(&mut self, parent: &OwnedFd, name: &[u8], member: &Member) -> io::Result<()> {

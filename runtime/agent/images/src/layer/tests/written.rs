@@ -1,9 +1,10 @@
 //! The unpacked files.
 
-use super::{Layer, header, is_root, unpack_layer};
+use super::{Layer, header, is_root, unpack_blob, unpack_layer};
+use crate::options::Limits;
 use rustix::fs::getxattr;
 use std::fs;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::Path;
 use tar::EntryType;
 
@@ -249,4 +250,46 @@ fn extended_headers_decide() {
         (12, 5, 2)
     );
     assert_eq!(fs::read(attempt.path(&format!("{long}2"))).unwrap(), b"def");
+}
+
+#[test]
+fn sparse_files_keep_their_holes() {
+    if !is_root() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("holes");
+    let file = fs::File::create(&path).unwrap();
+    // So many parts that their map has several blocks.
+    for part in 1..60 {
+        file.write_all_at(b"part", part << 16).unwrap();
+    }
+    file.set_len(4 << 20).unwrap();
+    for version in ["0.0", "0.1", "1.0"] {
+        let mut tar = std::process::Command::new("tar");
+        tar.args([
+            "-cS",
+            "--format=posix",
+            "--sparse-version",
+            version,
+            "holes",
+        ]);
+        let archive = tar.current_dir(&folder).output().unwrap().stdout;
+        let attempt = unpack_blob(&archive, &archive, Limits::default());
+        assert!(attempt.result.as_ref().unwrap().bytes < 1 << 20);
+        assert!(fs::read(attempt.path("holes")).unwrap() == fs::read(&path).unwrap());
+    }
+    for (size, map) in [
+        ("9", "0,2,1,2"),
+        ("9", "8,2"),
+        ("9", "0"),
+        ("9", "0,9"),
+        ("9", "1,18446744073709551615"),
+        ("999999999999999", "0,1"),
+    ] {
+        let records = [("GNU.sparse.size", size), ("GNU.sparse.map", map)];
+        let layer = Layer::new().extended(&records.map(|(key, value)| (key, value.as_bytes())));
+        let error = unpack_layer(layer.file("a", b"abcd")).error();
+        assert!(error.starts_with("invalid image"), "{map}: {error}");
+    }
 }
