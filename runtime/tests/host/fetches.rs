@@ -4,7 +4,7 @@ use super::server::{End, Reply, Request, Server};
 use super::{Host, sandboxes};
 use crate::support::cluster::Cluster;
 use crate::support::framework::{Framework, amount, little, task};
-use crate::support::needs::is_root;
+use crate::support::needs::{available, is_root};
 use crate::support::until;
 use serde_json::{Value, json};
 use std::fs::{self, Permissions};
@@ -210,7 +210,8 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
     let others = std::env::var("PATH").unwrap();
     let paths = format!("{}:{others}", own.display());
     let adapt = |mut agent: Command| {
-        agent.env("PATH", &paths);
+        agent.env("PATH", &paths).env("AWS_PROFILE", "own");
+        agent.env("LIBPROCESS_OWN", "1");
         agent
     };
     cluster.add_agent_with(adapt, &[super::RESOURCES]);
@@ -220,9 +221,9 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
 #[test]
 fn other_programs_fetch_what_the_agent_cannot() {
     // The first connection breaks after two bytes.
-    let curl = "grep -q 'url = \"ftp://h/f\"' && case \"$*\" in \
+    let curl = "test -z $AWS_PROFILE && grep -q 'url = \"ftp://h/f\"' && case \"$*\" in \
                 *'--continue-at 0 '*) printf ab; exit 18;; *'-at 2 '*) printf c;; *) exit 1;; esac";
-    let hadoop = "test \"$*\" = 'fs -cat hdfs://h/g' && printf def";
+    let hadoop = "test \"$* $AWS_PROFILE$LIBPROCESS_OWN\" = 'fs -cat hdfs://h/g own' && printf def";
     let host = with_programs(&[("curl", curl), ("hadoop", hadoop)]);
     let mut framework = host.framework(false);
     let uris = json!([{ "value": "ftp://h/f" }, { "value": "hdfs://h/g", "cache": true }]);
@@ -258,4 +259,54 @@ fn a_fetch_ends_at_the_quota_of_its_task() {
     let failed = framework.until("t", "TASK_FAILED");
     let message = failed["message"].as_str().unwrap();
     assert!(message.contains("exceeds its quota (1MB)"), "{message}");
+}
+
+#[test]
+fn the_contents_of_an_archive_decide_how_it_is_extracted() {
+    if !available(&["python3", "unzip", "xz", "bzip2", "zstd"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    // Tools of Windows write backslashes.
+    let zip = "import zipfile; i = zipfile.ZipInfo('in\\\\7'); i.create_system = 0; \
+               z = zipfile.ZipFile('7.tar', 'w'); z.writestr(i, ''); z.close()";
+    let script = "mkdir in && pack() { touch in/$1 && tar -c in/$1 | $2 > $1.$3; } && \
+                  pack 1 gzip tar && pack 2 cat tar.gz && pack 3 xz tgz && pack 4 bzip2 zip && \
+                  pack 5 zstd txz && pack 6 'xz -Flzma' tar && python3 -c \"$0\" && rm -r in";
+    let mut shell = Command::new("sh");
+    let made = shell
+        .args(["-c", script, zip])
+        .current_dir(&folder)
+        .status();
+    assert!(made.unwrap().success());
+    let path = folder.path().to_owned();
+    let server =
+        Server::start(move |request| Reply::ok(fs::read(path.join(&request.path[1..])).unwrap()));
+    let uris = fs::read_dir(&folder).unwrap().map(|entry| {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        json!({ "value": format!("http://{}/{name}", server.address) })
+    });
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    let line = "cd in && test \"$(echo *)\" = '1 2 3 4 5 6 7'";
+    framework.launch(&[fetching("t", line, uris.collect())]);
+    framework.until("t", "TASK_FINISHED");
+}
+
+#[test]
+fn addresses_and_redirects_may_have_any_letters() {
+    let server = Server::start(|request| {
+        let to = |location| Reply::status(302).with("Location", location);
+        match request.path.as_str() {
+            "/a/gr%C3%BCn%201.txt" => to("../b/my blå"),
+            "/b/my%20bl%C3%A5" => to("c?from=http://a.test/"),
+            "/b/c?from=http://a.test/" => Reply::ok("yes"),
+            _ => Reply::status(404),
+        }
+    });
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    let uris = json!([{ "value": format!("http://{}/a/grün 1.txt", server.address) }]);
+    framework.launch(&[fetching("t", "test $(cat 'grün 1.txt') = yes", uris)]);
+    framework.until("t", "TASK_FINISHED");
 }

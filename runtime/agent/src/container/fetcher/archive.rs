@@ -1,37 +1,91 @@
 //! Which files are archives, and how they are extracted.
 
-/// How an archive is extracted. Its content is the standard input of the program.
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+/// What the name of a file promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Archive {
-    /// This program extracts all files into its working directory.
-    Files(&'static [&'static str]),
+    /// Any number of files.
+    Files,
     /// A single compressed file.
     Gzip,
 }
 
-/// `unzip` cannot read from a pipe, so it needs the path of a file.
-const INPUT: &str = "/proc/self/fd/0";
-
-/// The endings of archives, and how each kind is extracted.
-const ENDINGS: [(&str, Archive); 9] = [
-    (".tar", Archive::Files(&["tar", "-xf", "-"])),
-    (".tar.gz", Archive::Files(&["tar", "-xzf", "-"])),
-    (".tgz", Archive::Files(&["tar", "-xzf", "-"])),
-    (".tar.bz2", Archive::Files(&["tar", "-xjf", "-"])),
-    (".tbz2", Archive::Files(&["tar", "-xjf", "-"])),
-    (".tar.xz", Archive::Files(&["tar", "-xJf", "-"])),
-    (".txz", Archive::Files(&["tar", "-xJf", "-"])),
-    (".zip", Archive::Files(&["unzip", "-o", "-q", INPUT])),
-    (".gz", Archive::Gzip),
+const ENDINGS: [&str; 8] = [
+    ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz", ".zip",
 ];
 
 impl Archive {
     /// `None` for a file that is no archive.
     pub(super) fn of(name: &str) -> Option<Archive> {
-        // The longest matching ending: `.tar.gz` also ends with `.gz`.
-        let fitting = ENDINGS.iter().filter(|(ending, _)| name.ends_with(ending));
-        let longest = fitting.max_by_key(|(ending, _)| ending.len());
-        longest.map(|(_, archive)| *archive)
+        match ENDINGS.iter().any(|ending| name.ends_with(ending)) {
+            true => Some(Archive::Files),
+            false => name.ends_with(".gz").then_some(Archive::Gzip),
+        }
+    }
+}
+
+/// A command that extracts its standard input into its working directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Extractor {
+    pub(super) command: &'static [&'static str],
+    /// The program that the host needs for this format.
+    pub(super) needs: &'static str,
+    /// The highest exit status after which all files are there.
+    pub(super) status_max: i32,
+}
+
+const fn tar(command: &'static [&'static str], needs: &'static str) -> Extractor {
+    Extractor {
+        command,
+        needs,
+        status_max: 0,
+    }
+}
+
+const PLAIN: Extractor = tar(&["tar", "-xf", "-"], "tar");
+
+const ZIP: Extractor = Extractor {
+    // `unzip` cannot read from a pipe, so it needs the path of a file.
+    command: &["unzip", "-o", "-q", "/proc/self/fd/0"],
+    needs: "unzip",
+    // It warns of backslashes in names, of absolute names, and of bytes before the archive.
+    status_max: 1,
+};
+
+impl Extractor {
+    /// As in Mesos, the contents decide: servers and tools compress and decompress files without
+    /// renaming them. Does not move the file's position.
+    pub(super) fn of(file: &File, name: &str) -> Extractor {
+        let mut start = [0; 512];
+        // If the file cannot be read, the program reports that.
+        let length = file.read_at(&mut start, 0).unwrap_or_default();
+        Extractor::starting_with(&start[..length], name)
+    }
+
+    fn starting_with(start: &[u8], name: &str) -> Extractor {
+        match start {
+            // A plain archive starts with a name, which may look like any format.
+            _ if start.get(257..262) == Some(b"ustar") => PLAIN,
+            // The second is the format of `compress`.
+            [0x1f, 0x8b | 0x9d, ..] => tar(&["tar", "-xzf", "-"], "gzip"),
+            [b'B', b'Z', b'h', ..] => tar(&["tar", "-xjf", "-"], "bzip2"),
+            // The second is the format of `lzma`.
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] | [0x5d, 0, 0, ..] => {
+                tar(&["tar", "-xJf", "-"], "xz")
+            }
+            // The second is a skippable frame, which `pzstd` writes first.
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+                tar(&["tar", "--zstd", "-xf", "-"], "zstd")
+            }
+            [0x04, 0x22, 0x4d, 0x18, ..] => tar(&["tar", "-I", "lz4", "-xf", "-"], "lz4"),
+            [b'L', b'Z', b'I', b'P', ..] => tar(&["tar", "--lzip", "-xf", "-"], "lzip"),
+            [b'P', b'K', 3 | 5 | 7, ..] => ZIP,
+            // A zip archive may follow a script that extracts it.
+            _ if name.ends_with(".zip") => ZIP,
+            _ => PLAIN,
+        }
     }
 }
 
@@ -41,8 +95,18 @@ mod tests {
 
     #[test]
     fn the_longest_ending_counts() {
-        assert!(matches!(Archive::of("a.tar.gz"), Some(Archive::Files(_))));
+        assert_eq!(Archive::of("a.tar.gz"), Some(Archive::Files));
         assert_eq!(Archive::of("a.gz"), Some(Archive::Gzip));
         assert_eq!(Archive::of("a.gzip"), None);
+    }
+
+    #[test]
+    fn a_name_in_a_plain_archive_is_not_taken_for_a_format() {
+        let mut start = [0; 512];
+        start[..3].copy_from_slice(b"BZh");
+        assert_eq!(Extractor::starting_with(&start, "a.zip").needs, "bzip2");
+        start[257..262].copy_from_slice(b"ustar");
+        assert_eq!(Extractor::starting_with(&start, "a.zip"), PLAIN);
+        assert_eq!(Extractor::starting_with(b"#!/bin/sh", "a.zip"), ZIP);
     }
 }

@@ -8,7 +8,6 @@ use hyper::header::{
 };
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
-use std::time::Duration;
 use tepui_http::{Failure, Http, Request, Response, Url};
 use tokio::time::sleep;
 
@@ -138,13 +137,8 @@ impl Partial {
             return Err(response.interruption(reason).into());
         }
         if response.status != StatusCode::OK {
-            return Err(Interrupted::Failure(Failure {
-                // Too many requests, or a slow one, may succeed later.
-                temporary: response.status.is_server_error()
-                    || matches!(response.status.as_u16(), 408 | 429),
-                delay: delay(response),
-                ..response.violation(&format!("the answer is {}", response.status))
-            }));
+            let reason = format!("the answer is {}", response.status);
+            return Err(response.failure(&reason).into());
         }
         let emptied = self.file.set_len(0).and_then(|()| self.file.rewind());
         emptied.map_err(cannot_write)?;
@@ -162,11 +156,6 @@ fn version(response: &Response) -> Option<HeaderValue> {
     let tag = response.headers.get(ETAG);
     let tag = tag.filter(|tag| !tag.as_bytes().starts_with(b"W/"));
     tag.or(response.headers.get(LAST_MODIFIED)).cloned()
-}
-
-fn delay(response: &Response) -> Option<Duration> {
-    let seconds = response.header("retry-after")?.parse().ok()?;
-    Some(Duration::from_secs(seconds))
 }
 
 /// Downloads a file, or what is missing of it. Repeats requests that failed for a reason that may

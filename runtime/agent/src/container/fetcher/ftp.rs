@@ -10,7 +10,7 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::{Path, PathBuf};
-use tepui_http::Timeouts;
+use tepui_http::{Timeouts, escaped};
 use tokio::time::sleep;
 
 /// The exit codes of `curl` after which the same request may succeed: no address or connection, an
@@ -36,6 +36,8 @@ impl Fetch {
                 "--silent",
                 "--show-error",
                 "--fail",
+                // Brackets are part of a name.
+                "--globoff",
                 "--proto",
                 "=ftp,ftps",
                 "--connect-timeout",
@@ -104,7 +106,11 @@ impl Fetch {
 /// A file in memory that names the address. There may be a password in it, and all users can read
 /// command lines.
 fn configuration(url: &str) -> Result<File, String> {
-    let quoted = url.replace('\\', "\\\\").replace('"', "\\\"");
+    // A line break would start another option.
+    if url.contains(char::is_control) {
+        return Err(String::from("the address has invalid characters"));
+    }
+    let quoted = escaped(url.as_bytes()).replace('\\', "\\\\");
     let create = || {
         let mut file = File::from(memfd_create("curl", MemfdFlags::CLOEXEC)?);
         writeln!(file, "url = \"{quoted}\"")?;

@@ -19,9 +19,8 @@ use tepui_isolation::cgroup::Group;
 use tepui_isolation::launch::Part;
 use tepui_isolation::spec::{Bind, ContainerSpec, Mount, Program, Rlimit};
 
-/// The variables that programs inherit from the agent to reach a server, in lower case. There may
-/// be a password in them, so others do not get them.
-const INHERITED: [&str; 11] = [
+/// The variables that `curl` inherits from the agent, in lower case.
+const OF_CURL: [&str; 8] = [
     "http_proxy",
     "https_proxy",
     "ftp_proxy",
@@ -30,10 +29,44 @@ const INHERITED: [&str; 11] = [
     "ssl_cert_file",
     "ssl_cert_dir",
     "curl_ca_bundle",
-    "java_home",
-    "hadoop_home",
-    "hadoop_conf_dir",
 ];
+
+/// The starts of the variables that are meant for the agent itself, from its operator or systemd.
+const OF_AGENT: [&str; 6] = [
+    "TEPUI_",
+    "MESOS_",
+    "LIBPROCESS_",
+    "NOTIFY_SOCKET",
+    "LISTEN_",
+    "WATCHDOG_",
+];
+
+/// Whether a program inherits a variable of the agent. It may contain a password.
+fn inherits(program: &str, name: &str) -> bool {
+    match program.rsplit('/').next() {
+        _ if name == "PATH" => true,
+        Some("curl") => OF_CURL.contains(&name.to_lowercase().as_str()),
+        // As in Mesos: each of its file systems has variables of its own, and its settings can
+        // refer to any other.
+        Some("hadoop") => !OF_AGENT.iter().any(|start| name.starts_with(start)),
+        _ => false,
+    }
+}
+
+/// Checks that a program is installed.
+pub(super) fn require(program: &str) -> Result<(), String> {
+    // A path is not searched for. Without the variable, the usual folders are searched.
+    let Some(paths) = std::env::var_os("PATH").filter(|_| !program.contains('/')) else {
+        return Ok(());
+    };
+    match std::env::split_paths(&paths).any(|folder| folder.join(program).is_file()) {
+        true => Ok(()),
+        false => Err(format!(
+            "it needs the program '{program}', which is not in the agent's PATH: install it on \
+             the host"
+        )),
+    }
+}
 
 /// The files of a program. By default its input is empty, and its output is dropped.
 #[derive(Debug, Default)]
@@ -104,13 +137,10 @@ impl Fetch {
     pub(super) async fn run(&self, arguments: &[&str], files: Files) -> Result<ExitStatus, String> {
         let program = arguments.first().copied().unwrap_or_default();
         let errors = open_output(&self.sandbox.join("stderr"), &self.user)?;
-        let downloads = ["curl", "hadoop"]
-            .iter()
-            .any(|name| program.ends_with(name));
+        require(program)?;
         let inherited = std::env::vars_os().filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
-            let is_inherited =
-                name == "PATH" || downloads && INHERITED.contains(&name.to_lowercase().as_str());
+            let is_inherited = inherits(program, &name);
             Some((name, value.into_string().ok()?)).filter(|_| is_inherited)
         });
         // The agent may have a lower limit, which it cannot raise.

@@ -1,9 +1,9 @@
 //! Fetches files into one sandbox.
 
-use super::archive::Archive;
+use super::archive::{Archive, Extractor};
 use super::cache::{CachedFile, Content};
 use super::download::{Partial, download};
-use super::programs::Files;
+use super::programs::{Files, require};
 use super::progress::{LINES_PAUSE, Lines};
 use super::source::{Source, base_name, size_of};
 use super::target::Target;
@@ -239,16 +239,24 @@ impl Fetch {
         file: File,
         (target, name): (&Target<'_>, &str),
     ) -> Result<(), String> {
-        let input = Some(file);
         match archive {
-            Archive::Files(program) => {
-                let output = None;
-                self.succeed(program, Files { input, output }).await
+            Archive::Files => {
+                let extractor = Extractor::of(&file, name);
+                require(extractor.needs)?;
+                let (input, output) = (Some(file), None);
+                let status = self.run(extractor.command, Files { input, output }).await?;
+                match (0..=extractor.status_max).contains(&status) {
+                    true => Ok(()),
+                    false => Err(format!(
+                        "{} ended with status {status}",
+                        extractor.command[0]
+                    )),
+                }
             }
             Archive::Gzip => {
                 let name = name.rsplit('/').next().unwrap_or_default();
                 let name = name.strip_suffix(".gz").unwrap_or(name);
-                let output = Some(target.create_beside(name, &self.user)?);
+                let (input, output) = (Some(file), Some(target.create_beside(name, &self.user)?));
                 self.succeed(&["gzip", "-dc"], Files { input, output })
                     .await
             }

@@ -62,7 +62,7 @@ pub(super) fn base_name(value: &str) -> Option<&str> {
         None => value,
         Some((scheme, rest)) => {
             let (_, path) = rest.split_once('/')?;
-            match scheme {
+            match scheme.trim_start().to_ascii_lowercase().as_str() {
                 "http" | "https" => path.split(['?', '#']).next().unwrap_or_default(),
                 _ => path,
             }
@@ -102,6 +102,7 @@ mod tests {
         let names = [
             ("/a/b.tgz", Some("b.tgz")),
             ("http://h/a/b.zip?x=/y", Some("b.zip")),
+            ("HTTP://h/grün.zip#a", Some("grün.zip")),
             ("file:///a/b", Some("b")),
             ("http://h", None),
             ("http://h/", None),

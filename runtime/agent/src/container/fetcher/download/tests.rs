@@ -5,6 +5,7 @@ mod server;
 use super::*;
 use server::{End, Reply, Server};
 use std::io::Read;
+use std::time::Duration;
 use tepui_http::{Proxies, Timeouts, connector};
 
 /// Stores what happens.
