@@ -20,15 +20,19 @@ mod hostile;
 mod images;
 mod isolation;
 mod kills;
+mod lacking;
 mod launches;
 mod mesos_cli;
 mod nested;
 mod networks;
+mod output;
+mod pulls;
 mod restarts;
 mod revocable;
 mod secrets;
 mod seeds;
 mod statistics;
+mod systemd;
 mod terminals;
 mod volumes;
 
@@ -160,6 +164,7 @@ fn sandboxes(work_dir: &Path) -> Vec<PathBuf> {
 
 fn folders_in(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    // The folders of some executors are links, too.
+    let folders = entries.filter(|entry| entry.path().is_dir() && entry.file_name() != "latest");
     folders.map(|entry| entry.path()).collect()
 }

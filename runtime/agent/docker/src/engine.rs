@@ -3,11 +3,12 @@
 
 use crate::error::Error;
 use crate::health::{self, Health};
+use crate::podman::with_known_states;
 use crate::witness::{PresentConnection, keep_connected};
 use bollard::errors::Error as ClientError;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::RemoveContainerOptions;
-use bollard::{API_DEFAULT_VERSION, Docker};
+use bollard::{API_DEFAULT_VERSION, BollardRequest, ClientVersion, Docker};
 use parking_lot::Mutex;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -65,6 +66,8 @@ struct Shared {
     timeouts: Timeouts,
     /// The client of the last successful connection.
     client: Mutex<Option<Docker>>,
+    /// The engine's log drivers, once it was asked for them.
+    log_drivers: Mutex<Option<Vec<String>>>,
     requests: Semaphore,
     pulls: Semaphore,
     health: watch::Receiver<Health>,
@@ -110,6 +113,7 @@ impl Engine {
             owner: owner.to_owned(),
             timeouts,
             client: Mutex::new(None),
+            log_drivers: Mutex::new(None),
             requests: Semaphore::new(REQUESTS_MAX),
             pulls: Semaphore::new(PULLS_MAX),
             health,
@@ -154,6 +158,10 @@ impl Engine {
         self.shared.timeouts
     }
 
+    pub(crate) fn log_drivers(&self) -> &Mutex<Option<Vec<String>>> {
+        &self.shared.log_drivers
+    }
+
     pub(crate) fn pulls(&self) -> &Semaphore {
         &self.shared.pulls
     }
@@ -165,6 +173,8 @@ impl Engine {
         let socket = self.shared.socket.to_string_lossy();
         let client = Docker::connect_with_unix(&socket, unlimited, API_DEFAULT_VERSION)?;
         let client = client.negotiate_version().await?;
+        let version = client.client_version();
+        let client = client.with_request_modifier(move |request| with_version(request, version));
         *self.shared.client.lock() = Some(client.clone());
         Ok(client)
     }
@@ -217,7 +227,7 @@ impl Engine {
     /// The engine's description of a container.
     pub(crate) async fn inspect(&self, name: &str) -> Result<ContainerInspectResponse, Error> {
         self.call("inspect a container", async |client| {
-            client.inspect_container(name, None).await
+            with_known_states(client.inspect_container(name, None).await)
         })
         .await
     }
@@ -241,6 +251,21 @@ impl Engine {
             removed => removed,
         }
     }
+}
+
+/// Puts the agreed version before a request's path, which the client library fails to do. Without
+/// it, an engine answers in its newest version.
+fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
+    let uri = request.uri();
+    let prefix = format!("/v{version}");
+    if let (Some(scheme), Some(host), Some(target)) =
+        (uri.scheme(), uri.authority(), uri.path_and_query())
+        && !target.path().starts_with(&prefix)
+        && let Ok(uri) = format!("{scheme}://{host}{prefix}{target}").parse()
+    {
+        *request.uri_mut() = uri;
+    }
+    request
 }
 
 impl fmt::Debug for Engine {

@@ -3,6 +3,7 @@
 use crate::container::LABEL_AGENT;
 use crate::engine::Engine;
 use crate::error::describe;
+use crate::podman::with_known_states;
 use bollard::query_parameters::ListContainersOptions;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ async fn check(engine: &Engine) -> Health {
             filters: Some(HashMap::from([(String::from("label"), vec![label])])),
             ..ListContainersOptions::default()
         };
-        client.list_containers(Some(options)).await
+        with_known_states(client.list_containers(Some(options)).await)
     });
     match answer.await {
         Ok(Ok(_)) => Ok(()),

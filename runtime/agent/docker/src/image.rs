@@ -2,9 +2,6 @@
 
 const LENGTH_MAX: usize = 1_024;
 
-/// The registry of names without a host.
-const DOCKER_HUB: &str = "docker.io";
-
 /// Adds the default tag. The engine checks the name itself, except that it must not change the
 /// path of the requests in which it appears.
 pub(crate) fn full_name(name: &str) -> Result<String, String> {
@@ -22,14 +19,6 @@ pub(crate) fn full_name(name: &str) -> Result<String, String> {
         true => name.to_owned(),
         false => format!("{name}:latest"),
     })
-}
-
-/// The registry's host, with its port, and the path of the image in it.
-pub(crate) fn split(name: &str) -> (&str, &str) {
-    match name.split_once('/') {
-        Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
-        _ => (DOCKER_HUB, name),
-    }
 }
 
 #[cfg(test)]
@@ -59,11 +48,5 @@ mod tests {
         ] {
             assert!(full_name(name).is_err(), "{name}");
         }
-    }
-
-    #[test]
-    fn the_first_part_is_a_host_only_if_it_looks_like_one() {
-        assert_eq!(split("owner/a:1"), ("docker.io", "owner/a:1"));
-        assert_eq!(split("localhost/a"), ("localhost", "a"));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::engine::Engine;
 use crate::error::Error;
-use bollard::models::SystemInfo;
+use bollard::models::{ContainerCreateBody, SystemInfo};
 
 /// The oldest version of the API that has all that is used here: of Docker 1.13.
 const API_VERSION_MIN: (usize, usize) = (1, 25);
@@ -48,6 +48,31 @@ impl Engine {
             live_restore: info.live_restore_enabled == Some(true),
             warnings: warnings(&info),
         })
+    }
+
+    /// Replaces the log driver `local` if the engine lacks it, as Podman and Docker before 18.09
+    /// do. All engines accept `json-file`, with the same options.
+    pub(crate) async fn adapt_log_driver(&self, body: &mut ContainerCreateBody) {
+        let config = body
+            .host_config
+            .as_mut()
+            .and_then(|host| host.log_config.as_mut());
+        let Some(config) = config.filter(|config| config.typ.as_deref() == Some("local")) else {
+            return;
+        };
+        if self.log_drivers().lock().is_none() {
+            let info = self.call("list log drivers", async |client| client.info().await);
+            // After an error, the request for the container shows whether the engine works.
+            let plugins = info.await.ok().map(|info| info.plugins.unwrap_or_default());
+            *self.log_drivers().lock() = plugins.map(|plugins| plugins.log.unwrap_or_default());
+        }
+        let drivers = self.log_drivers().lock();
+        if drivers
+            .as_ref()
+            .is_some_and(|all| !all.iter().any(|name| name == "local"))
+        {
+            config.typ = Some(String::from("json-file"));
+        }
     }
 }
 

@@ -18,7 +18,7 @@
 //! let sandbox = Sandbox {
 //!     folder: task.sandbox.to_owned(),
 //!     record: "/var/lib/tepui/meta/docker/container-1".into(),
-//!     bytes_max: None,
+//!     rotated: None,
 //! };
 //! let running = engine.start(container, sandbox).await?;
 //! running.stop(Duration::from_secs(5)).await?;
@@ -43,9 +43,11 @@ mod folders;
 mod health;
 mod image;
 mod info;
+mod init;
 mod login;
 mod output;
 mod pins;
+mod podman;
 mod process;
 mod pull;
 mod recovery;
@@ -64,8 +66,9 @@ pub use error::Error;
 pub use exec::{Executed, Program};
 pub use health::Health;
 pub use info::Info;
+pub use init::{INIT_VARIABLE, is_process_1};
 pub use login::Logins;
-pub use output::Sandbox;
+pub use output::{EndOfOutput, Sandbox};
 pub use pins::remove_pins;
 pub use pull::{LayerProgress, Progress, Pull, Step};
 pub use recovery::Found;

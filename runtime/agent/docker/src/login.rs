@@ -1,65 +1,100 @@
 //! Logins for registries, from Docker's `config.json`.
 
-use crate::image;
 use bollard::auth::DockerCredentials;
-use std::collections::BTreeMap;
-use std::fmt;
-use tepui_images::{Credentials, Login};
+use std::fs;
+use std::path::{Path, PathBuf};
+use tepui_images::{Credentials, Login, Reference};
 
-/// Logins for any number of registries.
-///
-/// Read from the text of Docker's `config.json`, or of its older form `.dockercfg`, which lists the
-/// registries at the top level. Marathon's users put such a file into the sandbox by a URI; the
-/// agent may have one of its own. Credential helpers are not used.
-#[derive(Clone, Default, PartialEq)]
-pub struct Logins(BTreeMap<String, DockerCredentials>);
+/// The logins for a pull: those of the agent's operator, and those that a task has brought.
+#[derive(Clone, Debug, Default)]
+pub struct Logins {
+    /// The agent's logins when it started.
+    of_agent: Credentials,
+    /// Where they are read again for each pull, because some expire within hours.
+    file: Option<PathBuf>,
+    of_task: Option<Credentials>,
+}
 
 impl Logins {
-    /// Reads the text of a `config.json` or `.dockercfg`.
+    /// Reads the operator's `config.json` or `.dockercfg`, now and for each pull.
+    ///
+    /// # Errors
+    /// When it cannot be read, and as for [`Logins::parse`].
+    pub fn read(path: &Path) -> Result<Logins, String> {
+        let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(Logins {
+            file: Some(path.to_owned()),
+            ..Logins::parse(&text)?
+        })
+    }
+
+    /// Reads the text of the operator's `config.json` or `.dockercfg`. Its credential helpers are
+    /// used.
     ///
     /// # Errors
     /// When the text is no such file, or has a login that cannot be decoded.
     pub fn parse(text: &[u8]) -> Result<Logins, String> {
-        let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
+        let of_agent = Credentials::parse_trusted(text).map_err(|error| error.to_string())?;
         // `Credentials` takes an unreadable `.dockercfg` for a config.json without logins.
         let value: serde_json::Value = serde_json::from_slice(text).unwrap_or_default();
         let mut entries = value.as_object().into_iter().flat_map(|all| all.values());
         if entries.any(|entry| entry.get("auth").is_some_and(|auth| !auth.is_string())) {
             return Err("invalid .dockercfg: an entry has the wrong type".to_owned());
         }
-        let logins = credentials.logins().filter_map(|(registry, login)| {
-            let mut sent = DockerCredentials::default();
-            match login {
-                Login::IdentityToken(token) => sent.identitytoken = Some(token),
-                Login::Password { user, .. } if user.is_empty() => return None,
-                Login::Password { user, password } => {
-                    (sent.username, sent.password) = (Some(user), Some(password));
-                }
-            }
-            Some((registry, sent))
-        });
-        Ok(Logins(logins.collect()))
+        Ok(Logins {
+            of_agent,
+            ..Logins::default()
+        })
     }
 
-    /// The login for an image. The most specific entry decides.
-    pub(crate) fn of_image(&self, name: &str) -> Option<DockerCredentials> {
-        let (host, path) = image::split(name);
-        let name = format!("{}/{path}", host.to_ascii_lowercase());
-        let covers = |registry: &str| {
-            let rest = name.strip_prefix(registry);
-            rest.is_some_and(|rest| rest.starts_with(['/', ':', '@']))
+    /// The same logins, with those of a task before them.
+    #[must_use]
+    pub fn with_task(&self, of_task: Option<Credentials>) -> Logins {
+        Logins {
+            of_task,
+            ..self.clone()
+        }
+    }
+
+    /// The task's login for an image.
+    pub(crate) fn of_task(&self, image: &str) -> Option<DockerCredentials> {
+        for_engine(self.of_task.as_ref()?.stored(&image.parse().ok()?)?)
+    }
+
+    /// The agent's present login for an image. If the file or a helper fails, this is the login
+    /// that the file had at the start, with the error: public images need none.
+    pub(crate) async fn of_agent(
+        &self,
+        image: &str,
+    ) -> (Option<DockerCredentials>, Option<String>) {
+        // The engine explains what is wrong with the name.
+        let Ok(reference) = image.parse::<Reference>() else {
+            return (None, None);
         };
-        let fitting = self.0.iter().filter(|(registry, _)| covers(registry));
-        let (_, login) = fitting.max_by_key(|(registry, _)| registry.len())?;
-        Some(login.clone())
+        let present = async {
+            match &self.file {
+                Some(path) => Credentials::read(path)?.login(&reference).await,
+                None => self.of_agent.login(&reference).await,
+            }
+        };
+        let (login, problem) = match present.await {
+            Ok(login) => (login, None),
+            Err(error) => (self.of_agent.stored(&reference), Some(error.to_string())),
+        };
+        (login.and_then(for_engine), problem)
     }
 }
 
-/// Passwords must not reach the log.
-impl fmt::Debug for Logins {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+fn for_engine(login: Login) -> Option<DockerCredentials> {
+    let mut sent = DockerCredentials::default();
+    match login {
+        Login::IdentityToken(token) => sent.identitytoken = Some(token),
+        Login::Password { user, .. } if user.is_empty() => return None,
+        Login::Password { user, password } => {
+            (sent.username, sent.password) = (Some(user), Some(password));
+        }
     }
+    Some(sent)
 }
 
 #[cfg(test)]
@@ -67,7 +102,12 @@ mod tests {
     use super::*;
 
     fn user(logins: &Logins, image: &str) -> Option<String> {
-        logins.of_image(image)?.username
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        runtime
+            .unwrap()
+            .block_on(logins.of_agent(image))
+            .0?
+            .username
     }
 
     #[test]
@@ -87,16 +127,30 @@ mod tests {
         assert!(!format!("{logins:?}").contains("secret"));
     }
 
+    #[tokio::test]
+    async fn a_file_is_read_for_each_pull_and_its_damage_is_survived() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let write = |text: &str| fs::write(file.path(), text).unwrap();
+        write(r#"{"auths": {"a.io": {"username": "first"}}}"#);
+        let logins = Logins::read(file.path()).unwrap();
+        for (text, user, has_problem) in [
+            (r#"{"auths": {"a.io": {"username": "new"}}}"#, "new", false),
+            (r#"{"auths": {"#, "first", true),
+            (r#"{"credsStore": "not-installed"}"#, "first", true),
+        ] {
+            write(text);
+            let (login, problem) = logins.of_agent("a.io/b").await;
+            assert_eq!(login.unwrap().username.as_deref(), Some(user));
+            assert_eq!(problem.is_some(), has_problem, "{problem:?}");
+        }
+    }
+
     #[test]
     fn the_older_form_is_read_and_damage_is_named() {
         let old = br#"{"quay.io": {"auth": "YTpi", "email": ""}}"#;
         assert_eq!(
             user(&Logins::parse(old).unwrap(), "quay.io/x/y").as_deref(),
             Some("a")
-        );
-        assert_eq!(
-            Logins::parse(br#"{"credsStore": "x"}"#),
-            Ok(Logins::default())
         );
         let mistyped = Logins::parse(br#"{"quay.io": {"auth": 5}}"#);
         assert!(mistyped.unwrap_err().contains("wrong type"));

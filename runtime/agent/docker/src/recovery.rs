@@ -3,6 +3,7 @@
 use crate::container::{LABEL_AGENT, LABEL_CONTAINER, LABEL_FRAMEWORK, LABEL_TASK, name_of};
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::podman::with_known_states;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use bollard::query_parameters::ListContainersOptions;
 use std::collections::{BTreeSet, HashMap};
@@ -34,7 +35,7 @@ impl Engine {
             ..ListContainersOptions::default()
         };
         let listed = self.call("list containers", async |client| {
-            client.list_containers(Some(options)).await
+            with_known_states(client.list_containers(Some(options)).await)
         });
         let listed = listed.await?;
         Ok(listed

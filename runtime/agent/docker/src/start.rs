@@ -45,7 +45,14 @@ impl Engine {
             .unwrap_or_else(|_| Err(Error::unavailable(ACTION, "the agent is stopping")))
     }
 
-    async fn try_start(&self, container: Container, sandbox: Sandbox) -> Result<Running, Error> {
+    async fn try_start(
+        &self,
+        mut container: Container,
+        sandbox: Sandbox,
+    ) -> Result<Running, Error> {
+        if !container.is_init_chosen {
+            self.choose_init(&mut container.body).await;
+        }
         let pins = Pins::beside(&sandbox.record);
         let started = async {
             let name = container.name.clone();
@@ -135,7 +142,8 @@ impl Engine {
         names.any(|own| own.is_ok_and(|own| own == name))
     }
 
-    async fn create(&self, name: &str, body: ContainerCreateBody) -> Result<(), Error> {
+    async fn create(&self, name: &str, mut body: ContainerCreateBody) -> Result<(), Error> {
+        self.adapt_log_driver(&mut body).await;
         let options = CreateContainerOptions {
             name: Some(name.to_owned()),
             ..CreateContainerOptions::default()
@@ -144,7 +152,11 @@ impl Engine {
         let created = self.call_within(limit, "create a container", async |client| {
             client.create_container(Some(options), body).await
         });
-        for warning in created.await?.warnings {
+        // The engine may have been replaced by one with other drivers.
+        let created = created
+            .await
+            .inspect_err(|_| *self.log_drivers().lock() = None);
+        for warning in created?.warnings {
             // The same for all containers, and among the warnings of `Engine::info`.
             tracing::debug!("Docker container {name}: {warning}");
         }

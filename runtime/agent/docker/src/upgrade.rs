@@ -38,7 +38,9 @@ pub(crate) async fn start(
     has_terminal: bool,
 ) -> Result<Streams, Error> {
     let limit = engine.timeouts().start;
-    let connecting = timeout(limit, connect(engine, id, has_terminal));
+    let version = engine.client(action).await?.client_version();
+    let path = format!("/v{version}/exec/{id}/start");
+    let connecting = timeout(limit, connect(engine, &path, has_terminal));
     let connected = connecting
         .await
         .map_err(|_| Error::Timeout { action, limit })?;
@@ -82,11 +84,11 @@ impl From<io::Error> for Failure {
     }
 }
 
-async fn connect(engine: &Engine, id: &str, has_terminal: bool) -> Result<UnixStream, Failure> {
+async fn connect(engine: &Engine, path: &str, has_terminal: bool) -> Result<UnixStream, Failure> {
     let mut stream = UnixStream::connect(engine.socket()).await?;
     let body = format!("{{\"Detach\":false,\"Tty\":{has_terminal}}}");
     let request = format!(
-        "POST /exec/{id}/start HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
+        "POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );

@@ -5,6 +5,7 @@ use crate::container::claims::Missing;
 use crate::container::docker::Docker;
 use crate::container::host_paths::HostPath;
 use crate::container::isolation::Isolation;
+use crate::container::name_servers::NameServers;
 use crate::container::networks::{AgentChildren, PLUGIN_TIMEOUT};
 use crate::container::reaper::Reaper;
 use crate::container::registry::{DefaultRegistry, pull_ahead};
@@ -115,10 +116,15 @@ pub(crate) struct ContainerFlags {
     /// nginx:1.27,alpine:3.20. Docker Engine does not use them.
     #[arg(long, env = "TEPUI_PULL_IMAGES", value_delimiter = ',')]
     pub(super) pull_images: Vec<String>,
-    /// Image registries to which connections without TLS are allowed: host[:port][,..]. Those on
-    /// this host are always allowed.
+    /// Image registries that may have no TLS, or any certificate: host[:port][,..], or ranges such
+    /// as 10.0.0.0/8. Those on this host never need TLS. Docker Engine has its own setting.
     #[arg(long, env = "TEPUI_INSECURE_REGISTRIES", value_delimiter = ',')]
     pub(super) insecure_registries: Vec<String>,
+    /// More certificates to trust for image registries: a PEM file, or a folder with the files
+    /// HOST[:PORT]/*.crt, and *.cert and *.key if a registry asks for the agent's certificate
+    /// [default: /etc/docker/certs.d].
+    #[arg(long, env = "TEPUI_REGISTRY_CERTIFICATES")]
+    pub(super) registry_certificates: Option<PathBuf>,
     /// The folder with the configuration files of CNI networks.
     #[arg(
         long,
@@ -131,9 +137,13 @@ pub(crate) struct ContainerFlags {
         long,
         env = "TEPUI_NETWORK_CNI_PLUGINS_DIR",
         value_delimiter = ':',
-        default_value = "/usr/lib/cni:/opt/cni/bin"
+        default_value = "/usr/lib/cni:/opt/cni/bin:/usr/libexec/cni"
     )]
     pub(super) network_cni_plugins_dir: Vec<PathBuf>,
+    /// The name servers of containers on networks that name none: addresses such as
+    /// 10.0.0.2,10.0.0.3, or JSON as for Mesos [default: those of this host].
+    #[arg(long, env = "TEPUI_DEFAULT_CONTAINER_DNS")]
+    pub(super) default_container_dns: Option<String>,
     /// Accepted for compatibility with Mesos: Docker images are always supported, if the host
     /// allows it.
     #[arg(long, env = "TEPUI_IMAGE_PROVIDERS", hide_short_help = true)]
@@ -170,6 +180,12 @@ impl ContainerFlags {
                 (None, Some(parsed))
             }
         };
+        let certificates = match &self.registry_certificates {
+            Some(path) => fs::metadata(path)
+                .map(|_| path.clone())
+                .map_err(|error| format!("--registry_certificates={}: {error}", path.display()))?,
+            None => PathBuf::from("/etc/docker/certs.d"),
+        };
         let mut plain_http = self.insecure_registries.clone();
         plain_http.extend(registry.plain_host());
         let options = isolation.allows_images().map(|()| {
@@ -179,6 +195,7 @@ impl ContainerFlags {
                 docker_config,
                 credentials,
                 plain_http,
+                certificates: Some(certificates),
                 free_min: disk.policy().margin_on(work_dir.root()),
                 ..Options::new(folder)
             }
@@ -201,11 +218,7 @@ impl ContainerFlags {
         let logins = match &self.docker_config {
             None => Logins::default(),
             Some(DockerConfig::Json(text)) => Logins::parse(text.as_bytes())?,
-            Some(DockerConfig::File(path)) => {
-                let text = fs::read(path);
-                let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
-                Logins::parse(&text)?
-            }
+            Some(DockerConfig::File(path)) => Logins::read(path)?,
         };
         let records = work_dir.root().join("meta/docker");
         let made = fs::create_dir_all(&records).and_then(|()| work_dir.root().canonicalize());
@@ -213,6 +226,15 @@ impl ContainerFlags {
         let volumes = self.docker_volumes.clone();
         let docker = Docker::connect(&self.docker_socket, &owner, logins, volumes, records);
         Ok(Some(Arc::new(docker)))
+    }
+
+    pub(super) fn name_servers(&self) -> Result<NameServers, String> {
+        let parsed = self
+            .default_container_dns
+            .as_deref()
+            .map(NameServers::parse);
+        let parsed = parsed.unwrap_or_else(|| Ok(NameServers::default()));
+        parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 
     /// The networks that containers can join.

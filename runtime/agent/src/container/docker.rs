@@ -12,10 +12,13 @@ use super::host_paths::{HostPath, allow};
 use super::kind::Kind;
 use super::launch::{Containers, Report};
 use super::networks::address;
+use super::output::{self, Limit};
 use super::own::{TaskContainer, name_of};
 use super::pid_file::{Fields, PidFile};
+use super::prepare::Prepared;
 use super::proc_fs::{self, Process};
-use super::sandbox::seclude;
+use super::registry::fetched_logins;
+use super::sandbox::{open_output, seclude};
 use super::share::Share;
 use super::stop::Stop;
 use super::volumes;
@@ -30,6 +33,7 @@ use tepui_core::model::{Reason, TaskInfo, Termination};
 use tepui_docker::{
     Container, End, Engine, Error, Logins, Rules, Running, Sandbox, Task, remove_pins,
 };
+use tepui_images::Credentials;
 use tepui_mesos::v1::{self, container_info, volume};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -41,6 +45,9 @@ const RESUME_PAUSE: Duration = Duration::from_secs(1);
 /// How long the end of a task is held back for its exit status and its last output, if it was
 /// stopped while the engine did not answer.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A request to the engine, and the logins that the task has fetched for its image.
+type Request = (Container, Option<Credentials>);
 
 /// The agent's use of Docker Engine.
 #[derive(Debug)]
@@ -114,7 +121,7 @@ impl Docker {
         Sandbox {
             folder: folder.to_owned(),
             record: self.records.join(id),
-            bytes_max: None,
+            rotated: Some(output::end_of),
         }
     }
 }
@@ -161,7 +168,7 @@ impl Containers {
         let (containers, own, own_task) = (self.clone(), Arc::clone(launch), Arc::clone(task));
         let starting = stop.clone();
         let describe = move || containers.describe_docker(&own, &own_task, &kind, &starting);
-        let (container, folder) = self.in_turn(true, stop, describe).await?;
+        let ((container, fetched), folder, limits) = self.in_turn(true, stop, describe).await?;
         docker.requested.lock().insert(id.to_owned());
         let start = async {
             if is_resumed {
@@ -171,7 +178,9 @@ impl Containers {
                 let is_back = async { health.wait_for(Result::is_ok).await.is_ok() };
                 let _ = tokio::time::timeout(RESUME_PAUSE * RESUME_TRIES, is_back).await;
             } else {
-                let pull = docker.engine.pull(&container, &docker.logins);
+                let pull = docker
+                    .engine
+                    .pull(&container, &docker.logins.with_task(fetched));
                 let progress = pull.progress();
                 pull.done().await.map_err(|error| {
                     let received = progress.borrow().received();
@@ -190,23 +199,26 @@ impl Containers {
         };
         let started = self.enter_docker(&docker, launch, task, (running, folder));
         let container = started.inspect_err(|_| self.remove_docker(id))?;
+        let folder = container.sandbox.as_path();
+        self.rotate_output((id, &[]), (folder, folder), limits);
         let pid = self.store_pid(&launch.container_id, &container.tree);
         let container_id = launch.container_id.clone();
         self.report(Report::Started { container_id, pid }).await;
         Ok(container)
     }
 
-    /// Makes the sandbox, and the request to the engine.
+    /// Makes the sandbox, the request to the engine, and the limits of the output.
     fn describe_docker(
         &self,
         launch: &ContainerLaunch,
         task: &TaskInfo,
         kind: &Kind,
         stop: &Stop,
-    ) -> Result<(Container, PathBuf), String> {
+    ) -> Result<(Request, PathBuf, [Limit; 2]), String> {
         let settings = self.settings();
         let mut info = kind.container.clone().unwrap_or_default();
         check(&info)?;
+        settings.name_servers.add_to(&mut info);
         let mut host_paths = allowed_folders(&info, &settings.host_paths)?;
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
@@ -256,7 +268,11 @@ impl Containers {
             resources: &resources,
             sandbox: &prepared.sandbox,
         };
-        Ok((Container::new(&described, &rules)?, prepared.sandbox))
+        let container = Container::new(&described, &rules)?;
+        let variables = kind.run.as_ref().map_or(&[][..], |run| &run.environment);
+        let limits = self.output_limits(variables, (&prepared.sandbox, &prepared.user));
+        let request = (container, logins_in(&prepared, kind)?);
+        Ok((request, prepared.sandbox, limits))
     }
 
     /// Stores a container that runs, so that a restarted agent and the keeper find it.
@@ -335,6 +351,14 @@ impl Containers {
         docker.running.lock().insert(id.to_owned(), running.clone());
         Ok(follow(id, file, running))
     }
+}
+
+fn logins_in(prepared: &Prepared, kind: &Kind) -> Result<Option<Credentials>, String> {
+    if kind.uris.is_empty() {
+        return Ok(None);
+    }
+    let output = open_output(&prepared.sandbox.join("stderr"), &prepared.user)?;
+    Ok(fetched_logins(&prepared.sandbox, &output))
 }
 
 /// What Docker Engine cannot do, although the description asks for it. Mesos ignores these fields.

@@ -1,12 +1,54 @@
-//! The agent's default registry, and the images that it pulls before tasks need them.
+//! The agent's default registry, the images that it pulls before tasks need them, and the logins
+//! that tasks fetch.
 
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::io::Errno;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
-use tepui_images::{Images, PullOptions, Reference};
+use tepui_images::{Credentials, Images, PullOptions, Reference};
 
 /// How often an image is requested ahead of its tasks. The pauses double, and add up to 17 minutes.
 const TRIES_MAX: u32 = 11;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// Where Docker looks for logins in its home folder, which Mesos sets to the sandbox.
+const LOGIN_FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
+/// More than [`Credentials::parse`] accepts.
+const LOGIN_BYTES_MAX: u64 = 2 << 20;
+
+/// The logins that a task has fetched into its sandbox, usually as `docker.tar.gz`. If they cannot
+/// be used, the reason goes to `output`: the image may not need them.
+pub(super) fn fetched_logins(sandbox: &Path, mut output: &File) -> Option<Credentials> {
+    LOGIN_FILES.into_iter().find_map(|name| {
+        read_logins(sandbox, name).unwrap_or_else(|error| {
+            // The task can run without this line if its disk is full.
+            let _ = writeln!(output, "The logins in {name} are not used: {error}");
+            None
+        })
+    })
+}
+
+fn read_logins(sandbox: &Path, name: &str) -> io::Result<Option<Credentials>> {
+    // An archive may contain a pipe, or a link to the logins of the host's root.
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
+    let file = match openat2(File::open(sandbox)?, name, flags, Mode::empty(), within) {
+        Err(Errno::NOENT | Errno::NOTDIR) => return Ok(None),
+        Err(Errno::LOOP) => return Err(io::Error::other("links are not allowed in its path")),
+        file => File::from(file?),
+    };
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is no plain file"));
+    }
+    let mut text = Vec::new();
+    file.take(LOGIN_BYTES_MAX).read_to_end(&mut text)?;
+    Credentials::parse(&text)
+        .map(Some)
+        .map_err(io::Error::other)
+}
 
 /// The registry of images whose names have no host. The default is Docker Hub.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +124,24 @@ pub async fn pull_ahead(images: Images, mut missing: Vec<Reference>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fetched_logins_are_plain_files_of_the_sandbox() {
+        let [sandbox, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let logins = r#"{"a.io": {"auth": "YTpi"}}"#;
+        std::fs::write(outside.path().join("config.json"), logins).unwrap();
+        let read = |name| read_logins(sandbox.path(), name).map_err(|error| error.to_string());
+        assert!(read(".dockercfg").unwrap().is_none());
+        std::os::unix::fs::symlink(outside.path(), sandbox.path().join(".docker")).unwrap();
+        assert!(read(LOGIN_FILES[0]).unwrap_err().contains("links"));
+        nix::unistd::mkfifo(&sandbox.path().join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        assert!(read("pipe").unwrap_err().contains("no plain file"));
+        std::fs::write(sandbox.path().join(".dockercfg"), logins).unwrap();
+        let output = tempfile::tempfile().unwrap();
+        let found = fetched_logins(sandbox.path(), &output).unwrap();
+        assert!(found.stored(&"a.io/b".parse().unwrap()).is_some());
+        assert!(output.metadata().unwrap().len() > 0);
+    }
 
     #[test]
     fn only_names_without_a_host_are_in_the_default_registry() {

@@ -9,17 +9,20 @@ use rustix::fs::CWD;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_images::{Credentials, Image, Images, Options, PullOptions, Reference, Step};
-use tepui_isolation::spec::Root;
+use tepui_isolation::spec::{IdMap, Root};
 use tepui_mesos::v1;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 /// The folder with what a container writes outside of its mounts.
 const UPPER: &str = "upper";
+
+/// The folder with the files that are mounted in a container's `/etc`.
+const ETC: &str = "etc";
 
 /// The longest time between two lines about the progress of a pull.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
@@ -131,21 +134,38 @@ impl Roots {
     }
 
     /// Pulls an image, unless it is on the disk. Blocks for as long as that takes. The progress
-    /// goes to `output`.
+    /// goes to `output`. A login in `fetched` is tried before the agent's.
     pub(super) fn pull(
         &self,
         wanted: &v1::Image,
+        fetched: Option<Credentials>,
+        output: &File,
+        stop: &Stop,
+    ) -> Result<Image, String> {
+        let reference = self.reference_of(wanted)?;
+        let pull = |credentials| self.pull_with(wanted, credentials, output, stop);
+        if let Some(fetched) = fetched.filter(|all| all.stored(&reference).is_some()) {
+            // The task's login may have expired, while the agent's is valid.
+            return pull(Some(fetched)).or_else(|first| pull(None).map_err(|_| first));
+        }
+        let docker = wanted.docker.as_ref();
+        let secret = docker.and_then(|docker| docker.config.as_ref()?.value.as_ref());
+        let config = secret.and_then(|value| value.data.as_deref());
+        let credentials = config.map(Credentials::parse).transpose();
+        pull(credentials.map_err(|error| error.to_string())?)
+    }
+
+    fn pull_with(
+        &self,
+        wanted: &v1::Image,
+        credentials: Option<Credentials>,
         mut output: &File,
         stop: &Stop,
     ) -> Result<Image, String> {
         let name = image_name(wanted)?;
         let reference = self.registry.reference(name)?;
-        let docker = wanted.docker.as_ref();
-        let secret = docker.and_then(|docker| docker.config.as_ref()?.value.as_ref());
-        let config = secret.and_then(|value| value.data.as_deref());
-        let credentials = config.map(Credentials::parse).transpose();
         let options = PullOptions {
-            credentials: credentials.map_err(|error| error.to_string())?,
+            credentials,
             refresh: wanted.cached == Some(false),
         };
         let images = self.images()?;
@@ -184,7 +204,7 @@ impl Roots {
     pub(super) fn make(&self, id: &str, image: Image) -> Result<RootFs, String> {
         let folder = self.folder.join(id);
         let failed = |error: io::Error| format!("cannot create {}: {error}", folder.display());
-        for name in [UPPER, "work"] {
+        for name in [UPPER, ETC, "work"] {
             let made = DirBuilder::new()
                 .recursive(true)
                 .mode(0o755)
@@ -202,10 +222,14 @@ impl Roots {
         self.folder.join(id).exists()
     }
 
-    /// The folder with what the container `id` has written outside of its mounts, if it has a root
-    /// file system of its own.
-    pub(super) fn written(&self, id: &str) -> Option<PathBuf> {
-        Some(self.folder.join(id).join(UPPER)).filter(|folder| folder.exists())
+    /// The folders with what the container `id` has written outside of its sandbox and volumes, if
+    /// it has a root file system of its own.
+    pub(super) fn written(&self, id: &str) -> Vec<PathBuf> {
+        let folders = [UPPER, ETC].map(|name| self.folder.join(id).join(name));
+        folders
+            .into_iter()
+            .filter(|folder| folder.exists())
+            .collect()
     }
 
     /// Discards what the container `id` has written outside of its mounts. Its processes must have
@@ -262,10 +286,18 @@ impl RootFs {
         }
     }
 
-    /// Writes a file that every program of the container can read. Returns its path.
-    pub(super) fn write(&self, name: &str, text: &str) -> Result<PathBuf, String> {
-        let path = self.folder.join(name);
-        let written = fs::write(&path, text).and_then(|()| readable(&path));
+    /// Writes a file that every program of the container can read, and that its root can change.
+    /// `ids` are the container's. Returns the file's path.
+    pub(super) fn write(
+        &self,
+        name: &str,
+        contents: &[u8],
+        ids: Option<IdMap>,
+    ) -> Result<PathBuf, String> {
+        let path = self.folder.join(ETC).join(name);
+        let root = ids.map(|ids| ids.first);
+        let written = fs::write(&path, contents).and_then(|()| readable(&path));
+        let written = written.and_then(|()| chown(&path, root, root));
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         Ok(path)
     }

@@ -7,6 +7,7 @@ use super::networks::requested;
 use super::pid_file::PidFile;
 use super::proc_fs::Process;
 use super::reaper::Child;
+use super::registry::fetched_logins;
 use super::roots::RootFs;
 use super::sandbox::open_output;
 use super::share::Share;
@@ -157,12 +158,20 @@ impl Containers {
                 // The task can run without this line if its disk is full.
                 let _ = writeln!(&output, "{SUBSTITUTED}");
             }
-            settings.roots.pull(wanted, &output, order.stop)
+            let logins = order
+                .as_docker
+                .then(|| fetched_logins(order.inside, &output));
+            let roots = &settings.roots;
+            roots.pull(wanted, logins.flatten(), &output, order.stop)
         });
         let image = image.transpose()?;
         settings
             .run_dir
             .announce(id, settings.isolation.cgroups_root())?;
+        if !streams.for_client {
+            let limits = self.output_limits(&order.command.environment, (order.inside, order.user));
+            self.rotate_output((id, &order.name), (order.sandbox, order.inside), limits);
+        }
         let mut parts = Parts::default();
         let started = (|| {
             let supervisor = self.spawn_supervisor(order, streams)?;

@@ -120,7 +120,7 @@ impl Containers {
     fn written_in(&self, id: &str) -> Vec<PathBuf> {
         let nested = self.nested().ids_in(&[id.to_owned()]);
         let ids = nested.into_iter().chain([id.to_owned()]);
-        let own = ids.filter_map(|id| self.settings().roots.written(&id));
+        let own = ids.flat_map(|id| self.settings().roots.written(&id));
         let running = self.running_in_docker(id);
         let in_engine = running.iter().flat_map(Running::written).cloned();
         own.chain(in_engine).collect()

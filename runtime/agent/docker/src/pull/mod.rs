@@ -54,15 +54,42 @@ impl Engine {
     pub fn pull(&self, container: &Container, logins: &Logins) -> Pull {
         let (report, progress) = watch::channel(Progress::default());
         let (engine, image) = (self.clone(), container.image.clone());
-        let login = logins.of_image(&image);
+        let logins = logins.clone();
         let force = container.force_pull;
         let pulling = tokio::spawn(async move {
             if !force && engine.has_image(&image).await? {
                 return Ok(());
             }
-            engine.pull_image(&image, login, &report).await
+            let Some(login) = logins.of_task(&image) else {
+                return engine.pull_as_agent(&image, &logins, &report).await;
+            };
+            match engine.pull_image(&image, Some(login), &report).await {
+                // The task's login may have expired, while the agent's is valid.
+                Err(first @ Error::Refused { .. }) => {
+                    let second = engine.pull_as_agent(&image, &logins, &report).await;
+                    second.map_err(|_| first)
+                }
+                pulled => pulled,
+            }
         });
         Pull { progress, pulling }
+    }
+
+    async fn pull_as_agent(
+        &self,
+        image: &str,
+        logins: &Logins,
+        report: &watch::Sender<Progress>,
+    ) -> Result<(), Error> {
+        let (login, problem) = logins.of_agent(image).await;
+        let mut pulled = self.pull_image(image, login, report).await;
+        if let Some(problem) = problem {
+            tracing::warn!("--docker_config, for {image}: {problem}");
+            if let Err(Error::Refused { reason, .. }) = &mut pulled {
+                *reason = format!("{reason} (--docker_config: {problem})");
+            }
+        }
+        pulled
     }
 
     async fn has_image(&self, image: &str) -> Result<bool, Error> {

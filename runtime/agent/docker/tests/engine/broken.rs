@@ -96,7 +96,7 @@ async fn a_hanging_engine_delays_nothing_for_long() {
     let sandbox = Sandbox {
         folder: folder.path().to_owned(),
         record: folder.path().join("record"),
-        bytes_max: None,
+        rotated: None,
     };
     let start = engine.start(container(), sandbox).await;
     assert!(matches!(start, Err(Error::Timeout { .. })));
@@ -196,10 +196,23 @@ async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
         let sandbox = Sandbox {
             folder: folder.path().to_owned(),
             record: folder.path().join("record"),
-            bytes_max: None,
+            rotated: None,
         };
         let engine = Engine::connect(&fake.socket(), "me");
         let end = engine.resume("a", sandbox).await.unwrap().wait().await;
         assert_eq!(end.status, status, "{end:?}");
     }
+}
+
+#[tokio::test]
+async fn requests_name_the_agreed_version() {
+    let fake = Fake::start(|line| match line {
+        line if line.starts_with("GET /version ") => Answer::Bytes(VERSION),
+        line if line.starts_with("GET /v1.41/containers/json?") => {
+            Answer::Bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
+        }
+        _ => Answer::Bytes(NO_IMAGE),
+    });
+    let found = Engine::connect(&fake.socket(), "me").recover().await;
+    assert!(found.unwrap().is_empty());
 }
