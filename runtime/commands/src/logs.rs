@@ -1,33 +1,25 @@
 //! `tepui logs`: the output of a task, or of all instances of an application together.
 
+mod source;
+
 use crate::contexts::To;
 use crate::failure::{Failure, code};
-use crate::files::explained;
 use crate::find::short;
 use crate::list::{Asked, first, term};
-use crate::session::{Session, encoded};
+use crate::session::Session;
 use crate::text::{Tone, command, plain, plain_line, toned, width};
 use crate::things::schedulers::{task_of_app, task_of_job};
 use crate::things::tasks::{is_of, newest, one, path};
 use clap::Args;
+use source::Source;
 use std::collections::HashSet;
 use std::time::Duration;
-use tepui_page::Text;
 use tepui_page::model::Family;
 use tepui_page::query::LIMIT_MAX;
 use tepui_page::view::{TaskDetail, TaskRow};
 
 /// At most this many tasks are read together.
 const TASKS_MAX: usize = 64;
-
-/// How much is read at a time, in bytes.
-const PART: u64 = 64 * 1024;
-
-/// At most this much is read to find the last lines, in bytes.
-const END: u64 = 16 * PART;
-
-/// How much is shown of a last line that is longer than [`END`], in bytes.
-const LINE_END: usize = 8 * 1024;
 
 /// How often tasks are asked for new output.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -62,104 +54,6 @@ pub struct Flags {
     framework: Option<String>,
     #[command(flatten)]
     pub to: To,
-}
-
-/// A task whose output is read.
-struct Source {
-    task: TaskRow,
-    file: String,
-    /// The path of its file, without the part.
-    path: String,
-    /// Where the next part begins.
-    offset: u64,
-    /// The beginning of a line that is not complete yet.
-    rest: String,
-    /// Whether the file is longer than what was read of it.
-    has_more: bool,
-    /// Whether an error was shown already.
-    has_failed: bool,
-}
-
-impl Source {
-    fn new(task: TaskRow, file: &str) -> Source {
-        Source {
-            path: format!("{}/log?path={}", path(&task), encoded(file)),
-            task,
-            file: file.to_string(),
-            offset: 0,
-            rest: String::new(),
-            has_more: false,
-            has_failed: false,
-        }
-    }
-
-    fn part(&self, session: &mut Session<'_, '_>, path: &str) -> Result<Text, Failure> {
-        let part = session.view(path);
-        part.map_err(|failure| explained(&failure, &self.task, &self.file))
-    }
-
-    /// Reads the last lines.
-    fn end(&mut self, session: &mut Session<'_, '_>, lines: usize) -> Result<Vec<String>, Failure> {
-        let end = format!("{}&length={PART}", self.path);
-        let end: Text = self.part(session, &end)?;
-        let mut begin = end.offset;
-        let mut text = end.text;
-        self.offset = end.offset + end.length;
-        // One more end of a line shows that the first of the wanted lines is complete.
-        while text.matches('\n').count() <= lines && begin > 0 && self.offset - begin < END {
-            let from = begin.saturating_sub(PART);
-            let part = format!("{}&offset={from}&length={}", self.path, begin - from);
-            let part = self.part(session, &part)?;
-            text.insert_str(0, &part.text);
-            begin = from;
-        }
-        let mut all = self.lines(&text);
-        if begin > 0 && !all.is_empty() {
-            let first = all.remove(0);
-            // A progress bar can be a single line of many megabytes.
-            if all.is_empty() && self.rest.is_empty() {
-                all.push(format!("\u{2026}{}", end_of(&first, LINE_END)));
-            }
-        }
-        Ok(all.split_off(all.len().saturating_sub(lines)))
-    }
-
-    /// Reads what was written since the last call: at most one part.
-    fn new_lines(&mut self, session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
-        let part = format!("{}&offset={}&length={PART}", self.path, self.offset);
-        self.has_more = false;
-        let part = self.part(session, &part)?;
-        self.has_more = part.length > 0 && part.offset + part.length < part.size;
-        // The file was replaced by a shorter one.
-        self.offset = if part.size < self.offset {
-            0
-        } else {
-            part.offset + part.length
-        };
-        Ok(self.lines(&part.text))
-    }
-
-    /// Complete lines. The rest is kept, unless it is longer than a part.
-    fn lines(&mut self, text: &str) -> Vec<String> {
-        self.rest.push_str(text);
-        let end = match self.rest.rfind('\n') {
-            Some(at) => at + 1,
-            None if self.rest.len() as u64 >= PART => self.rest.len(),
-            None => 0,
-        };
-        let rest = self.rest.split_off(end);
-        let complete = std::mem::replace(&mut self.rest, rest);
-        complete.lines().map(str::to_string).collect()
-    }
-}
-
-/// The end of a text, at most so many bytes long.
-fn end_of(text: &str, bytes: usize) -> &str {
-    let mut from = text.len().saturating_sub(bytes);
-    while !text.is_char_boundary(from) {
-        from += 1;
-    }
-    &text[from..]
 }
 
 /// The name by which the master finds the tasks of an app or a job of a scheduler: the application
@@ -300,10 +194,17 @@ impl Names {
 
 fn write(
     session: &mut Session<'_, '_>,
-    source: &Source,
+    source: &mut Source,
     lines: &[String],
     names: Option<Names>,
 ) -> Result<(), Failure> {
+    if let missed @ 1.. = std::mem::take(&mut source.missed) {
+        session.around.out.flush()?;
+        let id = short(&source.task.task_id);
+        session.hint(format_args!(
+            "tepui: {id}: missed {missed} bytes of output that are no longer kept"
+        ));
+    }
     for line in lines {
         let line = plain_line(line);
         let Some(names) = names else {
@@ -328,7 +229,7 @@ pub fn last(
 ) -> Result<(), Failure> {
     let mut source = Source::new(task.clone(), file);
     let lines = source.end(session, lines)?;
-    write(session, &source, &lines, None)
+    write(session, &mut source, &lines, None)
 }
 
 /// Tells once that a task has no such file, or that its agent is away. The others go on.

@@ -166,13 +166,29 @@ async fn round(
     for (name, shown) in files.iter_mut() {
         let offset = shown.offset;
         let path = format!(
-            "/files/download?offset={offset}&path=/frameworks/{}/executors/{}/runs/latest/{name}",
+            "/files/download?offset={offset}&exact=true\
+             &path=/frameworks/{}/executors/{}/runs/latest/{name}",
             encoded(source.framework_id.as_str()),
             encoded(source.task_id.as_str()),
         );
         let answer = client::get_start(&agent, &path, READ_BYTES).await?;
         // A task that never started has no files.
         if answer.status == hyper::StatusCode::NOT_FOUND {
+            continue;
+        }
+        if answer.status == hyper::StatusCode::GONE
+            && let Ok(first) = String::from_utf8_lossy(&answer.body).parse::<u64>()
+            && first > offset
+        {
+            let (id, missed) = (source.task_id.as_str(), first - offset);
+            let text = format!(
+                "tepui: {id}: missed {missed} bytes of {name} that are no longer kept: to keep \
+                 all, set TEPUI_OUTPUT_FILE_SIZE=0 in the task's environment\n"
+            );
+            let shown_end = show(name, &shown.end(id));
+            let told = shown_end.and_then(|()| show("stderr", text.as_bytes()));
+            told.map_err(Trouble::Write)?;
+            (shown.offset, grown) = (first, true);
             continue;
         }
         if !answer.status.is_success() {

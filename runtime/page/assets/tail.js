@@ -6,7 +6,8 @@ const EVERY_MS = 1000;
 /** What stays on the page, in characters: a page that is open for a day must not fill the memory. */
 const KEPT = 500_000;
 
-const SKIPPED = "\n[Output is left out here. The download has all of it.]\n";
+/** How much is read at a time, in bytes. */
+const PART = 65_536;
 
 /** Shows control characters instead of obeying them. Colours are left out. @param {string} text */
 function clean(text) {
@@ -53,6 +54,7 @@ export function follow(panel) {
     if (isReading || document.hidden || !panel.isConnected) return;
     isReading = true;
     const asked = file;
+    let hasMore = false;
     try {
       const offset = next < 0 ? "" : `&offset=${next}`;
       const answer = await fetch(`${base}/log?path=${encodeURIComponent(file)}${offset}`);
@@ -62,14 +64,20 @@ export function follow(panel) {
         state.textContent = String(part.error ?? "The output cannot be read.");
         return;
       }
+      if (next >= 0 && part.offset > next) {
+        text += `\n[${part.offset - next} bytes of output are no longer kept]\n`;
+      }
       // A file that became shorter was written anew.
       if (part.size < next) next = -1;
       else next = part.offset + part.length;
       if (part.length > 0) text = (text + clean(part.text)).slice(-KEPT);
       // A task can write faster than the page reads. Then the page goes on at the file's end.
       if (next >= 0 && part.size - next > KEPT) {
-        next = -1;
-        text += SKIPPED;
+        const skipped = part.size - PART - next;
+        text += `\n[${skipped} bytes are left out here. The download has all that is kept.]\n`;
+        next += skipped;
+      } else {
+        hasMore = part.length > 0 && next >= 0 && next < part.size;
       }
       state.textContent = part.size === 0 ? "Nothing written yet" : "";
       if (part.length > 0) draw();
@@ -78,6 +86,7 @@ export function follow(panel) {
     } finally {
       isReading = false;
     }
+    if (hasMore) read();
   };
   /** @param {HTMLElement} link */
   const open = (link) => {

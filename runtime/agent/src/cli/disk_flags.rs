@@ -1,16 +1,18 @@
 //! Flags about the agent's disk.
 
 use crate::container::disk::{ImageRule, Policy};
+use crate::container::output::{self, Limit, Rotation};
 use crate::container::roots::image_name;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 use std::fs;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use tepui_mesos::{bytes, duration, json, v1};
 
-/// When sandboxes are deleted, and how much space new tasks need.
+/// When sandboxes are deleted, how much space new tasks need, and how much output is kept.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
 pub(crate) struct DiskFlags {
@@ -48,6 +50,28 @@ pub(crate) struct DiskFlags {
     /// [default: after gc_delay, sooner on a fuller disk, as sandboxes].
     #[arg(long, env = "TEPUI_IMAGE_GC_CONFIG")]
     pub(super) image_gc_config: Option<ImageGc>,
+    /// The size at which stdout and stderr of a task are rotated; 0 switches rotation off. A task
+    /// sets its own with the same variable.
+    #[arg(
+        long,
+        env = "TEPUI_OUTPUT_FILE_SIZE",
+        default_value = "10MB",
+        value_parser = output::parse_size
+    )]
+    output_file_size: u64,
+    /// How many rotated files are kept of stdout and of stderr, from 1 to 100. A task sets its own
+    /// number with the same variable.
+    #[arg(
+        long,
+        env = "TEPUI_OUTPUT_OLD_FILES",
+        default_value = "4",
+        value_parser = output::parse_old_files
+    )]
+    output_old_files: usize,
+    /// The most that a task's own limits may keep of stdout, and of stderr. Rotated output does not
+    /// count for a task's disk.
+    #[arg(long, env = "TEPUI_OUTPUT_MAX_SIZE", default_value = "2GB", value_parser = size)]
+    output_max_size: u64,
 }
 
 /// The value of `--image_gc_config`.
@@ -127,6 +151,25 @@ impl DiskFlags {
             margin_bytes: self.min_free_disk_bytes,
             images: self.image_gc_config.as_ref().map(|config| config.rule),
         }
+    }
+
+    /// `None` if the file system of `work_dir` does not support rotation.
+    pub(super) fn rotation(&self, work_dir: &Path) -> Option<Rotation> {
+        if !output::is_supported(work_dir) {
+            tracing::warn!(
+                "the output of tasks is not rotated, because the file system of --work_dir cannot \
+                 free parts of a file: use ext4, XFS, Btrfs or ZFS"
+            );
+            return None;
+        }
+        let default = Limit {
+            file_bytes: self.output_file_size,
+            old_files: self.output_old_files,
+        };
+        Some(Rotation {
+            default,
+            kept_bytes_max: self.output_max_size,
+        })
     }
 
     /// The images that are never deleted.

@@ -132,8 +132,8 @@ const RULES: &[(Rule, &str, &str)] = &[
     ),
     (
         Refused,
-        "default_container_dns default_container_info default_container_shm_size",
-        "set this in the container of each task, or for DNS in the network's configuration",
+        "default_container_info default_container_shm_size",
+        "set this in the container of each task",
     ),
     (
         Refused,
@@ -142,7 +142,12 @@ const RULES: &[(Rule, &str, &str)] = &[
     ),
     (
         Refused,
-        "container_logger hooks master_detector modules modules_dir secret_resolver",
+        "container_logger",
+        "the agent rotates output itself: see --output_file_size and --output_old_files",
+    ),
+    (
+        Refused,
+        "hooks master_detector modules modules_dir secret_resolver",
         "modules cannot be loaded: output is in the sandbox, and secrets are in --secrets_dir",
     ),
     (

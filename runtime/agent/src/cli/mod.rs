@@ -3,6 +3,7 @@
 mod container_flags;
 pub mod detect;
 mod disk_flags;
+pub mod doctor;
 mod fetcher_flags;
 mod isolation_flags;
 mod journal;
@@ -302,10 +303,12 @@ impl Flags {
             roots,
             docker: docker.map_err(|error| Failure::usage(format!("--docker_config: {error}")))?,
             networks: self.containers.networks(work_dir, reaper),
+            name_servers: self.containers.name_servers().map_err(Failure::usage)?,
             host_paths: self.containers.host_path_volumes.clone(),
             sandbox_directory: self.containers.sandbox_directory.clone(),
             disk_watch_interval: self.isolation.container_disk_watch_interval,
             disk_policy: self.disk.policy(),
+            output: self.disk.rotation(work_dir.root()),
             ended,
             shutdown_grace: config.executor_shutdown_grace,
             recovery_timeout: self.recovery_timeout,

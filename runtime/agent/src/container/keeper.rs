@@ -1,4 +1,4 @@
-//! Ends an agent's containers when the agent is gone.
+//! Ends an agent's containers when the agent is gone, and rotates their [`output`] all the time.
 //!
 //! Each agent starts a keeper, a small process that outlives it. An agent holds the lock on the
 //! folder with the files of its containers for as long as it lives, and its keeper waits for that
@@ -10,11 +10,12 @@
 //! containers. So an agent that always fails before that does not keep its containers alive.
 
 use super::Containers;
+use super::output;
 use super::proc_fs::Process;
 use super::reaper::{Child, Reaper};
 use super::record::{self, RecordVersion};
 use super::run_dir::{ContainerFiles, RunDir};
-use super::sandbox::touch;
+use super::sandbox::{WorkDir, touch};
 use super::settings::Settings;
 use super::tree::adopters;
 use rustix::process::{Signal, setsid};
@@ -78,6 +79,7 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
     let work_dir = run_dir.work_dir()?;
     // Start a session, so that this process does not end with the agent's terminal.
     let _ = setsid();
+    rotate_output(run_dir.clone(), WorkDir::at(work_dir.clone()));
     let me = identity(std::process::id());
     let (mut away_since, mut reported) = (None, Vec::new());
     loop {
@@ -112,6 +114,20 @@ pub fn run(mut arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
         // Release the lock, so that an agent can come back.
         drop(lock);
         std::thread::sleep(LOOK_INTERVAL.min(patience.saturating_sub(away)));
+    }
+}
+
+/// Starts the thread that rotates output. The keeper's other work goes on if that fails.
+fn rotate_output(run_dir: RunDir, work_dir: WorkDir) {
+    let report = |error: io::Error| {
+        // The folder is missing if the agent has ended without containers.
+        if error.kind() != io::ErrorKind::NotFound {
+            eprintln!("the output of containers is not rotated: {error}");
+        }
+    };
+    let watch = move || output::watch(run_dir, work_dir).unwrap_or_else(report);
+    if let Err(error) = std::thread::Builder::new().spawn(watch) {
+        report(error);
     }
 }
 

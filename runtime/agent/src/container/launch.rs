@@ -4,6 +4,7 @@ use super::disk::usage::DiskUsage;
 use super::end::{Ended, Watched, kill, remove_for_certain};
 use super::kind::{Kind, Program};
 use super::nested::NestedTable;
+use super::output::Registry;
 use super::pressure::Pressures;
 use super::reaper::Reaper;
 use super::sandbox::touch;
@@ -90,8 +91,9 @@ impl Containers {
     #[must_use]
     pub fn new(settings: Settings, reaper: Reaper) -> (Containers, mpsc::Receiver<Report>) {
         let (reports, received) = mpsc::channel(REPORTS_MAX);
+        let output = Registry::of(&settings.run_dir);
         let shared = Shared {
-            disk_usage: DiskUsage::new(settings.disk_watch_interval),
+            disk_usage: DiskUsage::new(settings.disk_watch_interval, output),
             settings,
             reaper,
             table: Table::default(),

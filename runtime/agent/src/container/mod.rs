@@ -9,6 +9,7 @@
 //!   image, and from [`networks`] its networks.
 //! - [`claims`] refuses what this agent cannot do; [`disk`] deletes old sandboxes and images.
 //!   [`oversubscription`] lends what containers do not use.
+//! - [`output`] rotates what containers write.
 //! - [`run_dir`] and [`pid_file`] store what a restarted agent needs, and `recover` reads it.
 //! - [`tree`] and [`sweeper`] end all processes of a container, [`keeper`] those of an agent that
 //!   is gone.
@@ -30,11 +31,14 @@ pub mod keeper;
 pub mod kind;
 pub mod launch;
 mod mounts;
+pub mod name_servers;
 pub mod nested;
 pub mod networks;
+pub mod output;
 pub mod oversubscription;
 pub mod own;
 pub mod pid_file;
+pub(crate) mod plain_folder;
 mod prepare;
 mod pressure;
 mod privileges;

@@ -3,6 +3,7 @@
 //! Ids were validated when they entered the process, so none of them can lead out of its folder.
 
 use super::folder::{enter_same_mount, open_folder};
+use super::plain_folder;
 use super::user::User;
 use rustix::fs::{CWD, Mode, OFlags, fchmod, mkdirat, openat};
 use rustix::process::geteuid;
@@ -54,6 +55,11 @@ impl WorkDir {
         private("meta")?;
         private("meta/trash")?;
         Ok(WorkDir { root })
+    }
+
+    /// The work directory that an agent has created at this absolute path.
+    pub(super) fn at(root: PathBuf) -> WorkDir {
+        WorkDir { root }
     }
 
     /// The absolute path of the work directory.
@@ -139,10 +145,7 @@ impl WorkDir {
         path.push(launch.agent_id.as_str());
         path.push("frameworks");
         path.push(launch.framework_id.as_str());
-        path.push("executors");
-        path.push(launch.executor_id.as_str());
-        path.push("runs");
-        path
+        plain_folder::of_executor(&path, launch.executor_id.as_str()).join("runs")
     }
 
     /// Creates the sandbox, and makes the link `latest` point to it.
@@ -174,18 +177,20 @@ impl WorkDir {
                 // The link pointed to the deleted sandbox.
                 let _ = fs::remove_file(latest);
             }
-            if fs::remove_dir(folder).is_err() {
+            if plain_folder::remove(folder).is_err() {
                 return;
             }
         }
     }
 
     fn try_sandbox(&self, launch: &ContainerLaunch) -> io::Result<PathBuf> {
-        let sandbox = self.sandbox(launch);
         let runs = self.runs(launch);
+        let sandbox = runs.join(launch.container_id.as_str());
         create_passable(&runs)?;
         reopen(&runs)?;
         create_private(&sandbox)?;
+        let executor = runs.parent().ok_or(io::ErrorKind::InvalidInput)?;
+        plain_folder::link(executor, launch.executor_id.as_str())?;
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
         match symlink(launch.container_id.as_str(), &fresh) {
             // An agent that ended before the next step has made the link.

@@ -6,6 +6,8 @@ use super::docker::Docker;
 use super::fetcher::Fetcher;
 use super::host_paths::HostPath;
 use super::isolation::Isolation;
+use super::name_servers::NameServers;
+use super::output::Rotation;
 use super::roots::Roots;
 use super::run_dir::RunDir;
 use super::sandbox::WorkDir;
@@ -38,6 +40,8 @@ pub struct Settings {
     pub docker: Option<Arc<Docker>>,
     /// The networks that containers can join.
     pub networks: Networks,
+    /// The name servers of containers whose networks name none.
+    pub name_servers: NameServers,
     /// The folders of the host that tasks may mount.
     pub host_paths: Vec<HostPath>,
     /// The sandbox's path in containers with an image.
@@ -46,6 +50,8 @@ pub struct Settings {
     pub disk_watch_interval: Duration,
     /// How much of the disk must stay free.
     pub disk_policy: Policy,
+    /// How much output is kept. `None` if the file system does not support rotation.
+    pub output: Option<Rotation>,
     /// Receives the sandboxes of ended containers, for their deletion.
     pub ended: mpsc::Sender<PathBuf>,
     /// How long an executor may take to end, unless its description sets a time.

@@ -1,7 +1,8 @@
 //! `/files/{browse,read,download,debug}` of an agent.
 
-use super::AgentHttp;
 use super::paths::{self, Entry, PathError, mode_text};
+use super::{AgentHttp, output};
+use crate::container::output::Piece;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
@@ -16,6 +17,19 @@ use tepui_base::http::{download, ending};
 
 /// The virtual path under which Mesos' tools read the agent's log.
 const LOG: &str = "/slave/log";
+
+/// A portion of a file that was read.
+pub(super) struct Excerpt {
+    pub(super) piece: Piece,
+    pub(super) size: u64,
+    /// How many bytes from the requested offset on are no longer kept.
+    missed: u64,
+}
+
+/// Whether the client handles the gaps in rotated output, so that it needs no notices.
+fn is_exact(asked: &Parameters) -> bool {
+    asked.get("exact") == Some("true")
+}
 
 fn refusal(error: &PathError) -> Response {
     super::operator::path_refusal(error).into_answer()
@@ -56,10 +70,17 @@ pub async fn read(State(agent): State<AgentHttp>, asked: Parameters) -> Response
         Ok((path, portion)) => (path.to_owned(), portion),
         Err(refused) => return refused.into_answer(),
     };
-    match agent.portion(path, portion).await {
-        Err(error) => refusal(&error),
-        Ok((bytes, size)) => json(&portion.shown(&bytes, size), asked.jsonp()),
+    let read = match agent.portion(path, portion, is_exact(&asked)).await {
+        Ok(read) => read,
+        Err(error) => return refusal(&error),
+    };
+    let offset = portion.offset.and(Some(read.piece.offset));
+    let mut shown = Portion { offset, ..portion }.shown(&read.piece.bytes, read.size);
+    if read.missed > 0 {
+        shown["missed"] = read.missed.into();
+        shown["size"] = read.size.into();
     }
+    json(&shown, asked.jsonp())
 }
 
 /// `/files/download`: the file's bytes. With `Range: bytes=N-` or `offset=N`, only the bytes from N
@@ -79,7 +100,18 @@ pub async fn download(
         .and_then(|text| text.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok());
     let offset = asked.get("offset").and_then(|text| text.parse().ok());
     let name = path.rsplit('/').next().unwrap_or_default().to_owned();
+    let is_exact = is_exact(&asked);
     let opening = tokio::task::spawn_blocking(move || {
+        if let Some(kept) = paths::open_output(&agent.work_dir, &agent.agent_id(), &path) {
+            let size = kept.size();
+            return Ok(match (from, offset) {
+                (Some(from), _) => {
+                    download::as_range(output::download_from(kept, from, false, &name), from, size)
+                }
+                (None, Some(from)) => output::download_from(kept, from, is_exact, &name),
+                (None, None) => output::download_all(kept, &name),
+            });
+        }
         let file = agent.open(&path)?;
         let answer = match from {
             Some(from) => download::partial(file, from, &name),
@@ -156,16 +188,33 @@ impl AgentHttp {
         listed.unwrap_or_else(|panic| Err(PathError::Failed(std::io::Error::other(panic))))
     }
 
-    /// A portion of a file, and the file's size.
+    /// A portion of a file. [`output::read`] explains `is_exact`.
     pub(super) async fn portion(
         &self,
         path: String,
         portion: Portion,
-    ) -> Result<(Vec<u8>, u64), PathError> {
+        is_exact: bool,
+    ) -> Result<Excerpt, PathError> {
         let agent = self.clone();
         let reading = tokio::task::spawn_blocking(move || {
-            let file = agent.open(&path)?;
-            Ok(portion.read(file)?)
+            // Nothing is read at this offset, which is behind the end of any file.
+            let offset = portion.offset.unwrap_or(u64::MAX);
+            let kept = paths::open_output(&agent.work_dir, &agent.agent_id(), &path);
+            let ((piece, missed), size) = match kept {
+                Some(mut kept) => {
+                    let read = output::read(&mut kept, (offset, portion.length), is_exact)?;
+                    (read, kept.size())
+                }
+                None => {
+                    let (bytes, size) = portion.read(agent.open(&path)?)?;
+                    ((Piece { offset, bytes }, 0), size)
+                }
+            };
+            Ok(Excerpt {
+                piece,
+                size,
+                missed,
+            })
         });
         let read = reading.await;
         read.unwrap_or_else(|panic| Err(PathError::Failed(std::io::Error::other(panic))))

@@ -10,6 +10,7 @@ mod lists;
 mod metrics;
 mod model;
 mod operator;
+mod output;
 pub mod paths;
 mod providers;
 mod state;

@@ -280,11 +280,11 @@ async fn read_file(agent: &AgentHttp, call: Call) -> Result<response::ReadFile, 
     let wanted = inner(call.read_file, "read_file")?;
     let portion = Portion::new(wanted.offset, wanted.length);
     let read = agent
-        .portion(wanted.path.unwrap_or_default(), portion)
+        .portion(wanted.path.unwrap_or_default(), portion, false)
         .await;
-    let (data, size) = read.map_err(|error| path_refusal(&error))?;
+    let read = read.map_err(|error| path_refusal(&error))?;
     Ok(response::ReadFile {
-        size: Some(size),
-        data: Some(data),
+        size: Some(read.size),
+        data: Some(read.piece.bytes),
     })
 }

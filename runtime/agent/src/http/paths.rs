@@ -3,6 +3,8 @@
 //! As in Mesos, a path is either absolute or starts with `/frameworks`. Only files in an executor's
 //! sandbox can be named, that is `.../frameworks/F/executors/E/runs/C` and everything below it.
 
+use crate::container::output::{Kept, STREAMS};
+use crate::container::plain_folder::{EXECUTORS, PLAIN};
 use crate::container::sandbox::WorkDir;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat};
 use std::fs::File;
@@ -15,6 +17,9 @@ const ENTRIES_MAX: usize = 10_000;
 
 /// The number of components in `frameworks/F/executors/E/runs/C`.
 const RUN_COMPONENTS: usize = 6;
+
+/// How often a path is resolved again.
+const TRIES_MAX: usize = 100;
 
 /// One entry in the listing of a folder.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,8 +91,10 @@ fn within(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<PathBuf> {
         Err(_) => return None,
     };
     let names: Vec<_> = below.components().map(Component::as_os_str).collect();
-    let fixed = [(1, "frameworks"), (3, "executors"), (5, "runs")];
-    let is_run = names.len() > RUN_COMPONENTS && fixed.iter().all(|(at, name)| names[*at] == *name);
+    let is_run = names.len() > RUN_COMPONENTS
+        && names[1] == "frameworks"
+        && (names[3] == EXECUTORS || names[3] == PLAIN)
+        && names[5] == "runs";
     is_run.then_some(below)
 }
 
@@ -106,7 +113,20 @@ fn open(
     // links that lead out of the folder. Without NONBLOCK, opening a named pipe would block.
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    Ok(openat2(&folder, within, flags, Mode::empty(), resolve)?)
+    let open = || openat2(&folder, &within, flags, Mode::empty(), resolve);
+    // A link with `..` fails if any file of the host is renamed at the same time.
+    let mut tries = std::iter::repeat_with(open).take(TRIES_MAX);
+    let settled = tries.find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
+    Ok(settled.unwrap_or_else(open)?)
+}
+
+/// Opens `stdout` or `stderr` with its rotated files. `None` for any other path, and if the task
+/// has replaced the file by a link or a folder.
+pub(super) fn open_output(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<Kept> {
+    let (folder, name) = path.trim_end_matches('/').rsplit_once('/')?;
+    STREAMS.contains(&name).then_some(())?;
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY;
+    Kept::open(open(work_dir, agent_id, folder, flags).ok()?, name).ok()
 }
 
 /// Opens a file.

@@ -30,10 +30,15 @@ pub fn answer(file: File, from: u64, name: &str) -> io::Result<Response> {
 /// If the file cannot be read.
 pub fn partial(file: File, from: u64, name: &str) -> io::Result<Response> {
     let size = file.metadata()?.len();
+    Ok(as_range(rest(file, from, size, name)?, from, size))
+}
+
+/// Turns the download of `size` bytes, from `from` on, into the answer of [`partial`].
+#[must_use]
+pub fn as_range(download: Response, from: u64, size: u64) -> Response {
     let (mut answer, status, range) = if from < size {
         let range = format!("bytes {from}-{}/{size}", size - 1);
-        let answer = rest(file, from, size, name)?;
-        (answer, StatusCode::PARTIAL_CONTENT, range)
+        (download, StatusCode::PARTIAL_CONTENT, range)
     } else {
         let status = StatusCode::RANGE_NOT_SATISFIABLE;
         (Response::default(), status, format!("bytes */{size}"))
@@ -41,15 +46,21 @@ pub fn partial(file: File, from: u64, name: &str) -> io::Result<Response> {
     *answer.status_mut() = status;
     let range = HeaderValue::from_str(&range).expect("numbers are valid in headers");
     answer.headers_mut().insert(header::CONTENT_RANGE, range);
-    Ok(answer)
+    answer
 }
 
 /// The bytes of a file of `size` bytes from `from` on.
 fn rest(mut file: File, from: u64, size: u64, name: &str) -> io::Result<Response> {
     let from = file.seek(SeekFrom::Start(from.min(size)))?;
+    Ok(stream(Box::new(file), size - from, name))
+}
+
+/// The next `bytes` of `source`, as a download with this name. Reads of `source` may block.
+#[must_use]
+pub fn stream(source: Source, bytes: u64, name: &str) -> Response {
     let body = FileBody {
-        left_bytes: size - from,
-        state: State::Idle(file),
+        left_bytes: bytes,
+        state: State::Idle(source),
     };
     let mut answer = Response::new(Body::new(body));
     let headers = answer.headers_mut();
@@ -58,8 +69,10 @@ fn rest(mut file: File, from: u64, size: u64, name: &str) -> io::Result<Response
     if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename={name}")) {
         headers.insert(header::CONTENT_DISPOSITION, value);
     }
-    Ok(answer)
+    answer
 }
+
+type Source = Box<dyn Read + Send>;
 
 struct FileBody {
     left_bytes: u64,
@@ -67,13 +80,13 @@ struct FileBody {
 }
 
 enum State {
-    Idle(File),
-    Reading(JoinHandle<io::Result<(File, Vec<u8>)>>),
+    Idle(Source),
+    Reading(JoinHandle<io::Result<(Source, Vec<u8>)>>),
     Ended,
 }
 
-fn step(mut file: File, bytes: u64) -> io::Result<(File, Vec<u8>)> {
-    let mut read = Vec::new();
+fn step(mut file: Source, bytes: u64) -> io::Result<(Source, Vec<u8>)> {
+    let mut read = Vec::with_capacity(bytes as usize);
     Read::by_ref(&mut file).take(bytes).read_to_end(&mut read)?;
     match read.is_empty() {
         // The file became shorter after its length was announced. Fail, so that the client does not

@@ -73,7 +73,7 @@ pub struct Entry {
 /// A part of a file as text. Bytes that are not UTF-8 are replaced.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Text {
-    /// Where the part begins.
+    /// Where the part begins: after the requested offset if the output there is no longer kept.
     pub offset: u64,
     /// How many bytes the part has.
     pub length: u64,

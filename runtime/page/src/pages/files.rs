@@ -20,6 +20,8 @@ struct LogPage<'a> {
     part: &'a Text,
     /// The part before this one.
     earlier: Option<Safe<String>>,
+    /// Whether the output before this part is no longer kept.
+    is_cut: bool,
 }
 
 #[derive(Template)]
@@ -100,7 +102,8 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
         .parse()
         .unwrap_or(BYTES)
         .min(BYTES);
-    let part = match context.parameters.get("offset").parse() {
+    let wanted = context.parameters.get("offset").parse::<u64>();
+    let part = match wanted {
         Ok(offset) => Part::From { offset, length },
         Err(_) => Part::End { length },
     };
@@ -124,6 +127,7 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
         path: &path,
         part,
         earlier,
+        is_cut: wanted.is_ok_and(|wanted| part.offset > wanted),
     })
 }
 

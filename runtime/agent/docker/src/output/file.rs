@@ -1,9 +1,9 @@
 //! One file of the sandbox that receives output. The task can replace it by anything at any time.
 
+use super::EndOfOutput;
+use super::anchor::Anchor;
 use super::position::{Found, LINE_BYTES_MAX, Position};
-use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, Uid, fchown, fstat, ftruncate, openat, renameat, unlinkat,
-};
+use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid, fchown, fstat, openat, unlinkat};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -13,6 +13,9 @@ use std::os::fd::OwnedFd;
 /// to start again.
 const LOG_DELAY_MS: i64 = 100;
 
+/// How much older than the last write to a file its last line may be, in milliseconds.
+const WRITE_DELAY_MS: i64 = 5_000;
+
 /// An open file, and how much of the output is in it.
 #[derive(Debug)]
 pub(super) struct OutputFile {
@@ -21,13 +24,15 @@ pub(super) struct OutputFile {
     /// lost, but the container goes on.
     file: Option<File>,
     pub(super) position: Position,
+    /// Set while a restarted agent skips entries of the log.
+    anchor: Option<Anchor>,
 }
 
 impl OutputFile {
     /// Opens or creates the file. `mark` is how much of it the engine's log does not repeat; `None`
     /// for all. `broke_off` is when the engine ended, in milliseconds since 1970, if it did.
     pub(super) fn open(
-        folder: &OwnedFd,
+        (folder, rotated): (&OwnedFd, Option<EndOfOutput>),
         name: &'static str,
         mark: Option<i64>,
         broke_off: Option<i64>,
@@ -37,12 +42,21 @@ impl OutputFile {
             tracing::warn!("the output '{name}' of a container is lost: {error}");
         }
         let file = opened.ok();
-        let found = file.as_ref().and_then(|file| find(file, broke_off).ok());
-        let found = found.unwrap_or_default();
+        let found = file.as_ref().and_then(|file| {
+            let length = LINE_BYTES_MAX.unsigned_abs();
+            let end = rotated.map_or_else(|| end_of(file, length), |end| end(folder, name, length));
+            let (size, end) = end.ok()?;
+            Some((find(file, (size, &end), broke_off).ok()?, end))
+        });
+        let (found, end) = found.unwrap_or_default();
+        let lines = &end[..end.len() - usize::try_from(found.tail).unwrap_or(0)];
+        let is_repeated = broke_off.is_none() && mark.is_some_and(|mark| mark < found.written);
+        let times = found.old_until - WRITE_DELAY_MS..=found.old_until;
         OutputFile {
             name,
             file,
             position: Position::since(mark.unwrap_or(found.written), found),
+            anchor: is_repeated.then(|| Anchor::new(lines, times)).flatten(),
         }
     }
 
@@ -50,8 +64,13 @@ impl OutputFile {
     pub(super) fn write(&mut self, output: &[u8], time: Option<i64>) {
         let new = self.position.unwritten(output, time);
         if new.is_empty() {
+            let is_reached = |anchor: &mut Anchor| anchor.is_reached(output, time.unwrap_or(0));
+            if self.anchor.take_if(is_reached).is_some() {
+                self.position.skip_known();
+            }
             return;
         }
+        self.anchor = None;
         // A file that the task has deleted would fill the disk, unseen by the task's quota.
         self.file
             .take_if(|file| fstat(&*file).is_ok_and(|state| state.st_nlink == 0));
@@ -66,46 +85,33 @@ impl OutputFile {
             );
         }
     }
-
-    /// Moves a file that has reached its limit out of the way. Only one old file is kept.
-    pub(super) fn rotate(&mut self, folder: &OwnedFd) {
-        let old = format!("{}.1", self.name);
-        let moved = renameat(folder, self.name, folder, old.as_str());
-        let replaced = moved.and_then(|()| open(folder, self.name));
-        match (replaced, &self.file) {
-            (Ok(file), _) => self.file = Some(file),
-            // The task blocks the old name. The file must not grow in any case.
-            (Err(_), Some(file)) => {
-                let _ = ftruncate(file, 0);
-            }
-            (Err(_), None) => {}
-        }
-        self.position.shift();
-    }
 }
 
-/// What is known of a file that the agent continues.
-fn find(file: &File, broke_off: Option<i64>) -> io::Result<Found> {
-    let state = fstat(file)?;
+/// The length of a file that is not rotated, and at most `length` bytes of its end.
+fn end_of(mut file: &File, length: u64) -> io::Result<(u64, Vec<u8>)> {
+    let size = file.metadata()?.len();
+    file.seek(SeekFrom::Start(size.saturating_sub(length)))?;
+    let mut end = Vec::new();
+    file.take(length).read_to_end(&mut end)?;
+    Ok((size, end))
+}
+
+/// What is known of a file that the agent continues. `size` and `end` are those of [`EndOfOutput`].
+fn find(file: &File, (size, end): (u64, &[u8]), broke_off: Option<i64>) -> io::Result<Found> {
+    let written = i64::try_from(size).map_err(io::Error::other)?;
     if let Some(time) = broke_off {
         // The log of a new engine lacks the start of a line that the old one has sent.
         return Ok(Found {
-            written: state.st_size,
+            written,
             tail: 0,
             old_until: time + LOG_DELAY_MS,
         });
     }
-    let start = (state.st_size - LINE_BYTES_MAX).max(0);
-    let mut end = Vec::new();
-    let mut reader = file;
-    reader.seek(SeekFrom::Start(u64::try_from(start).unwrap_or(0)))?;
-    let mut reader = reader.take(LINE_BYTES_MAX.unsigned_abs());
-    reader.read_to_end(&mut end)?;
     let line = end.iter().rev().take_while(|byte| **byte != b'\n');
     Ok(Found {
-        written: state.st_size,
+        written,
         tail: i64::try_from(line.count()).unwrap_or(0),
-        old_until: state.st_mtime * 1_000 + 999 + LOG_DELAY_MS,
+        old_until: fstat(file)?.st_mtime * 1_000 + 999 + LOG_DELAY_MS,
     })
 }
 
@@ -148,11 +154,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn output_goes_on_exactly_although_the_log_has_lost_its_start() {
+        let numbered = |number: usize| format!("{number}\n");
+        let same = |_| String::from("the same\n");
+        // Equal lines can only be counted, which needs the whole log.
+        for (line, first) in [(&numbered as &dyn Fn(usize) -> String, 5_000), (&same, 0)] {
+            let folder = tempfile::tempdir().unwrap();
+            let path = folder.path().join("stdout");
+            let all: String = (0..12_000).map(line).collect();
+            std::fs::write(&path, &all[..50_002]).unwrap();
+            let written = std::fs::metadata(&path).unwrap().modified().unwrap();
+            let opened = File::open(folder.path()).unwrap().into();
+            let mut output = OutputFile::open((&opened, None), "stdout", Some(0), None);
+            for number in first..12_000 {
+                output.write(line(number).as_bytes(), Some(super::super::millis(written)));
+            }
+            assert!(std::fs::read_to_string(path).unwrap() == all);
+        }
+    }
+
+    #[test]
     fn a_deleted_file_does_not_grow() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("stdout");
         let opened = File::open(folder.path()).unwrap().into();
-        let mut output = OutputFile::open(&opened, "stdout", None, None);
+        let mut output = OutputFile::open((&opened, None), "stdout", None, None);
         output.write(b"kept\n", None);
         let reader = File::open(&path).unwrap();
         std::fs::remove_file(path).unwrap();

@@ -27,7 +27,8 @@ impl Files {
         let folder = openat(CWD, &sandbox.folder, flags, Mode::empty())?;
         let mark = is_known.then(|| read_mark(&sandbox));
         let open = |name, index: usize| {
-            OutputFile::open(&folder, name, mark.map(|mark| mark.lengths[index]), None)
+            let mark = mark.map(|mark| mark.lengths[index]);
+            OutputFile::open((&folder, sandbox.rotated), name, mark, None)
         };
         let files = [open("stdout", 0), open("stderr", 1)];
         let mut opened = Files {
@@ -54,7 +55,8 @@ impl Files {
         let marks = self.mark.lengths;
         let broke_off = broke_off.map(millis);
         self.files = [0, 1].map(|index| {
-            OutputFile::open(&self.folder, names[index], Some(marks[index]), broke_off)
+            let folder = (&self.folder, self.sandbox.rotated);
+            OutputFile::open(folder, names[index], Some(marks[index]), broke_off)
         });
         self.mark.time
     }
@@ -77,7 +79,6 @@ impl Files {
             }
         }
         self.correct();
-        self.limit();
     }
 
     /// Corrects the mark by what the log turned out to lack.
@@ -91,24 +92,6 @@ impl Files {
             self.mark.lengths[1] += missing[1];
             self.save();
         }
-    }
-
-    fn limit(&mut self) {
-        let most = self
-            .sandbox
-            .bytes_max
-            .and_then(|most| i64::try_from(most).ok());
-        let is_full = |file: &OutputFile| most.is_some_and(|most| file.position.written >= most);
-        if !self.files.iter().any(is_full) {
-            return;
-        }
-        for (file, mark) in self.files.iter_mut().zip(&mut self.mark.lengths) {
-            if is_full(file) {
-                *mark -= file.position.written;
-                file.rotate(&self.folder);
-            }
-        }
-        self.save();
     }
 
     /// Records that the container was silent for [`SILENCE`].

@@ -1,5 +1,6 @@
 //! The output of a container: from the engine into the files `stdout` and `stderr` of its sandbox.
 
+mod anchor;
 mod file;
 mod files;
 mod position;
@@ -15,6 +16,8 @@ use bollard::query_parameters::{AttachContainerOptions, LogsOptions};
 use files::Files;
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
+use std::io;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -36,8 +39,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The status of the answer for a container whose output the engine does not store.
 const NOT_IMPLEMENTED: u16 = 501;
 
+/// Takes a sandbox, the name of a file in it, and a length. Returns how much was ever written to
+/// the file, and the last bytes of that, up to this length.
+pub type EndOfOutput = fn(&OwnedFd, &str, u64) -> io::Result<(u64, Vec<u8>)>;
+
 /// Where the output of a container goes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Sandbox {
     /// The task's sandbox on the host. Output is appended to `stdout` and `stderr` there. Nothing
     /// else may write to them while the container runs.
@@ -45,9 +52,8 @@ pub struct Sandbox {
     /// A file by which a restarted agent continues the output. Tasks must not have access to it,
     /// and its folder must exist.
     pub record: PathBuf,
-    /// A file that is longer is renamed to `stdout.1` or `stderr.1`, and replaces the former one.
-    /// `None` for no limit.
-    pub bytes_max: Option<u64>,
+    /// Must be set if another process cuts old output out of the files.
+    pub rotated: Option<EndOfOutput>,
 }
 
 /// Output as the engine sends it.
@@ -68,7 +74,7 @@ impl Output {
         let opening = tokio::task::spawn_blocking(move || Files::open(sandbox, is_known));
         let opened = opening
             .await
-            .unwrap_or_else(|panic| Err(std::io::Error::other(panic)));
+            .unwrap_or_else(|panic| Err(io::Error::other(panic)));
         let files = opened.map_err(|error| Error::Host {
             action: "write a container's output",
             reason: format!("{path}: {error}"),

@@ -16,8 +16,7 @@ pub(super) const LINE_BYTES_MAX: i64 = 16 << 10;
 pub(super) struct Mark {
     /// Seconds since 1970.
     pub(super) time: i64,
-    /// How much of `stdout` and of `stderr` the log's entries before that time cover. Negative if a
-    /// full file was replaced since.
+    /// How much of `stdout` and of `stderr` the log's entries before that time cover.
     pub(super) lengths: [i64; 2],
 }
 
@@ -65,10 +64,8 @@ impl Position {
     pub(super) fn unwritten<'a>(&mut self, output: &'a [u8], time: Option<i64>) -> &'a [u8] {
         // The log may lack entries: the engine deletes old ones, and when it ends, it may have sent
         // a line that it has not logged yet.
-        if time.is_some_and(|time| time > self.found.old_until) && self.seen < self.written {
-            let known = self.written - self.found.tail;
-            self.missing += (known - self.seen).max(0);
-            self.seen = self.seen.max(known);
+        if time.is_some_and(|time| time > self.found.old_until) {
+            self.skip_known();
         }
         let length = i64::try_from(output.len()).unwrap_or(i64::MAX);
         let known = (self.written - self.seen).clamp(0, length);
@@ -80,17 +77,20 @@ impl Position {
         &output[usize::try_from(known).unwrap_or(0)..]
     }
 
+    /// Continues after the last complete line that the file had, unless that is passed already.
+    pub(super) fn skip_known(&mut self) {
+        if self.seen < self.written {
+            let known = self.written - self.found.tail;
+            self.missing += (known - self.seen).max(0);
+            self.seen = self.seen.max(known);
+            self.complete = self.complete.max(known);
+        }
+    }
+
     /// The length that the log covers if the container is silent now. `None` if that is unknown.
     pub(super) fn covered(&self) -> Option<i64> {
         let is_current = self.seen == self.written;
         (is_current && self.written - self.complete < LINE_BYTES_MAX).then_some(self.complete)
-    }
-
-    /// Continues in a new, empty file.
-    pub(super) fn shift(&mut self) {
-        self.seen -= self.written;
-        self.complete -= self.written;
-        self.written = 0;
     }
 }
 
@@ -145,10 +145,6 @@ mod tests {
         assert_eq!((position.written, position.covered()), (13, Some(13)));
         assert_eq!(position.unwritten(b"hi", None), b"hi");
         assert_eq!((position.written, position.covered()), (15, Some(13)));
-        position.shift();
-        assert_eq!((position.written, position.covered()), (0, Some(-2)));
-        assert_eq!(position.unwritten(b"\n", None), b"\n");
-        assert_eq!((position.covered(), position.missing), (Some(1), 0));
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl Case {
         Sandbox {
             folder,
             record: self.folder.path().join("records").join(id),
-            bytes_max: None,
+            rotated: None,
         }
     }
 

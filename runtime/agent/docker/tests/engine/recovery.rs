@@ -148,6 +148,8 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     };
     case.engine = Engine::connect_with(&case.host.socket(), "hang", impatient);
     let running = case.start("a", "sleep 1000").await;
+    let line = "until [ -e $MESOS_SANDBOX/end ]; do usleep 10000; done";
+    let ending = case.start("b", line).await;
     case.host.signal(Signal::STOP);
     let mut health = case.engine.health();
     let hangs = |health: &Result<(), String>| {
@@ -158,7 +160,11 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     health.wait_for(hangs).await.unwrap();
     let stopped = running.stop(Duration::from_secs(100)).await;
     let end = running.wait().await;
+    // A container that ends by itself is not reported as running for ever either.
+    fs::write(case.path("b", "end"), "").unwrap();
+    let own_end = ending.wait().await;
     case.host.signal(Signal::CONT);
+    assert_eq!(own_end.status, None);
     assert_eq!((stopped, end.status), (Ok(()), None));
     assert!(
         end.message
@@ -167,6 +173,7 @@ async fn containers_can_be_killed_while_the_engine_hangs() {
     );
     health.wait_for(Result::is_ok).await.unwrap();
     running.remove().await.unwrap();
+    ending.remove().await.unwrap();
     case.finish().await;
 }
 

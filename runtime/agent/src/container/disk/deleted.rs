@@ -51,7 +51,7 @@ pub(super) fn blocks_in(folder: &Path, holders: &Holders) -> u64 {
     blocks.sum()
 }
 
-fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
+pub(in crate::container) fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     let (mut reached, mut found) = (roots.to_vec(), BTreeSet::new());
     while let Some(pid) = reached.pop() {
         if !found.insert(pid) {
@@ -65,8 +65,8 @@ fn with_descendants(roots: &[u32]) -> BTreeSet<u32> {
     found
 }
 
-/// The entries of a folder in `/proc`. The list is empty if its process has ended.
-fn entries_of(folder: String) -> impl Iterator<Item = PathBuf> {
+/// The entries of a folder. The list is empty if it is missing, as that of an ended process is.
+pub(in crate::container) fn entries_of(folder: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|entry| entry.path())
 }

@@ -1,6 +1,7 @@
 //! Sandboxes of containers that are over, oldest first.
 
 use crate::container::folder::{enter_folder, unlock};
+use crate::container::plain_folder::{EXECUTORS, PLAIN};
 use rustix::fs::CWD;
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +13,7 @@ use std::time::{Duration, SystemTime};
 const REMEMBERED_MAX: usize = 50_000;
 
 /// The levels of folders between an agent's folder and the sandboxes of its containers.
-const LEVELS: [&str; 3] = ["frameworks", "executors", "runs"];
+const LEVELS: [&[&str]; 3] = [&["frameworks"], &[EXECUTORS, PLAIN], &["runs"]];
 
 /// Sandboxes by the time at which their containers ended.
 #[derive(Debug, Default)]
@@ -86,11 +87,10 @@ impl Queue {
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     continue;
                 }
-                if let Some(below) = LEVELS.get(level) {
-                    let below = entry.path().join(below);
-                    if below.is_dir() {
-                        folders.push((below, level + 1));
-                    }
+                if let Some(names) = LEVELS.get(level) {
+                    let below = names.iter().map(|name| entry.path().join(name));
+                    let below = below.filter(|below| below.is_dir());
+                    folders.extend(below.map(|below| (below, level + 1)));
                 } else if !entry.file_name().to_str().is_some_and(&in_use) {
                     let changed = entry.metadata().and_then(|found| found.modified());
                     // A task may have set any modification time, even one in the future.

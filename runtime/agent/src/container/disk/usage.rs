@@ -5,6 +5,7 @@
 
 use super::deleted::{self, Holders};
 use crate::container::folder::open_folder;
+use crate::container::output::Registry;
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Stat, fstat, statat};
 use rustix::io::Errno;
@@ -42,6 +43,7 @@ pub(in crate::container) struct DiskUsage {
     measured: Arc<Mutex<Measured>>,
     /// How old a result may be before it is measured again.
     age_max: Duration,
+    output: Registry,
 }
 
 #[derive(Debug, Default)]
@@ -74,11 +76,12 @@ impl Size {
 }
 
 impl DiskUsage {
-    /// Measures folders again after `age_max`.
-    pub(in crate::container) fn new(age_max: Duration) -> DiskUsage {
+    /// Measures folders again after `age_max`, without the `output` that is rotated.
+    pub(in crate::container) fn new(age_max: Duration, output: Registry) -> DiskUsage {
         DiskUsage {
             measured: Arc::default(),
             age_max,
+            output,
         }
     }
 
@@ -139,7 +142,7 @@ impl DiskUsage {
             // twice.
             let deleted = deleted::blocks_in(&path, &holders).saturating_mul(BLOCK_BYTES);
             // A container may have ended meanwhile.
-            let listed = size_of(&path).unwrap_or(0);
+            let listed = size_without(&path, Some(&self.output)).unwrap_or(0);
             let mut measured = self.measured.lock();
             // The result is out of date if the folder was forgotten meanwhile.
             let folder = measured.folders.get_mut(&path);
@@ -167,6 +170,11 @@ impl Measured {
 /// The space that a folder needs on its disk, or [`UNCOUNTED`]. Links and other disks that are
 /// mounted within it do not count.
 pub(super) fn size_of(path: &Path) -> io::Result<u64> {
+    size_without(path, None)
+}
+
+/// As [`size_of`], without the `output` that is rotated.
+fn size_without(path: &Path, output: Option<&Registry>) -> io::Result<u64> {
     let top = match open_folder(CWD, path) {
         // Containers of Docker Engine can also write to single files of the host.
         Err(Errno::NOTDIR) => return Ok(blocks(&statat(CWD, path, AtFlags::SYMLINK_NOFOLLOW)?)),
@@ -199,7 +207,9 @@ pub(super) fn size_of(path: &Path) -> io::Result<u64> {
         if found.st_dev != device || is_again {
             continue;
         }
-        bytes += blocks(&found);
+        let output = output.zip(name.to_str().ok());
+        let free = output.map_or(0, |(output, name)| output.allowance(folder, name, &found));
+        bytes += blocks(&found).saturating_sub(free);
         if is_folder {
             let inner = enter(folder, name);
             if open.len() >= DEPTH_MAX {
@@ -223,6 +233,7 @@ fn blocks(found: &Stat) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::container::run_dir::RunDir;
     use std::fs;
     use std::os::unix::fs::symlink;
 
@@ -254,7 +265,8 @@ mod tests {
     fn results_come_from_the_background() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("file"), vec![1; 1 << 20]).unwrap();
-        let usage = DiskUsage::new(Duration::from_secs(15));
+        let output = Registry::of(&RunDir::at(folder.path().to_owned()));
+        let usage = DiskUsage::new(Duration::from_secs(15), output);
         let folders = [folder.path().to_owned(), PathBuf::from("/no/such/folder")];
         let requests = folders.clone().map(|path| (path, Holders::default()));
         let started = Instant::now();

@@ -30,6 +30,8 @@ struct Browsed {
 struct Read {
     data: String,
     offset: u64,
+    /// Only set if output at the requested offset is no longer kept.
+    size: Option<u64>,
 }
 
 /// The agent's address, and the path by which the agent knows a place.
@@ -100,14 +102,14 @@ pub async fn read(mirror: &Mirror, place: &Place, part: Part) -> Result<Text, St
         Part::From { offset, length } => (offset.min(size), length),
     };
     let length = length.min(READ_BYTES_MAX).min(size - offset);
-    let text = match length {
-        0 => String::new(),
+    let (text, offset, size) = match length {
+        0 => (String::new(), offset, size),
         _ => {
-            read(format!("&offset={offset}&length={length}"))
-                .await?
-                .data
+            let read = read(format!("&offset={offset}&length={length}&exact=true")).await?;
+            (read.data, read.offset, read.size.unwrap_or(size))
         }
     };
+    let length = length.min(size.saturating_sub(offset));
     // The agent leaves out a character that the end of the part cuts. The next part begins with it.
     let is_exact = !text.contains(char::REPLACEMENT_CHARACTER);
     Ok(Text {

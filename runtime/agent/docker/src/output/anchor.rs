@@ -1,0 +1,40 @@
+//! Finds the end of a file in the engine's log by its content.
+//!
+//! A container that is never silent has an old mark. Once the engine has deleted the log's entries
+//! after that mark, counting from there skips output that is not in the file yet.
+
+use std::ops::RangeInclusive;
+
+/// How many bytes are compared.
+const BYTES: usize = 4 << 10;
+
+/// The last complete lines of a file, and the last entries that were read from the log.
+#[derive(Debug)]
+pub(super) struct Anchor {
+    end: Vec<u8>,
+    /// When the last of these lines can have been logged, in milliseconds since 1970.
+    times: RangeInclusive<i64>,
+    recent: Vec<u8>,
+}
+
+impl Anchor {
+    /// `None` if the end of `lines` does not identify a place: they are short, or repeat it.
+    pub(super) fn new(lines: &[u8], times: RangeInclusive<i64>) -> Option<Anchor> {
+        let end = &lines[lines.len().checked_sub(2 * BYTES)? + BYTES..];
+        let is_unique = lines.windows(BYTES).filter(|part| *part == end).count() == 1;
+        is_unique.then(|| Anchor {
+            end: end.to_vec(),
+            times,
+            recent: Vec::new(),
+        })
+    }
+
+    /// Whether the next entry of the log is the file's last complete line.
+    pub(super) fn is_reached(&mut self, entry: &[u8], time: i64) -> bool {
+        if self.recent.len() > 2 * BYTES {
+            self.recent.drain(..self.recent.len() - BYTES);
+        }
+        self.recent.extend_from_slice(entry);
+        self.times.contains(&time) && self.recent.ends_with(&self.end)
+    }
+}

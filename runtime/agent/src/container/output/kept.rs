@@ -1,0 +1,172 @@
+//! Reads output by its offset, while it may be rotated.
+//!
+//! There is no lock, since a task could hold it. A reader compares the index before and after it
+//! has read the current file, and repeats the read if they differ. Old files never change.
+
+use super::index::{Index, Stream, old_name};
+use rustix::fs::OFlags;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+/// How often a read is repeated. A rotation takes much longer than a read.
+const TRIES_MAX: usize = 1_000;
+
+/// The output of one stream that was kept at some moment.
+#[derive(Debug)]
+pub struct Kept {
+    folder: OwnedFd,
+    name: String,
+    current: File,
+    index: Index,
+    /// The old files with their offsets, oldest first. They stay readable after their deletion.
+    old: Vec<(Range<u64>, File)>,
+    size: u64,
+}
+
+/// A part of the output.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Larger than the requested offset if the output there is no longer kept.
+    pub offset: u64,
+    /// Shorter than requested only at the end of the output.
+    pub bytes: Vec<u8>,
+}
+
+impl Kept {
+    /// Opens the stream `name` of a sandbox.
+    ///
+    /// # Errors
+    /// When it is not a regular file.
+    pub fn open(folder: OwnedFd, name: &str) -> io::Result<Kept> {
+        let stream = Stream {
+            folder: &folder,
+            name,
+        };
+        let mut kept = Kept {
+            current: stream.open(name, OFlags::RDONLY)?,
+            folder,
+            name: name.to_owned(),
+            index: Index::default(),
+            old: Vec::new(),
+            size: 0,
+        };
+        kept.refresh()?;
+        Ok(kept)
+    }
+
+    /// The offset of the oldest byte that is kept.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        let oldest = self.old.first();
+        oldest.map_or(self.index.moved, |(offsets, _)| offsets.start)
+    }
+
+    /// How much output there was since the container's start.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// Reads at most `length` bytes from `offset` on, or from the oldest byte that is kept.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn read(&mut self, offset: u64, length: u64) -> io::Result<Piece> {
+        for _ in 0..TRIES_MAX {
+            let offset = offset.max(self.first());
+            let end = offset.saturating_add(length).min(self.size).max(offset);
+            let mut bytes = Vec::new();
+            for (offsets, file) in &self.old {
+                append(&mut bytes, file, (offsets, 0), &(offset..end))?;
+            }
+            if end <= self.index.moved || offset == end {
+                return Ok(Piece { offset, bytes });
+            }
+            let place = (&(self.index.moved..self.size), self.index.stale);
+            match append(&mut bytes, &self.current, place, &(offset..end)) {
+                Ok(()) if self.is_current()? => return Ok(Piece { offset, bytes }),
+                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+                _ => self.refresh()?,
+            }
+        }
+        Err(too_fast())
+    }
+
+    fn stream(&self) -> Stream<'_> {
+        Stream {
+            folder: &self.folder,
+            name: &self.name,
+        }
+    }
+
+    fn is_current(&self) -> io::Result<bool> {
+        Ok(self.stream().index(&self.current)?.0 == self.index)
+    }
+
+    fn refresh(&mut self) -> io::Result<()> {
+        for _ in 0..TRIES_MAX {
+            let (index, length) = self.stream().index(&self.current)?;
+            self.size = index.moved + (length - index.stale);
+            self.old = open_old(self.stream(), &index);
+            self.index = index;
+            if self.is_current()? {
+                return Ok(());
+            }
+        }
+        Err(too_fast())
+    }
+}
+
+fn too_fast() -> io::Error {
+    io::Error::other("the output is rotated faster than it can be read: try again")
+}
+
+/// Opens the old files, oldest first. One that the task has deleted or changed ends the list.
+fn open_old(stream: Stream<'_>, index: &Index) -> Vec<(Range<u64>, File)> {
+    let mut end = index.moved;
+    let opened = index.old.iter().enumerate().map_while(|(place, old)| {
+        // The index is stored before the files are renamed. In this order, a rename cannot hide it.
+        let file = [place, place + 1].into_iter().find_map(|number| {
+            let name = old_name(stream.name, number);
+            let file = stream.open(&name, OFlags::RDONLY).ok()?;
+            let found = file.metadata().ok()?;
+            (found.ino() == old.inode && found.len() == old.bytes).then_some(file)
+        })?;
+        let offsets = end.checked_sub(old.bytes)?..end;
+        end = offsets.start;
+        Some((offsets, file))
+    });
+    let mut opened: Vec<_> = opened.collect();
+    opened.reverse();
+    opened
+}
+
+/// Appends what `file` has of the `wanted` offsets. It has `offsets`, from `position` on.
+fn append(
+    bytes: &mut Vec<u8>,
+    file: &File,
+    (offsets, position): (&Range<u64>, u64),
+    wanted: &Range<u64>,
+) -> io::Result<()> {
+    let (start, end) = (wanted.start.max(offsets.start), wanted.end.min(offsets.end));
+    if start >= end {
+        return Ok(());
+    }
+    let before = bytes.len();
+    bytes.resize(before + (end - start) as usize, 0);
+    file.read_exact_at(&mut bytes[before..], position + (start - offsets.start))
+}
+
+/// How much output the stream `name` of a sandbox had, and at most `length` bytes of its end.
+pub(in crate::container) fn end_of(
+    folder: &OwnedFd,
+    name: &str,
+    length: u64,
+) -> io::Result<(u64, Vec<u8>)> {
+    let mut kept = Kept::open(folder.try_clone()?, name)?;
+    let size = kept.size;
+    Ok((size, kept.read(size.saturating_sub(length), length)?.bytes))
+}

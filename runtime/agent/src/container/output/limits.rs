@@ -1,0 +1,120 @@
+//! How much output is kept.
+
+use super::STREAMS;
+use serde::{Deserialize, Serialize};
+use tepui_mesos::bytes;
+
+/// File systems cut only whole blocks out of a file.
+const BLOCK_BYTES: u64 = 4096;
+
+/// The most old files of one stream. A reader opens all of them.
+pub(super) const OLD_FILES_MAX: usize = 100;
+
+/// The limit of `stdout` or of `stderr`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limit {
+    /// A longer file is rotated. A multiple of 4096. Zero disables rotation.
+    pub file_bytes: u64,
+    /// How many old files are kept, from 1 to 100.
+    pub old_files: usize,
+}
+
+/// What an agent's flags set.
+#[derive(Clone, Copy, Debug)]
+pub struct Rotation {
+    /// For containers that set no variables.
+    pub default: Limit,
+    /// The most that a container may keep of one stream. Kept output does not count for its
+    /// `disk`, so it must not be free to choose.
+    pub kept_bytes_max: u64,
+}
+
+impl Rotation {
+    /// The limits for each of [`STREAMS`] of a container with these variables, and a message for
+    /// each value that is ignored.
+    pub(super) fn limits(self, variables: &[(&str, &str)]) -> ([Limit; 2], Vec<String>) {
+        let most = self.kept_bytes_max.max(self.default.kept_bytes());
+        let mut ignored = Vec::new();
+        let limits = STREAMS.map(|stream| {
+            let limit = self.default.changed(stream, variables, &mut ignored);
+            if limit.kept_bytes() <= most {
+                return limit;
+            }
+            let [wanted, most] = [limit.kept_bytes(), most].map(bytes::format);
+            ignored.push(format!(
+                "The task's limits for {stream} are ignored: they would keep {wanted}, and the \
+                 agent's --output_max_size allows {most}"
+            ));
+            self.default
+        });
+        ignored.sort();
+        ignored.dedup();
+        (limits, ignored)
+    }
+}
+
+impl Limit {
+    fn kept_bytes(self) -> u64 {
+        self.file_bytes.saturating_mul(self.old_files as u64 + 1)
+    }
+
+    /// This limit, changed by the variables for `stream`. The last variable of a name counts.
+    fn changed(
+        mut self,
+        stream: &str,
+        variables: &[(&str, &str)],
+        ignored: &mut Vec<String>,
+    ) -> Limit {
+        let stream = stream.to_ascii_uppercase();
+        let mut apply = |variable: &str, set: &mut dyn FnMut(&str) -> Result<(), String>| {
+            let found = variables.iter().rfind(|(name, _)| *name == variable);
+            // The value may be a secret, so the message omits it.
+            if let Some(Err(why)) = found.map(|(_, value)| set(value)) {
+                ignored.push(format!("{variable} is ignored: {why}"));
+            }
+        };
+        // The names with CONTAINER_LOGGER are those of Mesos' logrotate container logger.
+        let of_mesos = format!("CONTAINER_LOGGER_MAX_{stream}_SIZE");
+        for variable in ["TEPUI_OUTPUT_FILE_SIZE", &of_mesos] {
+            apply(variable, &mut |text| {
+                parse_size(text).map(|size| self.file_bytes = size)
+            });
+        }
+        apply("TEPUI_OUTPUT_OLD_FILES", &mut |text| {
+            parse_old_files(text).map(|count| self.old_files = count)
+        });
+        let options = format!("CONTAINER_LOGGER_LOGROTATE_{stream}_OPTIONS");
+        apply(&options, &mut |text| {
+            let mut words = text.split_whitespace().skip_while(|word| *word != "rotate");
+            let count = words.nth(1).map(str::parse::<usize>).transpose();
+            let count = count.map_err(|_| "'rotate' needs a number, as in 'rotate 9'")?;
+            self.old_files = count.map_or(self.old_files, |count| count.clamp(1, OLD_FILES_MAX));
+            Ok(())
+        });
+        self
+    }
+}
+
+/// Reads the size of a file, and rounds it down to whole blocks.
+///
+/// # Errors
+/// When the text is not a size, or the size is less than one block but not zero.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    match text.parse().or_else(|_| bytes::parse(text))? {
+        1..BLOCK_BYTES => Err(String::from(
+            "the smallest size is 4KB; 0 disables rotation",
+        )),
+        size => Ok(size - size % BLOCK_BYTES),
+    }
+}
+
+/// Reads the number of old files.
+///
+/// # Errors
+/// When it is out of range. Without an old file, each rotation would delete unread output.
+pub fn parse_old_files(text: &str) -> Result<usize, String> {
+    match text.parse() {
+        Ok(count @ 1..=OLD_FILES_MAX) => Ok(count),
+        _ => Err(format!("expected a number from 1 to {OLD_FILES_MAX}")),
+    }
+}

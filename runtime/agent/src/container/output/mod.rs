@@ -1,0 +1,33 @@
+//! Rotation of the files `stdout` and `stderr` of containers.
+//!
+//! A container appends to these files directly, so no other process can block or lose its output.
+//! The keeper copies the start of a long file to `stdout.1`, and then has the kernel cut exactly
+//! these bytes out of the file. Unlike a truncation, that cannot lose what is appended meanwhile.
+//! ext4 and XFS shorten the file. Other file systems leave a hole, which reads as zeros.
+//!
+//! Clients address output by its offset since the container's start, wherever it is now.
+//!
+//! - `limits` tells how much is kept, and `registry` for which containers.
+//! - `watch` finds the files that are too long, and `rotate` shortens one.
+//! - `index` stores where each offset is, and `kept` reads by it.
+
+mod index;
+mod kept;
+mod limits;
+mod registry;
+mod rotate;
+mod watch;
+
+pub use kept::{Kept, Piece};
+pub use limits::{Limit, Rotation, parse_old_files, parse_size};
+pub use rotate::is_supported;
+
+pub(super) use kept::end_of;
+pub(super) use registry::Registry;
+pub(super) use watch::watch;
+
+/// The files that are rotated.
+pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,146 @@
+//! The sandboxes whose output is rotated. The agent adds them, and the keeper removes them.
+//!
+//! Each has a file in the folder `output` of the [`RunDir`], named by the sandbox' device and
+//! inode. Containers that a release without rotation has started have none, and keep all output.
+
+use super::STREAMS;
+use super::index::old_name;
+use super::limits::Limit;
+use crate::container::folder::enter_folder;
+use crate::container::launch::Containers;
+use crate::container::record;
+use crate::container::run_dir::RunDir;
+use crate::container::sandbox::open_output;
+use crate::container::user::User;
+use rustix::fs::{CWD, Stat, fstat};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+/// How far a fast writer may be ahead of the rotation before that output counts for its `disk`.
+const BACKLOG_BYTES_MAX: u64 = 4 << 30;
+
+/// A sandbox whose output is rotated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// The name of its container's files.
+    pub(super) id: String,
+    /// The outermost container around it. The sandbox is part of that container's disk usage.
+    pub(super) outermost: String,
+    pub(super) sandbox: PathBuf,
+    /// For each of [`STREAMS`].
+    pub(super) limits: [Limit; 2],
+}
+
+/// The folder with all entries.
+#[derive(Clone, Debug)]
+pub(in crate::container) struct Registry {
+    pub(super) folder: PathBuf,
+}
+
+impl Registry {
+    pub(in crate::container) fn of(run_dir: &RunDir) -> Registry {
+        Registry {
+            folder: run_dir.root().join("output"),
+        }
+    }
+
+    fn path(&self, sandbox: &OwnedFd) -> io::Result<PathBuf> {
+        let found = fstat(sandbox)?;
+        let name = format!("{}-{}", found.st_dev, found.st_ino);
+        Ok(self.folder.join(name))
+    }
+
+    /// Creates the folder, unless it exists.
+    pub(super) fn create(&self) -> io::Result<()> {
+        match fs::create_dir(&self.folder) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn add(&self, sandbox: &OwnedFd, entry: &Entry) -> io::Result<()> {
+        self.create()?;
+        let path = self.path(sandbox)?;
+        let new = path.with_extension("new");
+        fs::write(&new, serde_json::to_vec(entry)?)?;
+        fs::rename(new, path)
+    }
+
+    /// How many bytes of the file `name` in `folder` are rotated output, at most. They do not count
+    /// for the container's `disk`.
+    pub(in crate::container) fn allowance(&self, folder: &OwnedFd, name: &str, file: &Stat) -> u64 {
+        let is_of = |stream: &&str| name.trim_start_matches('.').split('.').next() == Some(*stream);
+        let Some(place) = STREAMS.iter().position(is_of) else {
+            return 0;
+        };
+        let entry = self.path(folder).ok();
+        let entry = entry.and_then(|path| record::read::<Entry>(&path).ok()?);
+        let limit = entry.map(|entry| entry.limits[place]).unwrap_or_default();
+        let stream = STREAMS[place];
+        let is_old = || (0..=limit.old_files).any(|number| name == old_name(stream, number));
+        let bytes = match (limit.file_bytes, file.st_nlink) {
+            // Such a file is not rotated.
+            (0, _) | (_, 2..) => 0,
+            (most, _) if name == stream => {
+                most.max(file.st_size.unsigned_abs().min(BACKLOG_BYTES_MAX))
+            }
+            (most, _) if is_old() => most,
+            _ => 0,
+        };
+        // XFS allocates up to a file's length in advance.
+        bytes.saturating_mul(2)
+    }
+}
+
+impl Containers {
+    /// The limits for the output of a container with these `variables`. Values that are ignored are
+    /// reported in the `stderr` of its sandbox, so call this before the container starts.
+    pub(in crate::container) fn output_limits(
+        &self,
+        variables: &[(String, String)],
+        (sandbox, user): (&Path, &User),
+    ) -> [Limit; 2] {
+        let settings = self.settings();
+        let Some(rotation) = settings.output else {
+            return Default::default();
+        };
+        let all = settings.variables.iter().chain(variables);
+        let all: Vec<_> = all.map(|(name, value)| (&**name, &**value)).collect();
+        let (limits, ignored) = rotation.limits(&all);
+        for line in ignored {
+            // The container can run without this line.
+            if let Ok(mut file) = open_output(&sandbox.join("stderr"), user) {
+                let _ = writeln!(file, "{line}");
+            }
+        }
+        limits
+    }
+
+    /// Has the output of the container `id` rotated. Call this when the container has its file in
+    /// the [`RunDir`]. `inside` is a path to its `sandbox` that tasks cannot redirect.
+    pub(in crate::container) fn rotate_output(
+        &self,
+        (id, name): (&str, &[String]),
+        (sandbox, inside): (&Path, &Path),
+        limits: [Limit; 2],
+    ) {
+        if limits.iter().all(|limit| limit.file_bytes == 0) {
+            return;
+        }
+        let entry = Entry {
+            id: id.to_owned(),
+            outermost: name.first().map_or(id, String::as_str).to_owned(),
+            sandbox: sandbox.to_owned(),
+            limits,
+        };
+        let registry = Registry::of(&self.settings().run_dir);
+        // `inside` itself may be a link in `/proc`.
+        let folder = enter_folder(CWD, inside.join(".")).map_err(io::Error::from);
+        if let Err(error) = folder.and_then(|folder| registry.add(&folder, &entry)) {
+            tracing::warn!(%id, "the output of a container is not rotated: {error}");
+        }
+    }
+}

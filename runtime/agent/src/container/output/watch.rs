@@ -1,0 +1,264 @@
+//! The keeper's thread that finds files which are too long.
+//!
+//! inotify reports the first write to a file after each check, so an idle container costs nothing,
+//! and a fast writer is noticed at once. Events are only hints: without them, files are polled.
+
+use super::STREAMS;
+use super::index::Stream;
+use super::limits::Limit;
+use super::registry::{Entry, Registry};
+use crate::container::disk::deleted::{entries_of, with_descendants};
+use crate::container::pid_file::PidFile;
+use crate::container::record;
+use crate::container::run_dir::RunDir;
+use crate::container::sandbox::WorkDir;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::OFlags;
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::mem::MaybeUninit;
+use std::ops::RangeInclusive;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The pause after a round, and what each checked file adds to it. They bound the CPU time.
+const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_FOR_FILE: Duration = Duration::from_micros(200);
+
+/// How often the files are checked for which the kernel sends no events.
+const POLL: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 250_000_000,
+};
+
+/// How often all files are checked, and the entries of ended containers are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How many processes of a container, and how many open files of each, are searched for writers.
+const PROCESSES_MAX: usize = 1_024;
+const OPEN_FILES_MAX: usize = 32;
+
+struct Watcher {
+    run_dir: RunDir,
+    work_dir: WorkDir,
+    registry: Registry,
+    /// `None` if the user has too many instances of inotify.
+    events: Option<OwnedFd>,
+    /// By the paths of their entries.
+    sandboxes: BTreeMap<PathBuf, (Entry, Vec<Watched>)>,
+}
+
+/// `stdout` or `stderr` of a container.
+struct Watched {
+    name: &'static str,
+    path: PathBuf,
+    limit: Limit,
+    /// The lengths at which there is nothing to do, from the last one that was seen. `None` before
+    /// the first check, which completes the work of a keeper that was killed.
+    fine: Option<RangeInclusive<u64>>,
+    /// The watch that reports the next write.
+    watch: Option<i32>,
+    has_failed: bool,
+}
+
+/// Rotates the output of all registered containers, for as long as this process lives.
+pub(in crate::container) fn watch(run_dir: RunDir, work_dir: WorkDir) -> io::Result<()> {
+    let registry = Registry::of(&run_dir);
+    registry.create()?;
+    // The keeper of the former agent goes on until the new agent has recovered.
+    let turn = File::open(&registry.folder)?;
+    turn.lock()?;
+    let events = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
+    let events = events.filter(|events| {
+        inotify::add_watch(events, &registry.folder, WatchFlags::MOVED_TO).is_ok()
+    });
+    let mut watcher = Watcher {
+        run_dir,
+        work_dir,
+        registry,
+        events,
+        sandboxes: BTreeMap::new(),
+    };
+    let (mut swept, mut written) = (None::<Instant>, BTreeSet::new());
+    loop {
+        let is_sweep = swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
+        let mut ended = Vec::new();
+        if is_sweep {
+            swept = Some(Instant::now());
+            // Ended containers are found before the check, which is then their last one.
+            ended = watcher.sweep();
+        }
+        let checked = watcher.check(|watch| is_sweep || written.contains(&watch));
+        for path in ended {
+            watcher.remove(&path);
+        }
+        thread::sleep(PAUSE + PAUSE_FOR_FILE * checked);
+        written = watcher.wait();
+    }
+}
+
+impl Watcher {
+    /// Waits for events, and loads new entries. Returns the watches of the files that were written.
+    fn wait(&mut self) -> BTreeSet<i32> {
+        let mut waiting =
+            Vec::from_iter(self.events.iter().map(|fd| PollFd::new(fd, PollFlags::IN)));
+        // A wait that is interrupted is like one that timed out.
+        let _ = poll(&mut waiting, Some(&POLL));
+        let (mut written, mut added) = (BTreeSet::new(), Vec::new());
+        let mut is_complete = self.events.is_some();
+        if let Some(events) = &self.events {
+            let mut buffer = [MaybeUninit::uninit(); 4096];
+            let mut reader = inotify::Reader::new(events, &mut buffer);
+            while let Ok(event) = reader.next() {
+                is_complete &= !event.events().contains(ReadFlags::QUEUE_OVERFLOW);
+                written.insert(event.wd());
+                let name = event.file_name().and_then(|name| name.to_str().ok());
+                added.extend(name.map(|name| self.registry.folder.join(name)));
+            }
+        }
+        if !is_complete {
+            added.extend(self.unknown());
+        }
+        for path in added {
+            self.load(path);
+        }
+        written
+    }
+
+    /// The entries that are not loaded.
+    fn unknown(&self) -> Vec<PathBuf> {
+        let all = entries_of(&self.registry.folder);
+        let all = all.filter(|path| path.extension().is_none());
+        all.filter(|path| !self.sandboxes.contains_key(path))
+            .collect()
+    }
+
+    fn load(&mut self, path: PathBuf) {
+        let Ok(Some(entry)) = record::read::<Entry>(&path) else {
+            return;
+        };
+        if self.sandboxes.get(&path).is_some_and(|old| old.0 == entry) {
+            return;
+        }
+        let streams = STREAMS.into_iter().zip(entry.limits);
+        let streams = streams.filter(|(_, limit)| limit.file_bytes > 0);
+        let files = streams.map(|(name, limit)| Watched {
+            name,
+            path: entry.sandbox.join(name),
+            limit,
+            fine: None,
+            watch: None,
+            has_failed: false,
+        });
+        let files = files.collect();
+        self.sandboxes.insert(path, (entry, files));
+    }
+
+    /// Loads the entries that no event has reported. Returns those of ended containers.
+    fn sweep(&mut self) -> Vec<PathBuf> {
+        for path in self.unknown() {
+            self.load(path);
+        }
+        let runs = |id: &str| self.run_dir.pid_file(id).exists();
+        let is_needed =
+            |entry: &Entry| runs(&entry.id) || runs(&entry.outermost) && entry.sandbox.exists();
+        let all = self.sandboxes.iter();
+        let ended = all.filter(|(_, (entry, _))| !is_needed(entry));
+        ended.map(|(path, _)| path.clone()).collect()
+    }
+
+    fn remove(&mut self, path: &Path) {
+        let Some((entry, files)) = self.sandboxes.remove(path) else {
+            return;
+        };
+        for (events, watch) in files
+            .iter()
+            .filter_map(|file| self.events.as_ref().zip(file.watch))
+        {
+            // The kernel has removed the watch of a deleted file.
+            let _ = inotify::remove_watch(events, watch);
+        }
+        // A new container may have the same sandbox, or a sandbox with the same inode.
+        if record::read::<Entry>(path) == Ok(Some(entry)) {
+            let _ = fs::remove_file(path);
+        }
+    }
+
+    /// Checks the files whose watch `is_due`, and those without one. Returns their number.
+    fn check(&mut self, is_due: impl Fn(i32) -> bool) -> u32 {
+        let mut checked = 0;
+        for (entry, files) in self.sandboxes.values_mut() {
+            for file in files
+                .iter_mut()
+                .filter(|file| file.watch.is_none_or(&is_due))
+            {
+                checked += 1;
+                // The watch comes first, so that no write after the measurement is missed. The task
+                // can redirect this path, but it is only used for hints.
+                let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
+                let add = |events| inotify::add_watch(events, &file.path, flags).ok();
+                file.watch = self.events.as_ref().and_then(add);
+                let Ok(length) = fs::symlink_metadata(&file.path).map(|found| found.len()) else {
+                    continue;
+                };
+                match &mut file.fine {
+                    Some(fine) if fine.contains(&length) => *fine = length..=*fine.end(),
+                    _ => file.rotate(entry, length, (&self.work_dir, &self.run_dir)),
+                }
+            }
+        }
+        checked
+    }
+}
+
+impl Watched {
+    fn rotate(&mut self, entry: &Entry, length: u64, (work_dir, run_dir): (&WorkDir, &RunDir)) {
+        let seen = self.fine.as_ref().map_or(0, |fine| *fine.start());
+        let rotated = work_dir.enter(&entry.sandbox).and_then(|folder| {
+            let stream = Stream {
+                folder: &folder,
+                name: self.name,
+            };
+            stream.rotate(self.limit, seen, |inode| {
+                all_append(run_dir, &entry.id, inode)
+            })
+        });
+        let most = self.limit.file_bytes;
+        self.fine = Some(match &rotated {
+            Ok(fine) => fine.clone(),
+            // Try again when the file has grown by as much as its limit.
+            Err(_) => 0..=length.saturating_add(most),
+        });
+        if let (Err(error), false, true) = (rotated, self.has_failed, length > most) {
+            self.has_failed = true;
+            // `eprintln` would panic on a full disk.
+            let path = self.path.display();
+            let _ = writeln!(io::stderr(), "cannot rotate {path}: {error}");
+        }
+    }
+}
+
+/// Whether all processes of a container that write to a file append to it. One that has opened it
+/// again, as in `program > /dev/stdout`, writes at a position of its own: the file must not get
+/// shorter then.
+fn all_append(run_dir: &RunDir, id: &str, inode: u64) -> bool {
+    let file = PidFile::read(&run_dir.pid_file(id)).ok().flatten();
+    let root = Vec::from_iter(file.and_then(|file| file.process()).map(|root| root.pid));
+    let pids = with_descendants(&root).into_iter().take(PROCESSES_MAX);
+    let open = pids.flat_map(|pid| entries_of(format!("/proc/{pid}/fdinfo")).take(OPEN_FILES_MAX));
+    let mut infos = open.filter_map(|path| fs::read_to_string(path).ok());
+    !infos.any(|info| {
+        let number = |key: &str, radix| {
+            let text = info.lines().find_map(|line| line.strip_prefix(key))?;
+            u64::from_str_radix(text.trim(), radix).ok()
+        };
+        let flags = OFlags::from_bits_retain(number("flags:", 8).unwrap_or(0) as u32);
+        number("ino:", 10) == Some(inode)
+            && flags.intersects(OFlags::WRONLY | OFlags::RDWR)
+            && !flags.contains(OFlags::APPEND)
+    })
+}

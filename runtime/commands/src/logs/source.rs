@@ -1,0 +1,141 @@
+//! Reads a file of a task in parts, and splits it into lines.
+
+use crate::failure::Failure;
+use crate::files::explained;
+use crate::session::{Session, encoded};
+use crate::things::tasks::path;
+use tepui_page::Text;
+use tepui_page::view::TaskRow;
+
+/// How much is read at a time, in bytes.
+const PART: u64 = 64 * 1024;
+
+/// At most this much is read to find the last lines, in bytes.
+const END: u64 = 16 * PART;
+
+/// How much is shown of a last line that is longer than [`END`], in bytes.
+const LINE_END: usize = 8 * 1024;
+
+/// A task whose output is read.
+pub struct Source {
+    pub task: TaskRow,
+    pub file: String,
+    /// The path of its file, without the part.
+    path: String,
+    /// Where the next part begins.
+    offset: u64,
+    /// The beginning of a line that is not complete yet.
+    pub rest: String,
+    /// Whether the file is longer than what was read of it.
+    pub has_more: bool,
+    /// How many bytes before the lines that were read last are no longer kept.
+    pub missed: u64,
+    /// Whether an error was shown already.
+    pub has_failed: bool,
+}
+
+impl Source {
+    pub fn new(task: TaskRow, file: &str) -> Source {
+        Source {
+            path: format!("{}/log?path={}", path(&task), encoded(file)),
+            task,
+            file: file.to_string(),
+            offset: 0,
+            rest: String::new(),
+            has_more: false,
+            missed: 0,
+            has_failed: false,
+        }
+    }
+
+    fn part(&self, session: &mut Session<'_, '_>, path: &str) -> Result<Text, Failure> {
+        let part = session.view(path);
+        part.map_err(|failure| explained(&failure, &self.task, &self.file))
+    }
+
+    /// Reads the last lines.
+    pub fn end(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        lines: usize,
+    ) -> Result<Vec<String>, Failure> {
+        let end = format!("{}&length={PART}", self.path);
+        let end: Text = self.part(session, &end)?;
+        let mut begin = end.offset;
+        let mut text = end.text;
+        self.offset = end.offset + end.length;
+        // One more end of a line shows that the first of the wanted lines is complete.
+        while text.matches('\n').count() <= lines
+            && begin > self.missed
+            && self.offset - begin < END
+        {
+            let from = begin.saturating_sub(PART).max(self.missed);
+            let part = format!("{}&offset={from}&length={}", self.path, begin - from);
+            let part = self.part(session, &part)?;
+            if part.offset > from {
+                self.missed = part.offset.min(begin);
+                continue;
+            }
+            text.insert_str(0, &part.text);
+            begin = from;
+        }
+        let mut all = self.lines(&text);
+        if all.len() > lines || begin > self.missed {
+            // The deleted output was not asked for.
+            self.missed = 0;
+        }
+        if begin > 0 && !all.is_empty() {
+            let first = all.remove(0);
+            // A progress bar can be a single line of many megabytes.
+            if all.is_empty() && self.rest.is_empty() {
+                all.push(format!("\u{2026}{}", end_of(&first, LINE_END)));
+            }
+        }
+        Ok(all.split_off(all.len().saturating_sub(lines)))
+    }
+
+    /// Reads what was written since the last call: at most one part.
+    pub fn new_lines(&mut self, session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
+        let part = format!("{}&offset={}&length={PART}", self.path, self.offset);
+        self.has_more = false;
+        let part = self.part(session, &part)?;
+        self.has_more = part.length > 0 && part.offset + part.length < part.size;
+        let mut text = part.text.as_str();
+        if part.offset > self.offset {
+            // The lines on both sides of the gap are incomplete.
+            let start = text.find('\n').map_or(0, |end| end + 1);
+            let parts = std::mem::take(&mut self.rest).len() + start;
+            self.missed = part.offset - self.offset + parts as u64;
+            text = &text[start..];
+        }
+        // The file was replaced by a shorter one.
+        self.offset = if part.size < self.offset {
+            0
+        } else {
+            part.offset + part.length
+        };
+        Ok(self.lines(text))
+    }
+
+    /// Complete lines. The rest is kept, unless it is longer than a part.
+    fn lines(&mut self, text: &str) -> Vec<String> {
+        self.rest.push_str(text);
+        let end = match self.rest.rfind('\n') {
+            Some(at) => at + 1,
+            None if self.rest.len() as u64 >= PART => self.rest.len(),
+            None => 0,
+        };
+        let rest = self.rest.split_off(end);
+        let complete = std::mem::replace(&mut self.rest, rest);
+        complete.lines().map(str::to_string).collect()
+    }
+}
+
+/// The end of a text, at most so many bytes long.
+fn end_of(text: &str, bytes: usize) -> &str {
+    let mut from = text.len().saturating_sub(bytes);
+    while !text.is_char_boundary(from) {
+        from += 1;
+    }
+    &text[from..]
+}
