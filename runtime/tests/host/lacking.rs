@@ -57,7 +57,7 @@ fn without_mapped_ids_the_operator_decides_whether_images_run() {
         let host = start(flags);
         let mut framework = host.framework(false);
         // Docker's capabilities, without MKNOD, NET_BIND_SERVICE, NET_RAW and SETFCAP.
-        let is_confined = "grep CapBnd:.00000000000401fb /proc/self/status && \
+        let is_confined = "grep CapBnd:.00000000200401fb /proc/self/status && \
             grep 4294967295 /proc/self/uid_map && touch /etc/of-image $MESOS_SANDBOX/file";
         let mut checked = in_image("checked", &format!("{is_confined} && sleep 1000"), &image);
         checked["health_check"] = json!({
@@ -100,7 +100,9 @@ fn doctor_names_what_is_missing_and_the_cure() {
         assert_eq!(output.status.success(), !text.contains("MISSING"), "{text}");
         text
     };
-    let text = doctor("", &[]);
+    let text = doctor("chmod 700 $0", &[]);
+    assert!(text.contains("found: other users cannot enter"), "{text}");
+    let text = doctor("chmod 711 $0", &[]);
     assert!(text.ends_with("all that an agent needs.\n"), "{text}");
     assert!(text.contains("absent   docker"), "{text}");
     let created = run(
@@ -142,6 +144,11 @@ fn an_agent_runs_in_a_container() {
     }
     let cluster = Cluster::with_masters(1, &[]);
     let (engine, registry) = (Engine::start(false).unwrap(), Registry::start());
+    let socket = format!("--docker_socket={}", engine.socket());
+    let found = tepui().args(["doctor", &socket]).output().unwrap();
+    let found = String::from_utf8(found.stdout).unwrap();
+    let has_answered = found.contains("ok       docker") || found.contains("does not limit");
+    assert!(has_answered, "{found}");
     // An image that gets its programs from this host.
     let files = cluster.path("files");
     fs::create_dir_all(files.join("etc")).unwrap();

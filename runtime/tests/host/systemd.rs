@@ -13,7 +13,7 @@ const GUIDE: &str = include_str!("../../docs/hosts.md");
 struct Service {
     framework: Framework,
     host: SystemdHost,
-    cluster: Cluster,
+    _cluster: Cluster,
 }
 
 impl Service {
@@ -28,28 +28,31 @@ impl Service {
         let unit = GUIDE.split("```ini\n").nth(1).unwrap();
         let unit = format!("{}[Service]\n{more}\n", unit.split("```").next().unwrap());
         host.write("/etc/systemd/system/tepui-agent.service", &unit);
+        let variables = format!(
+            "TEPUI_MASTER={}\nTEPUI_IP=127.0.0.1\nTEPUI_CONTAINERIZERS=mesos\n\
+             TEPUI_RESOURCES='cpus:4;mem:1024;disk:1024'\n",
+            cluster.master()
+        );
+        host.write("/etc/tepui/agent.env", &variables);
         let info = json!({
             "user": "nobody", "name": "test", "checkpoint": true, "failover_timeout": 600.0,
         });
         let service = Service {
             framework: Framework::subscribe(cluster.master(), &info),
             host,
-            cluster,
+            _cluster: cluster,
         };
-        service.configure("");
         let verify = "systemd-analyze verify tepui-agent.service 2>&1";
         assert_eq!(service.host.run(verify), "");
+        // A master on this host makes the folder around the agent's work directory.
+        let master = "systemd-run tepui master --ip=127.0.0.1 --work_dir=/srv/master";
+        service.host.run(master);
+        until("the master has a mark", || {
+            let mut test = service.host.shell("test -e /var/lib/tepui/marks");
+            test.status().unwrap().success().then_some(())
+        });
         service.host.run("systemctl enable --now tepui-agent");
         Some(service)
-    }
-
-    fn configure(&self, more: &str) {
-        let master = self.cluster.master();
-        let variables = format!(
-            "TEPUI_MASTER={master}\nTEPUI_IP=127.0.0.1\nTEPUI_CONTAINERIZERS=mesos\n\
-             TEPUI_RESOURCES='cpus:4;mem:1024;disk:1024'\n{more}\n"
-        );
-        self.host.write("/etc/tepui/agent.env", &variables);
     }
 
     fn launch(&mut self, name: &str, line: &str, state: &str) -> serde_json::Value {
@@ -71,11 +74,15 @@ impl Service {
 }
 
 /// `tracking` begins the line in `/proc/PID/cgroup` by which systemd finds a service's processes.
-fn tasks_outlive_a_restart_but_not_a_stop(test: &str, layout: Layout, tracking: &str) {
+fn tasks_and_their_keeper_outlive_the_unit(test: &str, layout: Layout, tracking: &str) {
     let Some(mut service) = Service::start(test, layout, "") else {
         return;
     };
-    service.launch("kept", "exec sleep 1000", "TASK_RUNNING");
+    service.launch(
+        "kept",
+        "cd $MESOS_SANDBOX && exec sleep 1000",
+        "TASK_RUNNING",
+    );
     let pid = until("it sleeps", || {
         Some(service.sleeping()).filter(|pid| !pid.is_empty())
     });
@@ -84,7 +91,6 @@ fn tasks_outlive_a_restart_but_not_a_stop(test: &str, layout: Layout, tracking: 
     assert!(has_unit(tracking), "{groups}");
     assert_eq!(has_unit("\n0:"), layout != Layout::Legacy, "{groups}");
 
-    service.configure("TEPUI_RECOVERY_TIMEOUT=100ms\nTEPUI_EXECUTOR_SHUTDOWN_GRACE_PERIOD=100ms");
     let restart = "systemctl daemon-reload; systemctl restart tepui-agent; systemctl daemon-reload";
     service.host.run(restart);
     service.until_logged("agent serves", 2);
@@ -97,6 +103,9 @@ fn tasks_outlive_a_restart_but_not_a_stop(test: &str, layout: Layout, tracking: 
     assert_eq!(service.sleeping(), pid);
 
     service.host.run("systemctl stop tepui-agent");
+    assert_eq!(service.sleeping(), pid);
+    // The keeper takes this as it takes the end of --recovery_timeout: no agent will come back.
+    service.host.run("mv /var/lib/tepui /var/lib/gone");
     until("the keeper has ended the task", || {
         service.sleeping().is_empty().then_some(())
     });
@@ -104,17 +113,17 @@ fn tasks_outlive_a_restart_but_not_a_stop(test: &str, layout: Layout, tracking: 
 
 #[test]
 fn with_cgroup_v2() {
-    tasks_outlive_a_restart_but_not_a_stop("with_cgroup_v2", Layout::Unified, "0:");
+    tasks_and_their_keeper_outlive_the_unit("with_cgroup_v2", Layout::Unified, "0:");
 }
 
 #[test]
 fn with_both_versions() {
-    tasks_outlive_a_restart_but_not_a_stop("with_both_versions", Layout::Hybrid, "0:");
+    tasks_and_their_keeper_outlive_the_unit("with_both_versions", Layout::Hybrid, "0:");
 }
 
 #[test]
 fn with_cgroup_v1() {
-    tasks_outlive_a_restart_but_not_a_stop("with_cgroup_v1", Layout::Legacy, "name=systemd");
+    tasks_and_their_keeper_outlive_the_unit("with_cgroup_v1", Layout::Legacy, "name=systemd");
 }
 
 #[test]

@@ -132,9 +132,8 @@ impl IsolationFlags {
         }
         if let Some(service) = enclosing_service(&self.cgroups_root) {
             tracing::warn!(
-                "systemd ends the tasks when {service} stops or restarts, unless it has \
-                 KillMode=process: the agent may create no control group outside of it. An agent \
-                 that is root can"
+                "by default, systemd ends the tasks when {service} stops or restarts, because the \
+                 agent may create no control group outside of it: run the agent as root"
             );
         }
         isolation

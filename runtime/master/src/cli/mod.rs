@@ -250,6 +250,12 @@ impl Flags {
     fn marks(&self, rng: &Rng) -> Marks {
         let state_dir = self.state_dir.clone();
         let state_dir = state_dir.unwrap_or_else(process::default_state_dir);
+        // An agent may have its work directory in this folder, and its tasks must get through. If
+        // the folder cannot be made, that is reported with the first mark.
+        if std::fs::create_dir(&state_dir).is_ok() {
+            let passable = std::os::unix::fs::PermissionsExt::from_mode(0o711);
+            let _ = std::fs::set_permissions(&state_dir, passable);
+        }
         Marks {
             folder: state_dir.join("marks"),
             drawn: rng.fork("journal").next_u64(),

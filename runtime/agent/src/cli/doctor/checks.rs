@@ -4,9 +4,11 @@ use super::Flags;
 use crate::cli::container_flags::Containerizer;
 use crate::container::isolation::probe;
 use rustix::fs::{StatVfsMountFlags, statfs, statvfs};
+use rustix::process::geteuid;
 use std::collections::BTreeMap;
 use std::env;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tepui_docker::Engine;
 use tepui_isolation::cgroup::{Controller, Groups};
@@ -90,7 +92,15 @@ pub(super) fn work_dir(survey: &Survey<'_>) -> Result<(), String> {
     require(lacks(noexec), format!("{path} is mounted with noexec"))?;
     let kind = u32::try_from(statfs(&folder).map_err(failed)?.f_type);
     let is_in_memory = kind.is_ok_and(|kind| IN_MEMORY.contains(&kind));
-    require(!is_in_memory, format!("{path} is in memory"))
+    require(!is_in_memory, format!("{path} is in memory"))?;
+    // The agent opens the work directory itself. Without root, all tasks have its own user.
+    let around = folder.ancestors();
+    let mut around = around.skip(usize::from(survey.flags.work_dir.is_dir()));
+    let is_closed = |path: &&Path| fs::metadata(path).is_ok_and(|found| found.mode() & 1 == 0);
+    match around.find(is_closed).filter(|_| geteuid().is_root()) {
+        Some(closed) => Err(format!("other users cannot enter {}", closed.display())),
+        None => Ok(()),
+    }
 }
 
 /// Checks that each of the files is in one of the folders.
@@ -138,7 +148,12 @@ pub(super) fn pressure() -> Result<(), String> {
     text.map(drop)
 }
 
-pub(super) fn gpus(survey: &Survey<'_>) -> Result<(), String> {
-    require(!survey.flags.isolation.gpus().is_empty(), "no /dev/nvidia0")?;
-    require(Path::new("/dev/nvidiactl").exists(), "no /dev/nvidiactl")
+pub(super) fn gpus() -> Result<(), String> {
+    let is_loaded = Path::new("/proc/driver/nvidia/gpus").exists();
+    require(is_loaded, "the kernel module nvidia is not loaded")?;
+    // The agent creates missing device files with this program.
+    match Path::new("/dev/nvidia-uvm").exists() {
+        true => Ok(()),
+        false => programs(&["nvidia-modprobe"]),
+    }
 }

@@ -17,8 +17,9 @@ pub(super) struct Need {
     pub check: fn(&Survey<'_>) -> Result<(), String>,
 }
 
-const CURE_OF_GROUPS: &str = "run the agent as root, or with `Delegate=yes`. In a container, make \
-    `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's arguments";
+const CURE_OF_GROUPS: &str = "run the agent as root, or on cgroup v2 with `Delegate=yes`. In a \
+    container, make `/sys/fs/cgroup` writable. Remove `cgroup_disable=` from the kernel's \
+    arguments";
 
 const CURE_OF_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
@@ -42,9 +43,10 @@ pub(super) const NEEDS: [Need; 20] = [
     Need {
         name: "work_dir",
         is_optional: false,
-        what: "`--work_dir` on a writable disk without `noexec`",
-        lost: "programs in sandboxes cannot run. In memory, a reboot deletes persistent volumes",
-        cure: "choose another folder, or remount its file system",
+        what: "`--work_dir` on a disk without `noexec`, where all users can reach it",
+        lost: "tasks cannot open or run their files. In memory, a reboot deletes persistent \
+               volumes",
+        cure: "choose another folder, remount the disk, or `chmod o+x` the folders around it",
         check: checks::work_dir,
     },
     Need {
@@ -182,9 +184,8 @@ pub(super) const NEEDS: [Need; 20] = [
         is_optional: true,
         what: "NVIDIA's driver (untried)",
         lost: "the resource `gpus`",
-        cure: "on a host with GPUs, install the driver and `nvidia-modprobe`, and run `nvidia-smi` \
-               once before the agent starts",
-        check: checks::gpus,
+        cure: "on a host with GPUs, install the driver and `nvidia-modprobe`",
+        check: |_| checks::gpus(),
     },
 ];
 
