@@ -277,7 +277,8 @@ mod tests {
         };
         assert_eq!(of(folder.path()), Ok(()));
         // The kernel refuses for this file system what older ones refuse for all.
-        assert!(of(Path::new("/sys")).unwrap_err().contains("Linux 5.19"));
+        let why = of(Path::new("/dev/pts")).unwrap_err();
+        assert!(why.contains("Linux 5.19"), "{why}");
     }
 
     #[test]
