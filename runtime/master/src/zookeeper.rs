@@ -12,10 +12,19 @@ use std::time::Duration;
 use tepui_base::zookeeper::{Address, Node, PREFIX, node_json};
 use tepui_core::model::MasterInfo;
 use tokio::sync::watch;
-use zookeeper_client::{Acls, Client, CreateMode, Error, EventType, OneshotWatcher, WatchedEvent};
+use zookeeper_client::{
+    Acl, Acls, AuthId, Client, CreateMode, Error, EventType, OneshotWatcher, Permission,
+    WatchedEvent,
+};
 
 /// How long to wait before ZooKeeper is tried again.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// Clients need no login to find the leader, but only masters can change it. Mesos does the same.
+static CREATOR_WRITES: [Acl; 2] = [
+    Acl::new_const(Permission::READ, "world", "anyone"),
+    Acl::new_const(Permission::ALL, "auth", ""),
+];
 
 /// The bridge of one master.
 #[derive(Clone, Debug)]
@@ -49,10 +58,7 @@ impl Bridge {
         let connector = Client::connector().with_session_timeout(self.session_timeout);
         let client = self.address.sign_in(connector);
         let client = client.connect(&self.address.servers).await?;
-        let persistent = CreateMode::Persistent.with_acls(Acls::anyone_all());
-        if self.address.path != "/" {
-            client.mkdir(&self.address.path, &persistent).await?;
-        }
+        self.make_folder(&client).await?;
         let mut state = client.state_watcher();
         let mut mine: Option<String> = None;
         loop {
@@ -83,6 +89,40 @@ impl Bridge {
         }
     }
 
+    /// The permissions of new nodes. Without a login, ZooKeeper has no creator to give them to.
+    fn acls(&self) -> Acls<'static> {
+        match self.address.has_login() {
+            true => Acls::new(&CREATOR_WRITES),
+            false => Acls::anyone_all(),
+        }
+    }
+
+    /// Creates the path of the nodes, unless it exists.
+    async fn make_folder(&self, client: &Client) -> Result<(), Error> {
+        let path = &self.address.path;
+        // Look first: creating a node that exists fails too if its parent is read-only.
+        if client.check_stat(path).await?.is_none() {
+            let persistent = CreateMode::Persistent.with_acls(self.acls());
+            return client.mkdir(path, &persistent).await;
+        }
+        let is_open = |acl: &Acl| {
+            let rights = [Permission::CREATE, Permission::DELETE, Permission::ADMIN];
+            *acl.auth_id() == AuthId::anyone()
+                && rights.into_iter().any(|right| acl.permission().has(right))
+        };
+        // Other programs may depend on its permissions, so they are not changed.
+        if self.address.has_login()
+            && let Ok((acls, _)) = client.get_acl(path).await
+            && acls.iter().any(is_open)
+        {
+            tracing::warn!(
+                "every client of ZooKeeper can replace the leader in {path}: in zkCli.sh, run \
+                 `addauth digest USER:PASSWORD` and `setAcl {path} world:anyone:r,auth::cdrwa`"
+            );
+        }
+        Ok(())
+    }
+
     /// Makes this master's node the only one of its cluster. Returns a watcher for the next change.
     async fn announce(
         &self,
@@ -103,7 +143,7 @@ impl Bridge {
         if mine.is_none() {
             let node = self.address.child(PREFIX);
             let data = node_json(&self.me);
-            let ephemeral = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
+            let ephemeral = CreateMode::EphemeralSequential.with_acls(self.acls());
             let (_, sequence) = client.create(&node, data.as_bytes(), &ephemeral).await?;
             let name = format!("{PREFIX}{sequence}");
             tracing::info!(node = %name, "ZooKeeper names this master as the leader");

@@ -68,6 +68,12 @@ impl Address {
         format!("{}/{name}", self.path)
     }
 
+    /// Whether the address has a user and a password.
+    #[must_use]
+    pub fn has_login(&self) -> bool {
+        self.credentials.is_some()
+    }
+
     /// Adds the login of this address, if it has one.
     pub fn sign_in(&self, connector: Connector) -> Connector {
         match &self.credentials {

@@ -16,6 +16,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tepui_base::zookeeper::{Address, leader};
+use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 /// The folder in which Debian, and distributions based on it, install ZooKeeper and its libraries.
 const JARS: &str = "/usr/share/java";
@@ -76,6 +77,44 @@ fn clients_find_the_leader_in_zookeeper_and_again_after_its_death() {
         &mut cluster,
         &format!("zk://127.0.0.1:{}/tepui", zookeeper.port),
     );
+}
+
+#[test]
+fn with_a_login_only_masters_can_change_the_leader() {
+    if !available(&["java", &format!("{JARS}/zookeeper.jar")]) {
+        return;
+    }
+    let mut cluster = Cluster::new(1, None);
+    let zookeeper = ZooKeeper::start(cluster.folder(), &format!("/etc/zookeeper/conf:{JARS}/*"));
+    let server = format!("127.0.0.1:{}", zookeeper.port);
+    let url = format!("zk://{server}/a/tepui");
+    cluster.start_masters(&[&format!("--zk=zk://me:secret@{server}/a/tepui")]);
+    named(&cluster, &url);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (client, node) = runtime.block_on(async {
+        let client = Client::connect(&server).await.unwrap();
+        let node = client.list_children("/a/tepui").await.unwrap().remove(0);
+        let path = format!("/a/tepui/{node}");
+        let open = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
+        let refusals = [
+            client.set_data(&path, b"", None).await.err(),
+            client.delete(&path, None).await.err(),
+            client.create("/a/tepui/json.info_", b"", &open).await.err(),
+        ];
+        assert_eq!(refusals, [const { Some(Error::NoAuth) }; 3]);
+        // From here on, the folder exists below a parent in which masters cannot create nodes.
+        let owner = Client::connector().with_auth("digest", b"me:secret");
+        let owner = owner.connect(&server).await.unwrap();
+        let read_only = Acls::anyone_read();
+        owner.set_acl("/a", &read_only, None).await.unwrap();
+        (client, node)
+    });
+    cluster.masters[0].kill();
+    cluster.masters[0].start();
+    until("the restarted master has a new node", || {
+        let nodes = runtime.block_on(client.list_children("/a/tepui")).ok()?;
+        nodes.into_iter().find(|other| *other != node)
+    });
 }
 
 fn follow(cluster: &mut Cluster, url: &str) {
