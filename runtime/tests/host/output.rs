@@ -234,12 +234,13 @@ fn kept_output_does_not_count_for_the_disk_of_a_task() {
     framework.launch(&[whole]);
     let failed = framework.until("whole", "TASK_FAILED");
     assert_eq!(failed["reason"], "REASON_CONTAINER_LIMITATION_DISK");
-    let sandboxes = sandboxes(&host.path("agent"));
     for (id, end) in [("single", "../end"), ("group", "containers/end")] {
         let part = format!("/executors/{id}/");
-        let mut all = sandboxes.iter();
-        let sandbox = all.find(|path| path.to_str().unwrap().contains(&part));
-        fs::write(sandbox.unwrap().join(end), "").unwrap();
+        until("the task has its sandbox", || {
+            let mut all = sandboxes(&host.path("agent")).into_iter();
+            let sandbox = all.find(|path| path.to_str().unwrap().contains(&part))?;
+            fs::write(sandbox.join(end), "").ok()
+        });
         framework.until(&id.replace("group", "inner"), "TASK_FINISHED");
     }
 }
