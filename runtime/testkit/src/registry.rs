@@ -12,6 +12,8 @@ use tempfile::TempDir;
 /// The user `tester` with the password `secret`, as htpasswd writes it.
 const USERS: &str = "tester:$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n";
 
+const TLS: &str = "tls: {certificate: FOLDER/certificate.pem, key: FOLDER/key.pem}";
+
 /// Runs a program that must succeed. Returns its output.
 pub fn run(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
@@ -47,47 +49,25 @@ impl Registry {
     /// As [`Registry::start`], for the user `tester` with the password `secret`.
     #[must_use]
     pub fn with_password() -> Registry {
-        Registry::with("", |folder| {
-            let path = folder.join("users");
-            fs::write(&path, USERS).unwrap();
-            format!(
-                "auth: {{htpasswd: {{realm: test, path: {}}}}}\n",
-                path.display()
-            )
-        })
+        Registry::with("", add_user)
     }
 
     /// As [`Registry::start`], with a certificate for `127.0.0.1` in `certificate.pem` of its
     /// folder.
     #[must_use]
     pub fn with_tls() -> Registry {
-        let tls = "tls: {certificate: FOLDER/certificate.pem, key: FOLDER/key.pem}";
-        Registry::with(tls, |folder| {
-            let (key, certificate) = (folder.join("key.pem"), folder.join("certificate.pem"));
-            let (key, certificate) = (key.to_str().unwrap(), certificate.to_str().unwrap());
-            run(
-                "openssl",
-                &[
-                    "req",
-                    "-x509",
-                    "-newkey",
-                    "ec",
-                    "-pkeyopt",
-                    "ec_paramgen_curve:prime256v1",
-                    "-nodes",
-                    "-days",
-                    "2",
-                    "-subj",
-                    "/CN=test",
-                    "-keyout",
-                    key,
-                    "-addext",
-                    "subjectAltName=IP:127.0.0.1",
-                    "-out",
-                    certificate,
-                ],
-            );
+        Registry::with(TLS, |folder| {
+            add_certificate(folder);
             String::new()
+        })
+    }
+
+    /// As [`Registry::with_tls`] and [`Registry::with_password`] together.
+    #[must_use]
+    pub fn with_tls_and_password() -> Registry {
+        Registry::with(TLS, |folder| {
+            add_certificate(folder);
+            add_user(folder)
         })
     }
 
@@ -148,6 +128,43 @@ impl Registry {
         );
         image
     }
+}
+
+/// Returns the settings that require the user.
+fn add_user(folder: &Path) -> String {
+    let path = folder.join("users");
+    fs::write(&path, USERS).unwrap();
+    format!(
+        "auth: {{htpasswd: {{realm: test, path: {}}}}}\n",
+        path.display()
+    )
+}
+
+fn add_certificate(folder: &Path) {
+    let (key, certificate) = (folder.join("key.pem"), folder.join("certificate.pem"));
+    let (key, certificate) = (key.to_str().unwrap(), certificate.to_str().unwrap());
+    run(
+        "openssl",
+        &[
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-days",
+            "2",
+            "-subj",
+            "/CN=test",
+            "-keyout",
+            key,
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-out",
+            certificate,
+        ],
+    );
 }
 
 /// An image that is built layer by layer.

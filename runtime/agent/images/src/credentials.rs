@@ -136,6 +136,15 @@ impl Credentials {
         Some(self.stored(reference)?.basic())
     }
 
+    /// Identifies callers with the same logins for all registries. `None` if there are no entries.
+    pub(crate) fn all_secrets(&self) -> Option<String> {
+        let line = |(key, entry): (&String, &Entry)| {
+            let login = entry.login().ok().flatten().map(|login| login.basic());
+            format!("{:?} {login:?}\n", registry_of(key))
+        };
+        (!self.logins.is_empty()).then(|| self.logins.iter().map(line).collect())
+    }
+
     /// The login for an image. The most specific entry decides.
     ///
     /// # Errors

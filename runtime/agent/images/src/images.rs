@@ -1,5 +1,6 @@
 //! The package's entry point.
 
+use crate::credentials::Credentials;
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::image::Image;
@@ -70,17 +71,19 @@ impl Images {
     /// # Panics
     /// If called outside a tokio runtime.
     pub fn pull(&self, reference: &Reference, options: PullOptions) -> Pull {
-        let secret = options.credentials.as_ref();
-        let secret = secret.and_then(|credentials| credentials.secret(reference));
-        let caller = match secret {
+        let identify = |secret: Option<String>| match secret {
             Some(secret) => self.agent.store.fingerprint(secret.as_bytes()),
             None => Caller::Agent,
         };
+        let credentials = options.credentials.as_ref();
+        let caller = identify(credentials.and_then(|all| all.secret(reference)));
+        let exact_caller = identify(credentials.and_then(Credentials::all_secrets));
         self.pulls.join(Job {
             agent: Arc::clone(&self.agent),
             reference: reference.clone(),
             options,
             caller,
+            exact_caller,
         })
     }
 

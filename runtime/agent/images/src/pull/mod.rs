@@ -38,7 +38,10 @@ pub(crate) struct Job {
     pub(crate) agent: Arc<Agent>,
     pub(crate) reference: Reference,
     pub(crate) options: PullOptions,
+    /// Identified by the login for the registry in the image's name.
     pub(crate) caller: Caller,
+    /// Identified by all logins, because that registry may redirect to another one.
+    pub(crate) exact_caller: Caller,
 }
 
 impl Job {
@@ -47,12 +50,14 @@ impl Job {
             agent, reference, ..
         } = &self;
         let name = reference.to_string();
+        let find = |caller| agent.store.find(&name, caller);
         if !self.options.refresh
-            && let Some(image) = agent.store.find(&name, &self.caller)
+            && let Some(image) = find(&self.caller).or_else(|| find(&self.exact_caller))
         {
             return Ok(image);
         }
         let client = Client::open(&agent.trust, reference, self.credentials()?).await?;
+        let client = Arc::new(client);
         if let Some(image) = self.current(&client, &name).await? {
             return Ok(image);
         }
@@ -61,10 +66,10 @@ impl Job {
         let diff_ids: Vec<_> = resolved.layers.iter().map(|layer| layer.diff_id).collect();
         // Prevents the eviction of layers that are in the store already while others are fetched.
         let _hold = agent.store.hold(&diff_ids);
-        layers::fetch(agent, Arc::new(client), resolved.layers, progress).await?;
+        layers::fetch(agent, Arc::clone(&client), resolved.layers, progress).await?;
 
         let store = Arc::clone(&agent.store);
-        let caller = self.caller.clone();
+        let caller = self.authorized(&client);
         let recorded = tokio::task::spawn_blocking(move || {
             store.add_image(digest, resolved.config, diff_ids)?;
             store.name(&name, digest, caller)?;
@@ -72,6 +77,14 @@ impl Job {
             image.ok_or_else(|| Error::storage("find the image")("it was deleted meanwhile"))
         });
         recorded.await.map_err(Error::storage("record the image"))?
+    }
+
+    /// Who may use the image from now on without asking the registry.
+    fn authorized(&self, client: &Client) -> Caller {
+        match client.has_used_other_login() {
+            true => self.exact_caller.clone(),
+            false => self.caller.clone(),
+        }
     }
 
     fn credentials(&self) -> Result<Credentials, Error> {
@@ -96,7 +109,7 @@ impl Job {
         }
         let image = store.image(&known);
         if image.is_some() {
-            store.name(name, known, self.caller.clone())?;
+            store.name(name, known, self.authorized(client))?;
         }
         Ok(image)
     }

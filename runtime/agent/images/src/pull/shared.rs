@@ -69,7 +69,7 @@ impl Pulls {
     pub(crate) fn join(&self, job: Job) -> Pull {
         let key = (
             job.reference.to_string(),
-            job.caller.clone(),
+            job.exact_caller.clone(),
             job.options.refresh,
         );
         let mut pulls = self.running.lock();

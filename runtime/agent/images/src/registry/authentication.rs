@@ -7,7 +7,7 @@ use crate::credentials::Login;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
-use tepui_http::{Request, Response, Url, encoded};
+use tepui_http::{Http, Request, Response, Url, encoded};
 
 const TOKEN_ANSWER_MAX: usize = 64 * 1024;
 const CHALLENGES_MAX: usize = 16;
@@ -101,6 +101,8 @@ pub(super) struct Token<'a> {
     /// The repository in the request that the server has rejected.
     pub(super) repository: &'a str,
     pub(super) login: Option<&'a Login>,
+    /// The client that has received the challenge.
+    pub(super) http: &'a Http,
 }
 
 #[derive(Deserialize)]
@@ -149,7 +151,7 @@ impl Token<'_> {
     async fn send(&self, client: &Client, first: (Url, Request)) -> Result<Response, Failure> {
         let (mut url, mut request) = first;
         for _ in 0..=REDIRECTS_MAX {
-            let response = client.http.send(&url, request.clone()).await?;
+            let response = self.http.send(&url, request.clone()).await?;
             let Some(next) = response.redirect()? else {
                 return Ok(response);
             };

@@ -17,6 +17,7 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_http::{Http, Request, Response, Url};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -30,8 +31,8 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
 pub(crate) const DOCUMENT_MAX: usize = 4 << 20;
 const ERROR_MAX: usize = 16 * 1024;
 const REDIRECTS_MAX: usize = 10;
-/// How many servers' tokens a pull keeps.
-const AUTHORIZATIONS_MAX: usize = 16;
+/// How many tokens a pull keeps.
+const ACCESSES_MAX: usize = 16;
 /// For requests with small responses.
 const ATTEMPTS: u32 = 4;
 
@@ -46,16 +47,22 @@ pub(crate) struct Client {
     login: Option<Login>,
     /// For other registries that it redirects to.
     credentials: Credentials,
-    /// The current value of the `Authorization` header for each server that has asked for one.
+    has_used_other_login: AtomicBool,
     /// Locked while a new token is requested, so that parallel downloads share it.
-    authorizations: Mutex<BTreeMap<Origin, HeaderValue>>,
+    accesses: Mutex<BTreeMap<Place, Access>>,
 }
 
-/// Scheme, host and port.
-type Origin = (bool, String);
+/// What a token is valid for: a scheme, a host with its port, and a repository unless the server is
+/// mere storage.
+type Place = (bool, String, Option<String>);
 
-fn origin(url: &Url) -> Origin {
-    (url.secure, url.authority())
+/// The answer to a server's challenge.
+#[derive(Clone)]
+struct Access {
+    /// The value of the `Authorization` header.
+    header: HeaderValue,
+    /// The only client that may send it.
+    http: Arc<Http>,
 }
 
 impl Client {
@@ -75,13 +82,19 @@ impl Client {
             repository: reference.repository().to_owned(),
             login: credentials.login(reference).await?,
             credentials,
-            authorizations: Mutex::default(),
+            has_used_other_login: AtomicBool::new(false),
+            accesses: Mutex::default(),
         };
         let plain = Url::new(false, reference.endpoint(), "/v2/").map_err(Error::Invalid)?;
         if trust.may_be_plain(&plain) && client.speaks_plain_http(&plain).await? {
             client.base = plain;
         }
         Ok(client)
+    }
+
+    /// Whether a registry that this one has redirected to needed a login of its own.
+    pub(crate) fn has_used_other_login(&self) -> bool {
+        self.has_used_other_login.load(Ordering::Relaxed)
     }
 
     /// The manifest or index for a tag or digest. The caller must verify it.
@@ -199,15 +212,38 @@ impl Client {
             request.headers.extend(header);
             request
         };
-        let used = self.authorizations.lock().await.get(&origin(url)).cloned();
-        let response = self.http.send(url, request(used.clone())).await?;
+        let is_own = url.same_origin(&self.base);
+        let known = {
+            let all = self.accesses.lock().await;
+            // The registry's token may also open the other paths that it redirects to.
+            let usual = || all.get(&self.place(&self.base)).filter(|_| is_own);
+            all.get(&self.place(url)).or_else(usual).cloned()
+        };
+        let (http, used) = match known {
+            Some(Access { header, http }) => (http, Some(header)),
+            None if !is_own && self.trust.has_settings_for(url) => (self.http_of(url)?, None),
+            // As in Docker, a registry's settings also apply to the storage that it points to.
+            None => (Arc::clone(&self.http), None),
+        };
+        let response = http.send(url, request(used.clone())).await?;
         if response.status != StatusCode::UNAUTHORIZED {
             return Ok(response);
         }
         let challenges = authentication::challenges(&response.headers);
         drop(response);
-        let authorization = self.log_in(url, &challenges, used).await?;
-        Ok(self.http.send(url, request(Some(authorization))).await?)
+        let Access { header, http } = self.log_in(url, (http, challenges), used).await?;
+        Ok(http.send(url, request(Some(header))).await?)
+    }
+
+    fn place(&self, url: &Url) -> Place {
+        let own = url.same_origin(&self.base).then_some(&*self.repository);
+        let repository = repository_in(url).or(own).map(str::to_owned);
+        (url.secure, url.authority(), repository)
+    }
+
+    /// The client that a pull from the registry of `url` would use.
+    fn http_of(&self, url: &Url) -> Result<Arc<Http>, Error> {
+        self.trust.http(&url.authority(), url)
     }
 
     /// Rejects redirects and token servers without TLS, unless the registry itself has none.
@@ -246,22 +282,32 @@ impl Client {
         }
     }
 
-    /// Answers the challenge of the server of `url`, unless a parallel request replaced `used`.
+    /// Answers the challenges that `http` has received from the server of `url`, unless a parallel
+    /// request replaced `used`.
     async fn log_in(
         &self,
         url: &Url,
-        challenges: &[Challenge],
+        (mut http, mut challenges): (Arc<Http>, Vec<Challenge>),
         used: Option<HeaderValue>,
-    ) -> Result<HeaderValue, Failure> {
-        let mut all = self.authorizations.lock().await;
-        if let Some(current) = all.get(&origin(url))
-            && Some(current) != used.as_ref()
+    ) -> Result<Access, Failure> {
+        let mut all = self.accesses.lock().await;
+        if let Some(current) = all.get(&self.place(url))
+            && Some(&current.header) != used.as_ref()
         {
             return Ok(current.clone());
         }
-        let repository = repository_in(url).unwrap_or(&self.repository);
-        let login = self.login_for(url, repository).await?;
-        let new = match (authentication::bearer(challenges), &login) {
+        let login = self.login_for(url).await?;
+        if login.is_some() && !url.same_origin(&self.base) {
+            self.has_used_other_login.store(true, Ordering::Relaxed);
+            // The first registry's settings may accept a server that only poses as this one. Its
+            // challenge would say where the login goes.
+            let own = self.http_of(url)?;
+            if !Arc::ptr_eq(&own, &http) {
+                let response = own.send(url, Request::get(HeaderMap::new())).await?;
+                (http, challenges) = (own, authentication::challenges(&response.headers));
+            }
+        }
+        let new = match (authentication::bearer(&challenges), &login) {
             (Some(challenge), _) => {
                 let realm = Url::parse(challenge.parameter("realm").unwrap_or_default());
                 let realm = realm.map_err(|error| Failure::permanent(url, &error))?;
@@ -269,31 +315,37 @@ impl Client {
                 let token = authentication::Token {
                     realm: &realm,
                     challenge,
-                    repository,
+                    repository: repository_in(url).unwrap_or(&self.repository),
                     login: login.as_ref(),
+                    http: &http,
                 };
                 token.fetch(self).await?
             }
-            (None, Some(login @ Login::Password { .. })) if is_basic(challenges) => login.basic(),
+            (None, Some(login @ Login::Password { .. })) if is_basic(&challenges) => login.basic(),
             (None, _) => {
                 let reason = format!("{} requires a user name and password", url.authority());
                 return Err(self.denied(&reason, login.as_ref()).into());
             }
         };
-        let new = secret_header(&new, url)?;
-        if all.len() == AUTHORIZATIONS_MAX {
+        let header = secret_header(&new, url)?;
+        if all.len() == ACCESSES_MAX {
             all.clear();
         }
-        all.insert(origin(url), new.clone());
-        Ok(new)
+        let access = Access { header, http };
+        all.insert(self.place(url), access.clone());
+        Ok(access)
     }
 
     /// The login that is configured for the server of `url`. A server that the registry redirects
     /// to never receives the registry's.
-    async fn login_for(&self, url: &Url, repository: &str) -> Result<Option<Login>, Error> {
+    async fn login_for(&self, url: &Url) -> Result<Option<Login>, Error> {
         if url.same_origin(&self.base) {
             return Ok(self.login.clone());
         }
+        // A registry's login often opens the other pages of its host too.
+        let Some(repository) = repository_in(url) else {
+            return Ok(None);
+        };
         match Reference::with_default_host(&format!("{}/{repository}", url.authority()), None) {
             // A host without a dot would be taken for a part of a name in Docker Hub.
             Ok(other) if other.endpoint() == url.authority() => {

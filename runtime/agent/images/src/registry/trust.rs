@@ -8,6 +8,8 @@ use std::sync::Arc;
 use tepui_http::{Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector, unverified};
 
 const ADVICE: &str = "trust it with --registry_certificates, or see --insecure_registries";
+const ADVICE_IF_DAMAGED: &str =
+    "a file for it in --registry_certificates cannot be used: see the agent's log";
 
 /// The operator's settings for TLS.
 #[derive(Clone)]
@@ -21,26 +23,42 @@ pub(crate) struct Trust {
 impl Trust {
     pub(crate) fn new(options: &Options) -> Result<Trust, Error> {
         Ok(Trust {
-            usual: client(connector(None), options.timeouts)?,
+            usual: client(connector(None), options.timeouts, ADVICE)?,
             insecure: options.plain_http.clone(),
             certificates: options.certificates.clone(),
         })
     }
 
-    /// The client for a pull from the registry `host`, whose address is `url`. As in Docker, its
-    /// settings also apply to the token server and the storage that this registry points to.
+    /// The client for a pull from the registry `host`, whose address is `url`.
     pub(super) fn http(&self, host: &str, url: &Url) -> Result<Arc<Http>, Error> {
-        let own = self.certificates.as_ref().map(|path| match path.is_file() {
-            true => path.clone(),
-            false => path.join(host),
-        });
-        let own = own.filter(|path| path.exists());
-        let tls = match (self.is_insecure(url), own.as_deref()) {
+        let folder = self.folder_of(host);
+        let file = self.certificates.as_deref().filter(|path| path.is_file());
+        let own = folder.as_deref().or(file);
+        let prepare = match (self.is_insecure(url), own) {
             (false, None) => return Ok(Arc::clone(&self.usual)),
-            (false, own) => connector(own),
-            (true, own) => unverified(own),
+            (false, Some(_)) => connector,
+            (true, _) => unverified,
         };
-        client(tls, *self.usual.timeouts())
+        let timeouts = *self.usual.timeouts();
+        match prepare(own) {
+            // Other programs fill Docker's folder, some with dead links. The registry may not need
+            // its files.
+            Err(error) if folder.is_some() => {
+                tracing::warn!("the certificates for {host} are not used: {error}");
+                client(prepare(None), timeouts, ADVICE_IF_DAMAGED)
+            }
+            tls => client(tls, timeouts, ADVICE),
+        }
+    }
+
+    /// Whether the operator has named this server in particular.
+    pub(super) fn has_settings_for(&self, url: &Url) -> bool {
+        self.is_insecure(url) || self.folder_of(&url.authority()).is_some()
+    }
+
+    fn folder_of(&self, host: &str) -> Option<PathBuf> {
+        let folder = self.certificates.as_ref()?.join(host);
+        folder.exists().then_some(folder)
     }
 
     pub(super) fn may_be_plain(&self, url: &Url) -> bool {
@@ -52,10 +70,14 @@ impl Trust {
     }
 }
 
-fn client(tls: Result<TlsConnector, TlsError>, timeouts: Timeouts) -> Result<Arc<Http>, Error> {
+fn client(
+    tls: Result<TlsConnector, TlsError>,
+    timeouts: Timeouts,
+    advice: &'static str,
+) -> Result<Arc<Http>, Error> {
     let tls = tls.map_err(|TlsError { action, reason }| Error::Storage { action, reason })?;
     let http = Http::new(tls, timeouts, Proxies::of_environment());
-    Ok(Arc::new(http.with_advice(ADVICE)))
+    Ok(Arc::new(http.with_advice(advice)))
 }
 
 /// Whether an entry of the insecure registries names this server.

@@ -7,10 +7,10 @@ use std::fs;
 use tepui_images::{Credentials, Error, Image, Images, PullOptions};
 
 /// `tester:secret` in base64.
-const BASIC: &str = "dGVzdGVyOnNlY3JldA==";
-const TOOLS: [&str; 4] = ["docker-registry", "umoci", "skopeo", "openssl"];
+pub const BASIC: &str = "dGVzdGVyOnNlY3JldA==";
+pub const TOOLS: [&str; 4] = ["docker-registry", "umoci", "skopeo", "openssl"];
 
-async fn pull_with(images: &Images, name: &str, config: &str) -> Result<Image, Error> {
+pub async fn pull_with(images: &Images, name: &str, config: &str) -> Result<Image, Error> {
     let options = PullOptions {
         credentials: Some(Credentials::parse(config.as_bytes())?),
         refresh: false,
@@ -104,11 +104,33 @@ async fn a_certificate_counts_for_the_registry_that_it_is_configured_for() {
     assert!(error.contains("--registry_certificates"), "{error}");
     trust(&registry.address);
     pull(&images, &name).await.unwrap();
+    let dead = certificates.join(&registry.address).join("dead.crt");
+    std::os::unix::fs::symlink("missing", dead).unwrap();
+    let error = refresh(&images, &name).await.unwrap_err().to_string();
+    assert!(error.contains("see the agent's log"), "{error}");
 
     drop(images);
     settings.certificates = None;
     settings.plain_http = vec![registry.address.clone()];
     refresh(&open(settings).unwrap(), &name).await.unwrap();
+}
+
+#[tokio::test]
+async fn damaged_certificates_do_not_matter_to_a_registry_that_needs_none() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut settings = options(folder.path());
+    settings.certificates = Some(folder.path().to_owned());
+    let Some(images) = open(settings) else {
+        return;
+    };
+    let mut files = Files::default();
+    files.image("1", &[b"1"]);
+    let registry = Server::start(move |request| files.reply(request));
+    let own = folder.path().join(&registry.address);
+    fs::create_dir(&own).unwrap();
+    std::os::unix::fs::symlink("missing", own.join("ca.crt")).unwrap();
+    let name = format!("{}/a:1", registry.address);
+    pull(&images, &name).await.unwrap();
 }
 
 /// A registry that requires tokens, and the server that issues them.
@@ -257,7 +279,7 @@ fn issuing(mut token: impl FnMut(&Request) -> Reply + Send + 'static) -> Server 
     })
 }
 
-fn has_login(request: &Request) -> bool {
+pub fn has_login(request: &Request) -> bool {
     !request.header("authorization").is_empty()
 }
 

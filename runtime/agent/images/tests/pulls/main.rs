@@ -5,6 +5,7 @@ mod crash;
 mod fake;
 mod login;
 mod real;
+mod redirects;
 mod server;
 mod shared;
 

@@ -1,0 +1,122 @@
+//! Registries that redirect to other repositories and registries.
+
+use super::fake::{Files, Reply, Server};
+use super::installed::{Builder, Registry, available};
+use super::login::{BASIC, TOOLS, has_login, pull_with};
+use super::{open, options, pull};
+use std::fs;
+use tepui_images::Error;
+
+/// A registry that has nothing itself. It puts `start` before the paths that it is asked for.
+fn pointing_to(start: String) -> Server {
+    Server::start(move |request| {
+        Reply::status(307).with("Location", &format!("{start}{}", request.path))
+    })
+}
+
+fn login_for(address: &str) -> String {
+    format!(r#"{{"auths":{{"{address}":{{"auth":"{BASIC}"}}}}}}"#)
+}
+
+fn with_password() -> Server {
+    let mut files = Files::default();
+    files.image("1", &[b"1"]);
+    Server::start(move |request| match has_login(request) {
+        true => files.reply(request),
+        false => Reply::status(401).with("WWW-Authenticate", "Basic realm=x"),
+    })
+}
+
+#[tokio::test]
+async fn an_insecure_registry_does_not_expose_the_login_for_another() {
+    let folder = tempfile::tempdir().unwrap();
+    if !available(&TOOLS) {
+        return;
+    }
+    let second = Registry::with_tls_and_password();
+    let first = pointing_to(format!("https://{}", second.address));
+    let mut settings = options(folder.path());
+    settings.certificates = Some(folder.path().to_owned());
+    settings.plain_http = vec![first.address.clone()];
+    let Some(images) = open(settings) else {
+        return;
+    };
+    let login = ["--dest-creds", "tester:secret"];
+    second.push(Builder::new().write("/a", "1"), "a", &login);
+    let (name, config) = (format!("{}/a", first.address), login_for(&second.address));
+    let error = pull_with(&images, &name, &config).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("--registry_certificates"), "{error}");
+
+    let own = folder.path().join(&second.address);
+    fs::create_dir(&own).unwrap();
+    let certificate = second.folder.path().join("certificate.pem");
+    fs::copy(certificate, own.join("ca.crt")).unwrap();
+    pull_with(&images, &name, &config).await.unwrap();
+    // The certificate also counts after a registry without settings.
+    let other = pointing_to(format!("https://{}", second.address));
+    let name = format!("{}/a", other.address);
+    pull_with(&images, &name, &config).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_image_stays_private_if_the_second_registry_needed_a_login() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(folder.path())) else {
+        return;
+    };
+    let second = with_password();
+    let first = pointing_to(format!("http://{}", second.address));
+    let (name, config) = (format!("{}/a:1", first.address), login_for(&second.address));
+    let (with, without) = tokio::join!(pull_with(&images, &name, &config), pull(&images, &name));
+    with.unwrap();
+    assert!(matches!(without, Err(Error::Denied { .. })));
+    let later = pull(&images, &name).await;
+    assert!(matches!(later, Err(Error::Denied { .. })));
+    drop((first, second));
+    pull_with(&images, &name, &config).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_login_opens_only_repositories_of_another_host() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(folder.path())) else {
+        return;
+    };
+    let second = with_password();
+    let first = pointing_to(format!("http://{}/admin", second.address));
+    let name = format!("{}/a:1", first.address);
+    let pulled = pull_with(&images, &name, &login_for(&second.address)).await;
+    assert!(matches!(pulled, Err(Error::Denied { .. })));
+    assert!(!second.requests().iter().any(has_login));
+}
+
+#[tokio::test]
+async fn a_renamed_repository_has_a_token_of_its_own() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(images) = open(options(folder.path())) else {
+        return;
+    };
+    let mut files = Files::default();
+    files.image("1", &[b"1", b"2", b"3"]);
+    let tokens = Server::start(|request| {
+        let repository = request.path.split("%3A").nth(1).unwrap();
+        Reply::ok(format!(r#"{{"token":"{repository}"}}"#))
+    });
+    let challenge = format!(r#"Bearer realm="http://{}/""#, tokens.address);
+    let registry = Server::start(move |request| {
+        match (
+            request.path.split('/').nth(2),
+            request.header("authorization"),
+        ) {
+            (Some("old"), "Bearer old") => {
+                Reply::status(307).with("Location", &request.path.replace("/old/", "/new/"))
+            }
+            (Some("new"), "Bearer new") => files.reply(request),
+            _ => Reply::status(401).with("WWW-Authenticate", &challenge),
+        }
+    });
+    let name = format!("{}/old:1", registry.address);
+    pull(&images, &name).await.unwrap();
+    assert_eq!(tokens.requests().len(), 2);
+}
