@@ -49,6 +49,14 @@ impl Error {
     /// Converts an error of the client.
     pub(crate) fn new(action: &'static str, error: &ClientError) -> Error {
         match error {
+            // The engine was replaced by one that lacks the agreed version. This error starts a
+            // check of its health, which agrees on another.
+            ClientError::DockerResponseServerError {
+                status_code: 400,
+                message,
+            } if message.starts_with("client version ") => {
+                Error::unavailable(action, excerpt(message))
+            }
             ClientError::DockerResponseServerError {
                 status_code,
                 message,

@@ -3,6 +3,7 @@
 use crate::fake::{Answer, Fake};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tepui_docker::{
     Container, Engine, Error, Logins, Resources, Rules, Running, Sandbox, Task, Timeouts,
@@ -215,4 +216,35 @@ async fn requests_name_the_agreed_version() {
     });
     let found = Engine::connect(&fake.socket(), "me").recover().await;
     assert!(found.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn an_upgraded_engine_that_rejects_the_version_is_asked_again() {
+    const NEWER: &str = "HTTP/1.1 200 OK\r\nContent-Length: 22\r\n\r\n\
+        {\"ApiVersion\": \"1.52\"}";
+    const TOO_OLD: &str = "HTTP/1.1 400 Bad Request\r\nContent-Length: 46\r\n\r\n\
+        {\"message\": \"client version 1.41 is too old.\"}";
+    const NONE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]";
+    static IS_UPGRADED: AtomicBool = AtomicBool::new(false);
+    let fake = Fake::start(|line| {
+        let asks_for_version = line.starts_with("GET /version ");
+        // Checks of health have a limit. The upgrade comes just before the first other request.
+        if line.contains("/containers/json") && !line.contains("limit=1") {
+            IS_UPGRADED.store(true, Ordering::SeqCst);
+        }
+        Answer::Bytes(match IS_UPGRADED.load(Ordering::SeqCst) {
+            true if asks_for_version => NEWER,
+            true if line.starts_with("GET /v1.41/") => TOO_OLD,
+            false if asks_for_version => VERSION,
+            _ => NONE,
+        })
+    });
+    let engine = Engine::connect(&fake.socket(), "me");
+    let error = engine.recover().await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    let start = Instant::now();
+    while let Err(error) = engine.recover().await {
+        assert!(start.elapsed() < Duration::from_secs(60), "{error}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
