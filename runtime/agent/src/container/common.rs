@@ -75,6 +75,8 @@ impl Containers {
             isolation.confine_image(&mut spec);
             // The container has its device files already.
             spec.devices.clear();
+            let first = file.tree("").first_process();
+            isolation.follow_root(&mut spec, first.ok_or("the container has ended")?.pid);
         }
         if let Some(text) = &common.restrictions {
             let info = json::decode(text.as_bytes()).map_err(|error| error.to_string())?;

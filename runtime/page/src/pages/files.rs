@@ -21,6 +21,8 @@ struct LogPage<'a> {
     part: &'a Text,
     /// The part before this one.
     earlier: Option<Safe<String>>,
+    /// Whether the output before this part is no longer kept.
+    is_cut: bool,
     /// Whether the page shows the file's end, and adds what is written later.
     follows: bool,
 }
@@ -114,7 +116,8 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
         .parse()
         .unwrap_or(BYTES)
         .min(BYTES);
-    let part = match context.parameters.get("offset").parse() {
+    let wanted = context.parameters.get("offset").parse::<u64>();
+    let part = match wanted {
         Ok(offset) => Part::From { offset, length },
         Err(_) => Part::End { length },
     };
@@ -139,6 +142,7 @@ pub fn log(context: &Context<'_>) -> Result<Answer, Refusal> {
         part,
         earlier,
         follows: context.parameters.get("offset").is_empty(),
+        is_cut: wanted.is_ok_and(|wanted| part.offset > wanted),
     })
 }
 

@@ -3,6 +3,7 @@
 use crate::fake::{Answer, Fake};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tepui_docker::{
     Container, Engine, Error, Logins, Resources, Rules, Running, Sandbox, Task, Timeouts,
@@ -96,7 +97,7 @@ async fn a_hanging_engine_delays_nothing_for_long() {
     let sandbox = Sandbox {
         folder: folder.path().to_owned(),
         record: folder.path().join("record"),
-        bytes_max: None,
+        rotated: None,
     };
     let start = engine.start(container(), sandbox).await;
     assert!(matches!(start, Err(Error::Timeout { .. })));
@@ -196,10 +197,54 @@ async fn a_status_that_a_restarted_engine_has_made_up_is_no_success() {
         let sandbox = Sandbox {
             folder: folder.path().to_owned(),
             record: folder.path().join("record"),
-            bytes_max: None,
+            rotated: None,
         };
         let engine = Engine::connect(&fake.socket(), "me");
         let end = engine.resume("a", sandbox).await.unwrap().wait().await;
         assert_eq!(end.status, status, "{end:?}");
+    }
+}
+
+#[tokio::test]
+async fn requests_name_the_agreed_version() {
+    let fake = Fake::start(|line| match line {
+        line if line.starts_with("GET /version ") => Answer::Bytes(VERSION),
+        line if line.starts_with("GET /v1.41/containers/json?") => {
+            Answer::Bytes("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
+        }
+        _ => Answer::Bytes(NO_IMAGE),
+    });
+    let found = Engine::connect(&fake.socket(), "me").recover().await;
+    assert!(found.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn an_upgraded_engine_that_rejects_the_version_is_asked_again() {
+    const NEWER: &str = "HTTP/1.1 200 OK\r\nContent-Length: 22\r\n\r\n\
+        {\"ApiVersion\": \"1.52\"}";
+    const TOO_OLD: &str = "HTTP/1.1 400 Bad Request\r\nContent-Length: 46\r\n\r\n\
+        {\"message\": \"client version 1.41 is too old.\"}";
+    const NONE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]";
+    static IS_UPGRADED: AtomicBool = AtomicBool::new(false);
+    let fake = Fake::start(|line| {
+        let asks_for_version = line.starts_with("GET /version ");
+        // Checks of health have a limit. The upgrade comes just before the first other request.
+        if line.contains("/containers/json") && !line.contains("limit=1") {
+            IS_UPGRADED.store(true, Ordering::SeqCst);
+        }
+        Answer::Bytes(match IS_UPGRADED.load(Ordering::SeqCst) {
+            true if asks_for_version => NEWER,
+            true if line.starts_with("GET /v1.41/") => TOO_OLD,
+            false if asks_for_version => VERSION,
+            _ => NONE,
+        })
+    });
+    let engine = Engine::connect(&fake.socket(), "me");
+    let error = engine.recover().await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    let start = Instant::now();
+    while let Err(error) = engine.recover().await {
+        assert!(start.elapsed() < Duration::from_secs(60), "{error}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -2,17 +2,20 @@
 
 use super::archive::{Archive, Member};
 use super::attributes::{self, OPAQUE};
+use super::sparse::Sparse;
 use super::tree::{Found, Tree, look, make_folder, parts};
 use super::{Guard, Unpacked, refused};
 use crate::error::Error;
+use crate::image::ID_COUNT;
 use rustix::fs::{
     AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, chmodat, chownat, fchmod, fchown,
     futimens, linkat, mknodat, openat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid};
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use tar::EntryType;
@@ -28,10 +31,9 @@ const BLOCK: u64 = 4096;
 const BUFFER: usize = 128 * 1024;
 /// Free space is checked each time that this many bytes were written.
 const PART: u64 = 64 << 20;
-/// The memory limit for [`Writer::folder_times`] in bytes.
+/// The memory limit for [`Writer::folder_times`] and [`Writer::devices`] in bytes.
 const NAMES_MAX: usize = 16 << 20;
-/// Containers have this many user and group ids.
-const IDS: u64 = 65536;
+const IDS: u64 = ID_COUNT as u64;
 /// The owner of files whose ids do not exist in containers.
 const NOBODY: u32 = 65534;
 
@@ -46,6 +48,8 @@ pub(super) struct Writer<'a> {
     buffer: Vec<u8>,
     /// Set at the end, because adding files to a folder changes its time.
     folder_times: Vec<(Vec<u8>, i64)>,
+    /// The names of the device nodes that were left out.
+    devices: BTreeSet<Vec<u8>>,
     names: usize,
 }
 
@@ -59,6 +63,7 @@ impl<'a> Writer<'a> {
             room: 0,
             buffer: vec![0; BUFFER],
             folder_times: Vec::new(),
+            devices: BTreeSet::new(),
             names: 0,
         })
     }
@@ -101,12 +106,10 @@ impl<'a> Writer<'a> {
             let folder = self.tree.folder(folder)?;
             return hide(&folder, hidden);
         }
-        // Some old images contain a `/dev`. It is ignored, because containers get their own.
-        let is_device = member.kind.is_character_special() || member.kind.is_block_special();
-        if is_device && parts[0] == b"dev" {
+        let parent = self.tree.folder(folder)?;
+        if self.leaves_out(&parts, member)? {
             return Ok(());
         }
-        let parent = self.tree.folder(folder)?;
         match member.kind {
             EntryType::Directory => {
                 self.charge(BLOCK)?;
@@ -121,8 +124,9 @@ impl<'a> Writer<'a> {
             EntryType::Link => self.hard_link(&parent, name, member),
             EntryType::Symlink => self.symbolic_link(&parent, name, member),
             EntryType::Fifo => self.pipe(&parent, name, member),
-            _ if is_device => Err(refused("it is a device node")),
-            EntryType::GNUSparse => Err(refused("it is a sparse file, which is not supported")),
+            EntryType::GNUSparse => Err(refused(
+                "it is a sparse file in the old format of GNU tar: pack it with --format=posix",
+            )),
             other => Err(refused(format!(
                 "it has the unknown type {}",
                 other.as_byte()
@@ -141,6 +145,26 @@ impl<'a> Writer<'a> {
         }
         self.unpacked.implied_folders = self.tree.into_implied();
         Ok(self.unpacked)
+    }
+
+    /// Whether the member is a device node, or another name of one. These are never created: a node
+    /// gives access to a device of the host. Containers get a `/dev` of their own.
+    fn leaves_out(&mut self, name: &[&[u8]], member: &Member) -> io::Result<bool> {
+        let is_device = match member.kind {
+            EntryType::Char | EntryType::Block => true,
+            EntryType::Link => self.devices.contains(&parts(&member.link)?.join(&b'/')),
+            _ => false,
+        };
+        if is_device {
+            let path = name.join(&b'/');
+            self.names += path.len() + size_of::<Vec<u8>>();
+            if self.names <= NAMES_MAX {
+                self.devices.insert(path);
+            }
+        } else if !self.devices.is_empty() {
+            self.devices.remove(&name.join(&b'/'));
+        }
+        Ok(is_device)
     }
 
     /// Checks the limits before `bytes` are written.
@@ -198,20 +222,10 @@ impl<'a> Writer<'a> {
         let private = Mode::from_raw_mode(0o600);
         let file = self.make(parent, name, || openat(parent, name, flags, private))?;
         let mut file = File::from(file);
-        let mut buffer = std::mem::take(&mut self.buffer);
-        let mut length = 0;
-        loop {
-            let count = archive.read(&mut buffer)?;
-            if count == 0 {
-                break;
-            }
-            // Files occupy whole blocks.
-            let blocks = |length: u64| length.div_ceil(BLOCK) * BLOCK;
-            self.charge(blocks(length + count as u64) - blocks(length))?;
-            length += count as u64;
-            file.write_all(&buffer[..count])?;
+        match &member.sparse {
+            Some(sparse) => self.copy_parts(sparse, archive, &mut file)?,
+            None => self.copy(archive, &mut file).map(drop)?,
         }
-        self.buffer = buffer;
         let owner = Owner::of(member);
         // The order matters: changing the owner clears set-user-id bits and capabilities.
         fchown(&file, Some(owner.user), Some(owner.group))?;
@@ -219,6 +233,44 @@ impl<'a> Writer<'a> {
         attributes::copy(&file, &member.attributes)?;
         futimens(&file, &times(member.modified))?;
         Ok(())
+    }
+
+    /// Returns the number of bytes.
+    fn copy(&mut self, content: &mut impl Read, file: &mut File) -> io::Result<u64> {
+        let mut length = 0;
+        loop {
+            let count = content.read(&mut self.buffer)?;
+            if count == 0 {
+                return Ok(length);
+            }
+            // Files occupy whole blocks.
+            let blocks = |length: u64| length.div_ceil(BLOCK) * BLOCK;
+            self.charge(blocks(length + count as u64) - blocks(length))?;
+            length += count as u64;
+            file.write_all(&self.buffer[..count])?;
+        }
+    }
+
+    fn copy_parts(
+        &mut self,
+        sparse: &Sparse,
+        content: &mut impl Read,
+        file: &mut File,
+    ) -> io::Result<()> {
+        let (size, parts) = sparse.parts(content)?;
+        // Holes need no space here, but may in a copy.
+        if size > self.guard.limits.layer_bytes {
+            return Err(refused("the layer is larger than this agent allows"));
+        }
+        for (offset, length) in parts {
+            // A part may begin within a block, and so need one more.
+            self.charge(BLOCK)?;
+            file.seek(SeekFrom::Start(offset))?;
+            if self.copy(&mut content.by_ref().take(length), file)? < length {
+                return Err(refused("it is a sparse file whose parts are missing"));
+            }
+        }
+        file.set_len(size)
     }
 
     fn hard_link(&mut self, parent: &OwnedFd, name: &[u8], member: &Member) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use crate::container::claims::{Ability, Missing};
 use crate::container::kind::Kind;
 use tepui_core::model::CommandInfo;
+use tepui_docker::INIT_VARIABLE;
 use tepui_mesos::v1::container_info::docker_info::{Network, PortMapping};
 use tepui_mesos::v1::container_info::{self, DockerInfo, MesosInfo};
 use tepui_mesos::v1::{self, image, network_info};
@@ -89,6 +90,10 @@ fn with_parameters(
         match (key, value.split_once('='), &mut run) {
             ("name" | "label" | "expose" | "rm", ..) => {}
             ("restart", ..) if value == "no" => {}
+            ("init", _, Some(run)) if matches!(value, "true" | "false") => {
+                let variable = (INIT_VARIABLE.to_owned(), value.to_owned());
+                run.environment.push(variable);
+            }
             ("user", _, Some(run)) => run.user = Some(value.to_owned()),
             ("env" | "e", Some((name, value)), Some(run)) => {
                 run.environment.retain(|(other, _)| other != name);

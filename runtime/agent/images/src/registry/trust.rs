@@ -1,0 +1,128 @@
+//! Which certificates a registry may have, and whether it needs TLS at all.
+
+use crate::error::Error;
+use crate::options::Options;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tepui_http::{Http, Proxies, Timeouts, TlsConnector, TlsError, Url, connector, unverified};
+
+const ADVICE: &str = "trust it with --registry_certificates, or see --insecure_registries";
+const ADVICE_IF_DAMAGED: &str =
+    "a file for it in --registry_certificates cannot be used: see the agent's log";
+
+/// The operator's settings for TLS.
+#[derive(Clone)]
+pub(crate) struct Trust {
+    /// For registries without settings of their own.
+    usual: Arc<Http>,
+    insecure: Vec<String>,
+    certificates: Option<PathBuf>,
+}
+
+impl Trust {
+    pub(crate) fn new(options: &Options) -> Result<Trust, Error> {
+        Ok(Trust {
+            usual: client(connector(None), options.timeouts, ADVICE)?,
+            insecure: options.plain_http.clone(),
+            certificates: options.certificates.clone(),
+        })
+    }
+
+    /// The client for a pull from the registry `host`, whose address is `url`.
+    pub(super) fn http(&self, host: &str, url: &Url) -> Result<Arc<Http>, Error> {
+        let folder = self.folder_of(host);
+        let file = self.certificates.as_deref().filter(|path| path.is_file());
+        let own = folder.as_deref().or(file);
+        let prepare = match (self.is_insecure(url), own) {
+            (false, None) => return Ok(Arc::clone(&self.usual)),
+            (false, Some(_)) => connector,
+            (true, _) => unverified,
+        };
+        let timeouts = *self.usual.timeouts();
+        match prepare(own) {
+            // Other programs fill Docker's folder, some with dead links. The registry may not need
+            // its files.
+            Err(error) if folder.is_some() => {
+                tracing::warn!("the certificates for {host} are not used: {error}");
+                client(prepare(None), timeouts, ADVICE_IF_DAMAGED)
+            }
+            tls => client(tls, timeouts, ADVICE),
+        }
+    }
+
+    /// Whether the operator has named this server in particular.
+    pub(super) fn has_settings_for(&self, url: &Url) -> bool {
+        self.is_insecure(url) || self.folder_of(&url.authority()).is_some()
+    }
+
+    fn folder_of(&self, host: &str) -> Option<PathBuf> {
+        let folder = self.certificates.as_ref()?.join(host);
+        folder.exists().then_some(folder)
+    }
+
+    pub(super) fn may_be_plain(&self, url: &Url) -> bool {
+        url.is_loopback() || self.is_insecure(url)
+    }
+
+    fn is_insecure(&self, url: &Url) -> bool {
+        self.insecure.iter().any(|entry| covers(entry, url))
+    }
+}
+
+fn client(
+    tls: Result<TlsConnector, TlsError>,
+    timeouts: Timeouts,
+    advice: &'static str,
+) -> Result<Arc<Http>, Error> {
+    let tls = tls.map_err(|TlsError { action, reason }| Error::Storage { action, reason })?;
+    let http = Http::new(tls, timeouts, Proxies::of_environment());
+    Ok(Arc::new(http.with_advice(advice)))
+}
+
+/// Whether an entry of the insecure registries names this server.
+fn covers(entry: &str, url: &Url) -> bool {
+    // Docker ignores a scheme here, so copied settings may have one.
+    let entry = entry.split_once("://").map_or(entry, |(_, rest)| rest);
+    let entry = entry.trim_end_matches('/');
+    if let Some((first, bits)) = entry.split_once('/') {
+        return is_in_range(&url.host, first, bits).unwrap_or(false);
+    }
+    let with_port = format!("{}:{}", url.host, url.port);
+    let names = [&url.host, &url.authority(), &with_port];
+    names.iter().any(|name| entry.eq_ignore_ascii_case(name))
+}
+
+fn is_in_range(host: &str, first: &str, bits: &str) -> Option<bool> {
+    let (difference, width) = match (host.parse().ok()?, first.parse().ok()?) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (u128::from(a.to_bits() ^ b.to_bits()), 32_u32),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits(), 128),
+        _ => return None,
+    };
+    let free = width.checked_sub(bits.parse().ok()?)?;
+    Some(difference.checked_shr(free).unwrap_or(0) == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn insecure_registries_are_named_as_in_docker() {
+        for (entry, host, expected) in [
+            ("a.test", "A.test:5000", true),
+            ("a.test:443", "a.test", true),
+            ("http://a.test:5000/", "a.test:5000", true),
+            ("a.test:5000", "a.test:5001", false),
+            ("a.test", "b.a.test", false),
+            ("10.1.0.0/16", "10.1.2.3:5000", true),
+            ("10.1.0.0/16", "10.2.2.3", false),
+            ("10.1.0.0/33", "10.1.0.0", false),
+            ("0.0.0.0/0", "a.test", false),
+            ("::/0", "[fd00::1]:5000", true),
+        ] {
+            let url = Url::new(true, host, "").unwrap();
+            assert_eq!(covers(entry, &url), expected, "{entry} {host}");
+        }
+    }
+}
