@@ -112,6 +112,15 @@ impl Flags {
         }
     }
 
+    fn waiting(&self, masters: Masters) -> Result<Waiting, Failure> {
+        Ok(Waiting {
+            masters,
+            resources: self.resources()?,
+            role: self.role.clone(),
+            instances: self.instances,
+        })
+    }
+
     /// The user that runs the command.
     fn user(&self) -> Result<String, Failure> {
         let uid = nix::unistd::geteuid();
@@ -193,12 +202,6 @@ async fn serve(
     let rng = fresh_rng("execute").map_err(|error| Failure::run(error.to_string()))?;
     let addresses = masters.addresses().to_vec();
     let config = Config::default();
-    let waiting = Waiting {
-        masters: masters.clone(),
-        resources: flags.resources()?,
-        role: flags.role.clone(),
-        instances: flags.instances,
-    };
     let machine = FrameworkNode::new(config, info, logic, &rng, addresses, clock.now());
     let mut node_loop = NodeLoop::new(machine, ports);
     let launched = Arc::new(AtomicBool::new(false));
@@ -208,7 +211,7 @@ async fn serve(
         launched: Arc::clone(&launched),
         unwritable: Arc::clone(&unwritable),
     };
-    let showing = tokio::spawn(showing.run(waiting, shown));
+    let showing = tokio::spawn(showing.run(flags.waiting(masters)?, shown));
     let mut running = Box::pin(node_loop.run(clock, inputs, Arc::new(Notify::new())));
     let (mut interrupted, mut output_failed) = (false, false);
     loop {

@@ -142,9 +142,8 @@ impl Ports<MasterNode> for MasterPorts {
                 tokio::spawn(listening::check(address, self.node.clone()));
             }
             Effect::Membership(members) => {
-                let members = members.iter();
-                self.masters
-                    .keep(members.map(|member| (member.id, member.address.clone())));
+                let members = members.iter().map(|one| (one.id, one.address.clone()));
+                self.masters.keep(members);
                 *self.wakers.lock() = self.masters.wakers();
             }
             Effect::Notice(notice) => {

@@ -52,7 +52,7 @@ impl User {
 pub struct IdMap {
     /// The host's id for root of the container. The ids above it follow in order.
     pub first: u32,
-    /// How many ids the container has. Images expect 65,536.
+    /// How many ids the container has.
     pub count: u32,
 }
 
