@@ -1,6 +1,6 @@
 # What breaks: the agents are cut off from all masters. Then they are cut off from the leader for a
-# few seconds, then half of them are for long, and at last most agents lose power.
-# What must hold: no other master is known to reach more agents, so the first leader stays. It marks
+# few seconds, then two of them are for long, and at last most agents lose power.
+# What must hold: no other master would win back many agents, so the first leader stays. It marks
 # the agents that do not answer as unreachable.
 cluster: { masters: 3, agents: 12 }
 workload:
@@ -8,7 +8,7 @@ workload:
 faults:
   - { at: 10s, partition: { isolate: all masters, against: all agents }, for: 100s }
   - { at: 130s, partition: { isolate: leader, against: all agents }, for: 12s }
-  - { at: 180s, partition: { isolate: leader, against: 6 agents }, for: 60s }
+  - { at: 180s, partition: { isolate: leader, against: 2 agents }, for: 60s }
   - { at: 260s, power_cut: 9 agents, for: 100s }
 liveness: { after: 360s, within: 60s }
 expect:

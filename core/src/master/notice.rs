@@ -63,14 +63,14 @@ pub enum Notice {
         /// The operation and the reason, for operators to read.
         why: String,
     },
-    /// This follower campaigns against a living leader, because more agents reach it.
+    /// This follower campaigns against a living leader, because many agents reach only it.
     TakingOver {
         /// The leader so far.
         leader: MasterId,
         /// How many agents reach this master and not the leader.
         stranded: u32,
     },
-    /// This master's leadership ends, because more agents reach another master.
+    /// This master's leadership ends, because many agents reach only another master.
     HandedOver {
         /// The master that takes over.
         to: MasterId,
@@ -121,14 +121,14 @@ impl fmt::Display for Notice {
             Notice::OperationRejected { why } => write!(f, "the registry rejected {why}"),
             Notice::TakingOver { leader, stranded } => write!(
                 f,
-                "takes over from {leader}: {} this master but not {leader}, which has fewer \
-                 agents. Check the network between {leader} and the agents",
+                "takes over from {leader}: {} this master but not {leader}. Check the network \
+                 between {leader} and the agents",
                 agents_reach(*stranded)
             ),
             Notice::HandedOver { to, stranded } => write!(
                 f,
-                "hands over to {to}: {} {to} but not this master, which has fewer agents. Check \
-                 the network between this master and the agents",
+                "hands over to {to}: {} {to} but not this master. Check the network between this \
+                 master and the agents",
                 agents_reach(*stranded)
             ),
         }

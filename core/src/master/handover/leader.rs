@@ -1,7 +1,7 @@
 //! How the leader answers followers that count stranded agents.
 
 use super::stranded::Registrations;
-use super::{ATTEMPT, COUNT_EVERY};
+use super::{ATTEMPT, COUNT_EVERY, TRIAL_SHARE};
 use crate::ids::MasterId;
 use crate::log::{Demotion, Message};
 use crate::master::effect::Effect;
@@ -54,7 +54,8 @@ impl MasterNode {
         let warned = &mut self.handover.warned;
         warned.at = Some(now);
         warned.registrations.forget(now, kept);
-        if serving.leading.agents_answering() >= redirected as usize {
+        // For so few agents no follower takes over, not even on trial.
+        if (redirected as usize).saturating_mul(TRIAL_SHARE) < serving.leading.agents_answering() {
             return;
         }
         let series = warned.postponed;

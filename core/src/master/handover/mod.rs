@@ -12,6 +12,11 @@
 //! back. Agents that reach no master are never counted. Safety does not depend on any of this: a
 //! takeover is a campaign with a higher ballot.
 //!
+//! If fewer agents are stranded, no master knows whether the others reach the follower. For a
+//! quarter of the admitted agents or more, the follower takes over on trial. If that strands other
+//! agents, the same rules move the leadership on. It comes to rest, because a master does not
+//! repeat a failed trial, and agents that are marked unreachable cause none.
+//!
 //! Counting takes some seconds. Meanwhile the follower warns the [leader], which then postpones
 //! marking agents unreachable.
 
@@ -49,12 +54,21 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 /// The first and the longest wait after a takeover that did not bring the agents back.
 const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(3600));
 
+/// A trial needs one stranded agent in this many. All others may lose their leader by it.
+const TRIAL_SHARE: usize = 4;
+
+/// The wait after a trial that did not bring all agents back. A new leader has marked the missing
+/// ones unreachable long before, by default.
+const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(3600);
+
 /// A follower's request for the leadership.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     stranded: u32,
     /// Whether the registry proves that the leader reaches fewer agents.
     is_proven: bool,
+    /// Whether this master takes over without that proof, to find out if all agents reach it.
+    is_trial: bool,
     answered: Votes,
     may_take_over: bool,
 }
@@ -75,6 +89,8 @@ pub(super) struct Handover {
     /// Takeovers since the last one that brought the agents back.
     attempts: u32,
     retry_at: Time,
+    /// When this master last took over on trial, until all agents have registered with it.
+    tried_at: Option<Time>,
     warned: Warned,
 }
 
@@ -112,6 +128,10 @@ impl MasterNode {
             let handover = &mut self.handover;
             (handover.expected, handover.attempts, handover.retry_at) = (None, 0, now);
         }
+        let registered = self.leading().map(|leading| leading.agents_registered());
+        if registered.is_some_and(|agents| agents >= self.registry.admitted().len()) {
+            self.handover.tried_at = None;
+        }
         if self.handover.count_at.is_some_and(|at| at <= now) {
             self.handover.request = self.count_stranded(now);
             self.send_counts(out);
@@ -146,11 +166,17 @@ impl MasterNode {
         // Agents do not report that they reach the leader again. Only a new redirect shows that the
         // fault still lasts.
         let lasts = now.since(census.latest) <= COUNT_EVERY;
+        let admitted = self.registry.admitted().len();
+        let at_risk = admitted - census.others as usize;
+        let tried = handover.tried_at;
+        let may_try = tried.is_none_or(|at| now.since(at) >= TRIAL_AGAIN_AFTER);
+        let is_worth_trying = at_risk > 0 && at_risk * TRIAL_SHARE >= admitted;
         let mut answered = Votes::default();
         membership.vote(&mut answered, self.log.me());
         Some(Request {
             stranded: census.stranded,
             is_proven: lasts && census.stranded > census.others,
+            is_trial: lasts && may_try && is_worth_trying && census.stranded <= census.others,
             answered,
             may_take_over: false,
         })
@@ -208,7 +234,8 @@ impl MasterNode {
             return;
         };
         membership.vote(&mut request.answered, from);
-        request.may_take_over |= from == leader && (granted || request.is_proven);
+        let is_trial = request.is_trial;
+        request.may_take_over |= from == leader && (granted || request.is_proven || is_trial);
         // Without a quorum this master would end the leadership, and could not begin its own.
         if !request.may_take_over || !membership.is_quorum(request.answered) {
             return;
@@ -224,6 +251,9 @@ impl MasterNode {
         handover.retry_at = out.now.mono + doubled(RETRY.0, handover.attempts, RETRY.1);
         handover.attempts = handover.attempts.saturating_add(1);
         handover.expected = Some(stranded);
+        if is_trial {
+            handover.tried_at = Some(out.now.mono);
+        }
         out.notice(Notice::TakingOver { leader, stranded });
     }
 }

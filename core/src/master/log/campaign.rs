@@ -66,6 +66,8 @@ pub(super) struct Campaign {
     adopted: BTreeMap<Position, Adopted>,
     /// The incarnations that the acceptors have recorded.
     pub lives: Lives,
+    /// The living leader that this campaign replaces, if any.
+    replaces: Option<MasterId>,
 }
 
 impl Campaign {
@@ -80,7 +82,20 @@ impl Campaign {
             progress: BTreeMap::new(),
             adopted: BTreeMap::new(),
             lives: Lives::default(),
+            replaces: None,
         }
+    }
+
+    /// Makes this a campaign against the living `leader`.
+    pub fn replace(&mut self, leader: MasterId) {
+        self.replaces = Some(leader);
+    }
+
+    /// Whether `master` may receive the prepare. A living leader must have promised before any
+    /// other is asked: its lease is valid, so only its promise shows that it has stopped acting.
+    pub fn may_ask(&self, master: MasterId) -> bool {
+        self.replaces
+            .is_none_or(|leader| leader == master || self.progress.contains_key(&leader))
     }
 
     /// The first position that the candidate had not learned when it began.

@@ -2,6 +2,7 @@
 
 use crate::masters::cluster::Cluster;
 use crate::masters::script::register;
+use std::cell::Cell;
 use std::time::Duration;
 use tepui_core::ids::MasterId;
 use tepui_core::log::Message;
@@ -56,7 +57,10 @@ fn a_follower_without_a_quorum_leaves_the_leader_alone() {
 #[test]
 fn the_hand_over_survives_the_loss_of_its_prepare() {
     let (mut cluster, leader, follower) = start();
-    cluster.lose(move |_, to, message| to == leader && matches!(message, Message::Prepare { .. }));
+    let is_first = Cell::new(true);
+    cluster.lose(move |_, to, message| {
+        to == leader && matches!(message, Message::Prepare { .. }) && is_first.replace(false)
+    });
     search(&mut cluster, &[follower]);
     assert_eq!(cluster.serving(), [follower]);
 }

@@ -23,8 +23,8 @@ impl Node {
         out.send_all(&self.replica.membership, message);
     }
 
-    /// Campaigns against a living leader. The other followers receive the prepare only when it is
-    /// repeated, so that the leader stops before this master begins.
+    /// Campaigns against a living leader. The other followers receive the prepare only when the
+    /// leader has promised, so that it stops before this master begins.
     pub(super) fn take_over(&mut self, out: &mut Out<'_>) {
         let follows = self.is_current() && self.election.hears_leader(out.now, &self.config);
         // A higher promise shows that another master is taking over already.
@@ -36,6 +36,9 @@ impl Node {
         self.election.suspect();
         self.set_leader(None, out);
         let message = self.begin_campaign(out);
+        if let Some(Phase::Preparing(campaign)) = self.coordinator.as_mut().map(|c| &mut c.phase) {
+            campaign.replace(leader);
+        }
         out.send(leader, message.clone());
         out.send(out.me, message);
     }
@@ -268,7 +271,7 @@ impl Node {
         };
         campaign.retry_at = out.now + self.config.resend_min;
         for to in self.replica.membership.others(out.me) {
-            if let Some(first) = campaign.awaited(to) {
+            if let Some(first) = campaign.awaited(to).filter(|_| campaign.may_ask(to)) {
                 out.send(to, Message::Prepare { ballot, first });
             }
         }
