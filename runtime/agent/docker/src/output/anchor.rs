@@ -29,6 +29,12 @@ impl Anchor {
         })
     }
 
+    /// Whether an entry of this time may be in the file, although it was logged after the file's
+    /// last write. The first entry may not: the log has then lost all that the file has.
+    pub(super) fn may_follow(&self, time: i64) -> bool {
+        !self.recent.is_empty() && self.times.contains(&time)
+    }
+
     /// Whether the next entry of the log is the file's last complete line.
     pub(super) fn is_reached(&mut self, entry: &[u8], time: i64) -> bool {
         if self.recent.len() > 2 * BYTES {

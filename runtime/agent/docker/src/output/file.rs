@@ -13,8 +13,9 @@ use std::os::fd::OwnedFd;
 /// to start again.
 const LOG_DELAY_MS: i64 = 100;
 
-/// How much older than the last write to a file its last line may be, in milliseconds.
-const WRITE_DELAY_MS: i64 = 5_000;
+/// How far the time of a file's last line in the log may be from its last write, in milliseconds.
+/// On a busy host, the engine logs a burst of lines seconds after it has sent them.
+const SKEW_MS: i64 = 20_000;
 
 /// An open file, and how much of the output is in it.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl OutputFile {
         let (found, end) = found.unwrap_or_default();
         let lines = &end[..end.len() - usize::try_from(found.tail).unwrap_or(0)];
         let is_repeated = broke_off.is_none() && mark.is_some_and(|mark| mark < found.written);
-        let times = found.old_until - WRITE_DELAY_MS..=found.old_until;
+        let times = found.old_until - SKEW_MS..=found.old_until + SKEW_MS;
         OutputFile {
             name,
             file,
@@ -62,7 +63,13 @@ impl OutputFile {
 
     /// Writes output, unless the file has it already.
     pub(super) fn write(&mut self, output: &[u8], time: Option<i64>) {
-        let new = self.position.unwritten(output, time);
+        let is_late = |time: &i64| {
+            self.anchor
+                .as_ref()
+                .is_some_and(|end| end.may_follow(*time))
+        };
+        let trusted = time.filter(|time| !is_late(time));
+        let new = self.position.unwritten(output, trusted);
         if new.is_empty() {
             let is_reached = |anchor: &mut Anchor| anchor.is_reached(output, time.unwrap_or(0));
             if self.anchor.take_if(is_reached).is_some() {
@@ -158,7 +165,9 @@ mod tests {
         let numbered = |number: usize| format!("{number}\n");
         let same = |_| String::from("the same\n");
         // Equal lines can only be counted, which needs the whole log.
-        for (line, first) in [(&numbered as &dyn Fn(usize) -> String, 5_000), (&same, 0)] {
+        let numbered: &dyn Fn(usize) -> String = &numbered;
+        // In the last case, the engine needs a millisecond to log each line.
+        for (line, first, pace) in [(numbered, 5_000, 0), (&same, 0, 0), (numbered, 0, 1)] {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("stdout");
             let all: String = (0..12_000).map(line).collect();
@@ -167,7 +176,8 @@ mod tests {
             let opened = File::open(folder.path()).unwrap().into();
             let mut output = OutputFile::open((&opened, None), "stdout", Some(0), None);
             for number in first..12_000 {
-                output.write(line(number).as_bytes(), Some(super::super::millis(written)));
+                let time = super::super::millis(written) + pace * i64::try_from(number).unwrap();
+                output.write(line(number).as_bytes(), Some(time));
             }
             assert!(std::fs::read_to_string(path).unwrap() == all);
         }
