@@ -13,12 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::{Instant, timeout};
+use tokio::time::{sleep, timeout};
 
 /// The time for one resolver. Clients usually wait five seconds in all.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A resolver is silent if it answers no query at all for this long after it was asked.
+/// A resolver that answers no query at all for this long is probed. It is silent if the probe takes
+/// as long.
 const SILENCE: Duration = Duration::from_millis(500);
+/// A query for the root's name servers, without recursion. A resolver answers or refuses it without
+/// waiting for another server.
+const PROBE: [u8; 17] = [0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
 
 pub struct Resolver {
     address: SocketAddr,
@@ -29,8 +33,8 @@ pub struct Resolver {
 struct Health {
     /// How many answers it has sent.
     answers: u64,
-    /// Set while it is silent: when to test again whether it is back.
-    next_probe: Option<Instant>,
+    is_probed: bool,
+    is_silent: bool,
 }
 
 /// Returns the first answer that is no failure, or else the last failure. `message` is the encoded
@@ -43,15 +47,17 @@ pub async fn forward(
 ) -> Option<Vec<u8>> {
     let (silent, alive): (Vec<_>, Vec<_>) = resolvers
         .iter()
-        .partition(|resolver| resolver.health.lock().next_probe.is_some());
-    for resolver in silent.iter().copied().filter(|one| one.begin_probe()) {
-        // No client waits for a probe. Each resolver has at most one at a time.
-        let (resolver, query, message) = (Arc::clone(resolver), query.clone(), message.to_vec());
-        tokio::spawn(async move { resolver.ask(&query, &message, transport).await });
-    }
+        .partition(|resolver| resolver.health.lock().is_silent);
     let mut failure = None;
     for resolver in alive.into_iter().chain(silent) {
-        match resolver.ask(query, message, transport).await {
+        // Only this name may be slow, or one datagram may be lost. Skipping the resolver for that
+        // would hide the names that the others lack.
+        let suspect = |health: &mut Health| {
+            if !std::mem::replace(&mut health.is_probed, true) {
+                tokio::spawn(Arc::clone(resolver).probe(health.answers));
+            }
+        };
+        match resolver.ask(query, message, transport, suspect).await {
             // RFC 1034, 5.3.3: a failure concerns the server, not the name.
             Some(response) if is_failure(&response) => failure = Some(response),
             Some(response) => return Some(response),
@@ -67,39 +73,48 @@ impl Resolver {
         Arc::new(Resolver { address, health })
     }
 
-    /// Whether a probe is due. If so, the caller must send it.
-    fn begin_probe(&self) -> bool {
-        let now = Instant::now();
-        let mut health = self.health.lock();
-        let due = health.next_probe.as_mut().filter(|due| **due <= now);
-        due.map(|due| *due = now + TIMEOUT).is_some()
+    /// Sends probes until this resolver has sent more than `answers` answers.
+    async fn probe(self: Arc<Resolver>, answers: u64) {
+        let query = Query::parse(&PROBE).expect("the probe is a valid query");
+        while self.health.lock().answers == answers {
+            let next = sleep(TIMEOUT);
+            let demote = |health: &mut Health| health.is_silent = true;
+            let response = self.ask(&query, &PROBE, Transport::Udp, demote).await;
+            // A closed port fails at once.
+            if response.is_none() {
+                next.await;
+            }
+        }
+        self.health.lock().is_probed = false;
     }
 
-    /// Sends a query, and notes whether this resolver is silent.
-    async fn ask(&self, query: &Query, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    /// Sends a query. Calls `on_silence` if no query at all is answered within [`SILENCE`].
+    async fn ask(
+        &self,
+        query: &Query,
+        message: &[u8],
+        transport: Transport,
+        on_silence: impl FnOnce(&mut Health),
+    ) -> Option<Vec<u8>> {
         let answers = self.health.lock().answers;
         let mut exchange = pin!(timeout(TIMEOUT, self.exchange(query, message, transport)));
         let response = match timeout(SILENCE, &mut exchange).await {
             Ok(response) => response,
             Err(_) => {
-                self.mark_silent(answers);
+                {
+                    let mut health = self.health.lock();
+                    if health.answers == answers {
+                        on_silence(&mut health);
+                    }
+                }
                 exchange.await
             }
         };
         let response = response.ok()??;
         let mut health = self.health.lock();
         health.answers += 1;
-        health.next_probe = None;
+        health.is_silent = false;
         Some(response)
-    }
-
-    /// `answers` is their number before the query that is still unanswered.
-    fn mark_silent(&self, answers: u64) {
-        let mut health = self.health.lock();
-        // If other queries were answered meanwhile, only this name is slow.
-        if health.answers == answers {
-            health.next_probe.get_or_insert(Instant::now() + TIMEOUT);
-        }
     }
 
     async fn exchange(

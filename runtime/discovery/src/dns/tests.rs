@@ -210,6 +210,31 @@ async fn a_failure_of_one_resolver_is_not_final() {
     assert_eq!(ask(server, "a.nowhere", TYPE::A).await, "Refused");
 }
 
+/// A resolver that has no names, and never answers for the name `ignored`.
+async fn deny_all_but(socket: UdpSocket, ignored: &'static str) {
+    let mut message = [0; 512];
+    while let Ok((length, client)) = socket.recv_from(&mut message).await {
+        let query = wire::Query::parse(&message[..length]).unwrap();
+        assert_eq!(query.error, None);
+        if query.name != ignored {
+            let reply = wire::Response::new(&query, wire::Transport::Udp, 5);
+            let reply = reply.finish(wire::Code::NoSuchName);
+            socket.send_to(&reply, client).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_resolver_stays_the_first_after_one_unanswered_query() {
+    let first = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let second = start(zone("example", 1), &[]).await;
+    let server = start(zone("mesos", 1), &[first.local_addr().unwrap(), second]).await;
+    tokio::spawn(deny_all_but(first, "leader.example"));
+    let found = ask(server, "leader.example", TYPE::A).await;
+    assert_eq!(found, "NoError 10.0.0.2");
+    assert_eq!(ask(server, "master.example", TYPE::A).await, "NameError");
+}
+
 #[tokio::test]
 async fn a_silent_resolver_is_asked_last_until_it_answers_again() {
     let first = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -222,14 +247,7 @@ async fn a_silent_resolver_is_asked_last_until_it_answers_again() {
     let mut message = [0; 512];
     let received = std::iter::from_fn(|| first.try_recv(&mut message).ok()).count();
     assert!((1..20).contains(&received), "{received}");
-    tokio::spawn(async move {
-        while let Ok((length, client)) = first.recv_from(&mut message).await {
-            let query = wire::Query::parse(&message[..length]).unwrap();
-            let reply = wire::Response::new(&query, wire::Transport::Udp, 5);
-            let reply = reply.finish(wire::Code::NoSuchName);
-            first.send_to(&reply, client).await.unwrap();
-        }
-    });
+    tokio::spawn(deny_all_but(first, "none"));
     let is_back = async {
         while leader().await != "NameError" {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -243,7 +261,10 @@ async fn a_silent_resolver_is_asked_last_until_it_answers_again() {
 async fn replies_come_from_the_address_that_was_asked() {
     let other = start(zone("example", 1), &[]).await;
     let has_ipv6 = UdpSocket::bind("[::]:0").await.is_ok();
-    for all in ["0.0.0.0:0"].into_iter().chain(has_ipv6.then_some("[::]:0")) {
+    for all in ["0.0.0.0:0"]
+        .into_iter()
+        .chain(has_ipv6.then_some("[::]:0"))
+    {
         let port = start_on(all, zone("mesos", 1), &[other]).await.port();
         let server = SocketAddr::from(([127, 0, 0, 2], port));
         assert_eq!(ask(server, "ns1.mesos", TYPE::A).await, "NoError 127.0.0.2");
