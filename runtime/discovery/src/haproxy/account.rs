@@ -1,17 +1,19 @@
 //! The user as which HAProxy serves connections.
 
 use super::labels::is_word;
+use nix::libc::{EINVAL, EPERM};
 use nix::unistd::{Group, User, geteuid};
 use serde::Serialize;
-
-/// The user that distributions create for HAProxy, and one that all of them have.
-const DEFAULTS: [&str; 2] = ["haproxy", "nobody"];
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 /// Names are used, because the file may be loaded on another host, where the ids differ.
 #[derive(Clone, Debug, Serialize)]
 pub struct Account {
     user: String,
     group: String,
+    #[serde(skip)]
+    ids: (u32, u32),
 }
 
 impl Account {
@@ -25,6 +27,7 @@ impl Account {
             true => Ok(Account {
                 user: user.name,
                 group: group.name,
+                ids: (user.uid.as_raw(), user.gid.as_raw()),
             }),
             false => Err(String::from(
                 "use a user and a group without spaces or quotes in their names",
@@ -33,14 +36,60 @@ impl Account {
     }
 
     /// The user without `--user`. Only an HAProxy that root has started can change its user.
-    pub fn by_default() -> Option<Account> {
+    /// `is_child` tells whether this process starts HAProxy.
+    pub fn by_default(is_child: bool) -> Option<Account> {
+        let named = |name: &str| Account::named(name).ok();
+        geteuid().is_root().then(|| choose(is_child, named))?
+    }
+
+    /// Root cannot become another user without the capabilities for that, or if its user namespace
+    /// lacks the ids. HAProxy would end then.
+    fn can_be_assumed(&self) -> bool {
+        let (user, group) = self.ids;
+        // The ids are changed first, so it does not matter whether the program exists.
+        let tried = Command::new("/bin/true").uid(user).gid(group).status();
+        !tried.is_err_and(|error| matches!(error.raw_os_error(), Some(EPERM | EINVAL)))
+    }
+}
+
+fn choose(is_child: bool, named: impl Fn(&str) -> Option<Account>) -> Option<Account> {
+    let usual = named("haproxy");
+    // Without that user here, HAProxy runs elsewhere. Its official image starts it as its own user,
+    // which cannot become `nobody`.
+    if !is_child {
+        return usual;
+    }
+    let found = usual.or_else(|| named("nobody"));
+    let found = found.filter(Account::can_be_assumed);
+    if found.is_none() {
+        tracing::warn!(
+            "HAProxy runs as root, because this process can become neither the user haproxy nor \
+             nobody: choose a user with --user"
+        );
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+
+    #[test]
+    fn the_default_is_a_user_that_haproxy_can_become() {
         if !geteuid().is_root() {
-            return None;
+            return tepui_check::skip("needs root");
         }
-        let found = DEFAULTS.iter().find_map(|name| Account::named(name).ok());
-        if found.is_none() {
-            tracing::warn!("HAProxy runs as root: create the user haproxy, or set --user");
-        }
-        found
+        let named = |name: &str| Account::named(name).ok().filter(|_| name == "nobody");
+        assert_eq!(choose(true, named).unwrap().user, "nobody");
+        assert!(choose(false, named).is_none());
+        // Each thread has its own capabilities.
+        let restricted = std::thread::spawn(move || {
+            let mut own = capabilities(None).unwrap();
+            own.effective.remove(CapabilitySet::SETUID);
+            set_capabilities(None, own).unwrap();
+            choose(true, named)
+        });
+        assert!(restricted.join().unwrap().is_none());
     }
 }

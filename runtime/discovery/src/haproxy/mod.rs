@@ -70,7 +70,7 @@ pub struct Flags {
     #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
     haproxy: PathBuf,
     /// The user as which HAProxy serves connections. HAProxy must be started by root for this
-    /// [default: `haproxy`, or else `nobody`, if this command runs as root].
+    /// [default for root: `haproxy`, or else `nobody` if this command starts HAProxy].
     #[arg(long, value_name = "NAME", value_parser = Account::named)]
     user: Option<Account>,
 }
@@ -88,12 +88,13 @@ pub async fn run(flags: Flags) -> Result<(), String> {
             .map_err(|error| format!("cannot read --template={}: {error}", path.display()))?,
         None => template::DEFAULT.to_owned(),
     })?;
+    let is_child = flags.reload_command.is_none() && !flags.once;
     let settings = Settings {
         ip: flags.ip,
         http_port: flags.http_port,
         health_port: flags.health_port,
         group: flags.group,
-        account: flags.user.or_else(Account::by_default),
+        account: flags.user.or_else(|| Account::by_default(is_child)),
     };
     let mut source = Source::start(&flags.source)?;
     let Some(path) = flags.output else {

@@ -44,7 +44,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
         http_port,
         health_port,
         group: None,
-        account: Account::by_default(),
+        account: Account::by_default(true),
     }
 }
 
