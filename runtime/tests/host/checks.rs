@@ -1,5 +1,7 @@
 //! Checks by a command report their results, and leave no processes in their tasks.
 
+use super::images::{container, image, is_possible};
+use super::installed::Registry;
 use super::{Host, sandboxes};
 use crate::support::framework::{little, task};
 use crate::support::until;
@@ -45,6 +47,29 @@ fn a_check_that_takes_too_long_is_killed_with_all_its_processes() {
         text.contains("Health check failed: it took longer than 1s"),
         "{text}"
     );
+}
+
+#[test]
+fn orphans_of_a_check_are_also_killed_below_a_program_that_is_process_1() {
+    if !is_possible() {
+        return;
+    }
+    let registry = Registry::start();
+    let image = image(&registry);
+    let host = Host::start(&[]);
+    let mut framework = host.framework(false);
+    // Later checks succeed if the orphan of the first one has ended.
+    let line = "cd $MESOS_SANDBOX; if test -s pid; then ! grep -q sleep /proc/$(cat pid)/cmdline; \
+                else (busybox setsid sh -c 'echo $$ >pid; exec sleep 772' &); sleep 773; fi";
+    let mut slow = checked("test $$ = 1 && exec sleep 1000", &json!({ "value": line }));
+    slow["health_check"]["timeout_seconds"] = json!(1.0);
+    slow["container"] = container(&image);
+    let variable = json!({ "name": "TEPUI_INIT", "value": "false" });
+    slow["command"]["environment"] = json!({ "variables": [variable] });
+    framework.launch(&[slow]);
+    until("the task is healthy", || {
+        (framework.until("t", "TASK_RUNNING")["healthy"] == true).then_some(())
+    });
 }
 
 #[test]

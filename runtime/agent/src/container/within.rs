@@ -158,6 +158,9 @@ impl Drop for KillOnDrop {
         let program = program.filter(|_| supervisor.exists());
         let mut adopters = adopters(std::process::id());
         adopters.extend(self.init.map(|init| init.pid));
+        // If the container's own program is process 1, it adopts them instead.
+        let of_container = self.init.and_then(|init| first_process(init.pid));
+        adopters.extend(of_container.map(|process| process.pid));
         for root in [supervisor].into_iter().chain(program) {
             let tree = Tree {
                 root: root.pid,
