@@ -19,10 +19,14 @@ use std::process::{Command, Stdio};
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// All guides with commands that must exist.
-const GUIDES: [&str; 9] = [
+const GUIDES: [&str; 13] = [
     TUTORIAL,
     include_str!("../../../docs/coming-from-mesos.md"),
+    include_str!("../../../docs/containers.md"),
+    include_str!("../../../docs/docker-engine.md"),
     include_str!("../../../docs/jobs.md"),
+    include_str!("../../../docs/limits.md"),
+    include_str!("../../../docs/output.md"),
     include_str!("../../../docs/masters.md"),
     include_str!("../../../docs/services.md"),
     include_str!("../../../docs/operating.md"),
@@ -43,7 +47,7 @@ const SERVER_PORTS: u16 = 500;
 
 #[test]
 fn the_tutorial_runs_as_it_is_written() {
-    if !available(&["python3", "curl"]) {
+    if !available(&["python3", "curl", "ss"]) {
         return;
     }
     let folder = Folder::new();
