@@ -59,6 +59,10 @@ impl Headroom<'_> {
     pub fn verdict(&self) -> String {
         let has_room = self.shapes.iter().filter(|shape| shape.fit_more > 0);
         let (room, all) = (has_room.count(), self.shapes.len());
+        if all == 0 {
+            return "No task runs whose shape could be tried: add --shape cpus=1,mem=1024."
+                .to_owned();
+        }
         if room == 0 {
             return "The cluster is full: not one more task of any kind fits.".to_owned();
         }

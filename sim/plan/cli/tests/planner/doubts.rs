@@ -217,3 +217,13 @@ fn input_over_a_limit_is_refused_before_it_is_read() {
         "{error}"
     );
 }
+
+#[test]
+fn an_empty_cluster_is_not_called_full() {
+    let files = [("n.csv", "name,cpus,mem\nn,8,8192")];
+    let (_, page) = ask("empty", &files, "fit --nodes n.csv");
+    assert!(
+        page.contains("No task runs") && !page.contains("is full"),
+        "{page}"
+    );
+}
