@@ -24,6 +24,7 @@ pub use zone::{format_utc, parse_time, zone_rules_version};
 
 use alloc::string::{String, ToString};
 use serde::{Deserialize, Serialize};
+use tepui_core::time::Wall;
 use thiserror::Error;
 
 /// The longest text of a schedule, in bytes.
@@ -104,6 +105,22 @@ impl Schedule {
             zone: zone::canonical_name(zone.trim())?,
             rule,
         })
+    }
+
+    /// One run, for a post that was received at `at`. Each such post runs, whereas posting the text
+    /// `R1//PT24H` a second time changes nothing.
+    ///
+    /// # Errors
+    /// If `at` is not from 1970 to 9998.
+    pub fn once(at: Wall) -> Result<Schedule, ScheduleError> {
+        let mut schedule = Schedule::parse(&alloc::format!("R1/{}/PT24H", format_utc(at)), "")?;
+        schedule.text = String::from("R1//PT24H");
+        Ok(schedule)
+    }
+
+    /// Whether the text has no START, so that the first due time is that of the post.
+    pub(crate) fn starts_at_post(&self) -> bool {
+        matches!(self.rule, Rule::Repeat(_)) && self.text.contains("//")
     }
 
     /// The text as it was posted. [`crate::JobStatus::schedule_text`] shows what is left of it.

@@ -55,6 +55,14 @@ impl Client {
     }
 }
 
+#[test]
+fn a_job_without_a_schedule_is_a_request_to_run_at_once() {
+    let (job, now) = (json!({ "name": "a", "command": "x" }), changes::now());
+    let post = read::post(&job, &Defaults::default(), now).unwrap();
+    let once = tepui_jobs::Schedule::once(now).unwrap();
+    assert_eq!(post.job.trigger.schedule(), Some(&once));
+}
+
 #[tokio::test]
 async fn every_field_is_shown_as_it_was_posted_and_can_be_posted_again() {
     let client = Client::new();

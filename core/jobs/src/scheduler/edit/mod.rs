@@ -79,7 +79,11 @@ impl Edit<'_> {
         if !is_continued {
             self.begin_schedule(zones);
             // An edit starts nothing: the job may have run for this period at its former time.
-            self.skip_before(self.around.now, Skipped::Past);
+            // A request to run at once is no such edit, although its time has passed meanwhile.
+            let schedule = self.status.job.trigger.schedule();
+            if !schedule.is_some_and(crate::Schedule::starts_at_post) {
+                self.skip_before(self.around.now, Skipped::Past);
+            }
         }
     }
 

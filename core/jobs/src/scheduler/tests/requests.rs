@@ -65,6 +65,18 @@ fn an_edit_starts_nothing() {
 }
 
 #[test]
+fn each_post_of_a_job_without_a_schedule_runs() {
+    let mut bench = Bench::new();
+    for second in [0, 1, 2] {
+        let once = Trigger::Schedule(Schedule::once(bench.now.wall).unwrap());
+        // The request takes time to reach the scheduler.
+        bench.wait(1);
+        bench.post(Job::new(name("a"), once, "true"));
+        assert_eq!(bench.complete(Finished), id(second, 0, "a"));
+    }
+}
+
+#[test]
 fn a_batch_with_one_bad_job_changes_nothing() {
     let mut bench = Bench::with(Config {
         jobs_max: 5,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tepui_core::resources::Scalar;
 use tepui_core::time::Wall;
 use tepui_jobs::{Counters, Job, JobName, Post, Schedule, Trigger};
-use tepui_jobs::{format_utc, parse_duration, parse_time};
+use tepui_jobs::{parse_duration, parse_time};
 use tepui_workload::{Constraint, Fetch};
 
 /// The values of fields that a job leaves out, or sets to zero.
@@ -106,12 +106,11 @@ fn trigger(fields: Fields, now: Wall) -> Result<Trigger, String> {
         // In Chronos, too, parents take precedence over a schedule.
         (_, false, false) => Ok(Trigger::Parents(parents)),
         (None, true, true) => Ok(Trigger::Manual),
-        // The time is written out: a schedule with the same text as before would not run again.
         (None, true, false) => {
-            let text = format!("R1/{}/PT24H", format_utc(now));
+            let once = Schedule::once(now).map_err(|why| why.to_string())?;
             // The zone must exist, but must not move this time.
-            scheduled(&text, &fields.text("scheduleTimeZone")?)?;
-            scheduled(&text, "")
+            scheduled(once.text(), &fields.text("scheduleTimeZone")?)?;
+            Ok(Trigger::Schedule(once))
         }
         _ => Err("use only one of 'schedule', 'parents' and 'manual'".into()),
     }
