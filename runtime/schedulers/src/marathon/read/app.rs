@@ -31,9 +31,11 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
     if let Some(given) = json.at("container").object() {
         // The old web interface removes a container by sending an empty one.
         app.container = (!given.is_empty()).then(|| container::read(given));
-        app.linux = container::linux(&given.at("linuxInfo"));
+        app.linux = container::linux(&given.at("linuxInfo").if_set());
     }
-    app.tty = json.at("tty").flag().unwrap_or(app.tty);
+    if !json.at("tty").is_missing() {
+        app.tty = json.at("tty").if_set().flag().unwrap_or(false);
+    }
     replace(
         &mut app.health_checks,
         &json.at("healthChecks"),
@@ -162,7 +164,7 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         Err(()) => uris.invalid("You cannot specify both uris and fetch fields"),
     }
     // Marathon 1.4 copies these files to a store of its own, from which tasks fetch them.
-    let stored: Vec<Fetch> = old(&json.at("storeUrls"));
+    let stored: Vec<Fetch> = old(&json.at("storeUrls").if_set());
     let known: BTreeSet<String> = app.fetch.iter().map(|file| file.uri.clone()).collect();
     (app.fetch).extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
 }

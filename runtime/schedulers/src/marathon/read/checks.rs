@@ -58,7 +58,7 @@ pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {
             .at("timeoutSeconds")
             .seconds()
             .unwrap_or(default.timeout),
-        statuses: match statuses.is_missing() {
+        statuses: match statuses.is_empty() {
             true => default.statuses,
             false => statuses
                 .items()

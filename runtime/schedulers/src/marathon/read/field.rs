@@ -112,6 +112,14 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Makes an empty value of any type, and `false`, count as missing.
+    pub fn if_set(mut self) -> Field<'a> {
+        if self.is_empty() || *self.value == false {
+            self.value = &Value::Null;
+        }
+        self
+    }
+
     /// Records a problem if the value is missing.
     pub fn required(self) -> Field<'a> {
         if self.is_missing() {

@@ -1,7 +1,7 @@
 //! Settings that Marathon 1.9 accepts without an effect. Each is dropped with a hint.
 
 use super::Field;
-use tepui_services::{App, HealthProtocol};
+use tepui_services::{App, HealthCheck, HealthProtocol};
 use tepui_workload::{ContainerKind, Network};
 
 /// Call it when all other fields of `app` are read.
@@ -36,16 +36,9 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
             "the portIndex of a health check is ignored, because the check has a port",
         );
     }
-    // Mesos runs one check for each task. Marathon lets an app have more if they are commands.
-    let (count, mut has_one) = (app.health_checks.len(), false);
-    app.health_checks.retain(|check| {
-        let is_further = has_one && check.protocol == HealthProtocol::Command;
-        has_one |= check.protocol.is_by_agent();
-        !is_further
-    });
     say(
-        app.health_checks.len() < count,
-        "a COMMAND health check is ignored, because agents run only one check for each task",
+        drop_further_checks(&mut app.health_checks),
+        "only its first COMMAND or MESOS_* health check counts: agents run one for each task",
     );
     let Some(container) = &mut app.container else {
         return;
@@ -55,10 +48,16 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
             std::mem::take(&mut app.tty),
             "tty is ignored, because the container's type is not MESOS",
         ),
-        ContainerKind::Mesos => say(
-            std::mem::take(&mut container.privileged),
-            "privileged is ignored, because the container's type is not DOCKER",
-        ),
+        ContainerKind::Mesos => {
+            say(
+                std::mem::take(&mut container.privileged),
+                "privileged is ignored, because the container's type is not DOCKER",
+            );
+            say(
+                !std::mem::take(&mut container.parameters).is_empty(),
+                "parameters is ignored, because the container's type is not DOCKER",
+            );
+        }
     }
     // A request that only scales the app need not repeat them.
     if !json.at("container").is_missing() {
@@ -66,4 +65,19 @@ pub fn drop_from(json: &Field<'_>, app: &mut App) {
         let maps_ports = app.network != Network::Host && mapped.next().is_some();
         json.hints().add_of_container(&id, container, maps_ports);
     }
+}
+
+/// Mesos runs one check for each task. Marathon lets an app have more if they are commands or
+/// repetitions. Returns whether any was dropped.
+fn drop_further_checks(checks: &mut Vec<HealthCheck>) -> bool {
+    let by_agent = checks.iter().filter(|check| check.protocol.is_by_agent());
+    let mut probes = by_agent.filter(|check| check.protocol != HealthProtocol::Command);
+    let first = probes.next();
+    // The scheduler refuses these.
+    if probes.any(|other| Some(other) != first) {
+        return false;
+    }
+    let (count, mut has_one) = (checks.len(), false);
+    checks.retain(|check| !check.protocol.is_by_agent() || !std::mem::replace(&mut has_one, true));
+    checks.len() < count
 }

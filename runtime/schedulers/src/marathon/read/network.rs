@@ -18,9 +18,31 @@ enum Mode {
     None,
 }
 
+/// Marathon's name for the port of an app that lists none.
+const DEFAULT_PORT_NAME: &str = "default";
+
 /// Replaces the network and the ports of `app`, as far as the object has them. The health checks
-/// must be read already.
+/// and readiness checks must be read already.
 pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
+    read(json, app, current);
+    // Marathon has a default mapping, and names its default port. Here only an app that needs them
+    // gets them.
+    let needs_port =
+        |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
+    let mut readiness = app.readiness_checks.iter();
+    let needs_name = readiness.any(|check| check.port_name == DEFAULT_PORT_NAME);
+    if app.ports.is_empty()
+        && matches!(app.network, Network::Bridge | Network::Named(_))
+        && (needs_name || app.health_checks.iter().any(needs_port))
+    {
+        app.ports.push(unnumbered(app));
+    }
+    if needs_name && let [only] = &mut app.ports[..] {
+        only.name.get_or_insert_with(|| DEFAULT_PORT_NAME.into());
+    }
+}
+
+fn read(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let was_host = app.network == Network::Host;
     let given = (old_network(json), new_network(&json.at("networks")));
     match either(given, current.map(|current| &current.network), same_network) {
@@ -68,15 +90,6 @@ pub fn apply(json: &Field<'_>, app: &mut App, current: Option<&App>) {
         ..Container::default()
     });
     drop_definitions(json, app, current);
-    // Marathon has a default mapping. Here only an app that needs it gets it.
-    let needs_port =
-        |check: &HealthCheck| check.protocol != HealthProtocol::Command && check.port.is_none();
-    if app.ports.is_empty()
-        && app.network != Network::None
-        && app.health_checks.iter().any(needs_port)
-    {
-        app.ports.push(unnumbered(app));
-    }
 }
 
 /// A mapping whose numbers are chosen at the launch.
@@ -266,13 +279,17 @@ fn drop_definitions(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     let Some(ports) = new.filter(are_news).or(old.filter(are_news)) else {
         return;
     };
+    let count = app.ports.len();
     // Marathon 0.13 shows `[0]` until it has assigned the ports.
     if ports.iter().any(|port| *port != Port::default()) {
         let text = "the values in ports and portDefinitions are ignored, because the app is not \
                     on the host's network: use container.portMappings";
         json.hint(&app.id, text);
+    } else if current.is_some_and(|own| own.network == app.network && own.ports.len() == count) {
+        // Earlier releases stored no mappings for zeros. The same file must not restart the app.
+        return;
     }
-    if app.network != Network::None && app.ports.len() < ports.len() {
+    if app.network != Network::None && count < ports.len() {
         app.ports.resize(ports.len(), unnumbered(app));
     }
 }

@@ -33,7 +33,25 @@ ipAddress.groups is ignored
 -
 {"healthChecks": [{"protocol": "MESOS_TCP"}, {"protocol": "COMMAND", "command": {"value": "x"}}]}
 {"healthChecks": [{"protocol": "MESOS_TCP"}, null]}
-COMMAND health check is ignored
+only its first COMMAND or MESOS_* health check
+{"healthChecks": [{"protocol": "COMMAND", "command": {"value": "x"}}, {"protocol": "MESOS_TCP"}]}
+{"healthChecks": [{"protocol": "COMMAND"}, null]}
+only its first COMMAND or MESOS_* health check
+{"healthChecks": [{"protocol": "MESOS_TCP"}, {"protocol": "MESOS_TCP"}, {"protocol": "TCP"}]}
+{"healthChecks": [{"protocol": "MESOS_TCP"}, {"protocol": "TCP"}, null]}
+only its first COMMAND or MESOS_* health check
+{"readinessChecks": [{"portName": "default", "httpStatusCodesForReady": []}]}
+{"portDefinitions": [{"name": "default"}], "readinessChecks": [{"httpStatusCodesForReady": [200]}]}
+-
+{"readinessChecks": [{"portName": "default"}], "networks": [{"mode": "container/bridge"}]}
+{"container": {"portMappings": [{"name": "default"}, null]}}
+-
+{"tty": {}, "storeUrls": "", "container": {"type": "MESOS", "linuxInfo": false}}
+{"tty": null, "container": {"linuxInfo": null}}
+-
+{"container":{"type":"MESOS","docker":{"image":"i","parameters":[{"key":"a","value":"b"}]}}}
+{"container": {"docker": {"parameters": [null]}}}
+parameters is ignored
 {"healthChecks": [{"port": 81, "portIndex": 0}]}
 {"healthChecks": [{"port": 81, "portIndex": null}]}
 portIndex of a health check is ignored
@@ -106,6 +124,17 @@ async fn what_marathon_normalises_is_accepted_with_a_hint() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn zeros_in_ports_add_no_mapping_to_a_stored_app() {
+    let api = Api::start();
+    let mut app = json!({ "id": "a", "cmd": "x", "networks": [{ "mode": "container/bridge" }] });
+    api.expect(201, "POST /v2/apps", &app).await;
+    let stored = api.app("a").await;
+    app["ports"] = json!([0]);
+    api.expect(200, "PUT /v2/apps/a", &app).await;
+    assert_eq!(api.app("a").await, stored);
 }
 
 #[tokio::test]
