@@ -43,14 +43,10 @@ impl Stream<'_> {
             return Err(io::Error::other("the file has another hard link"));
         }
         let (mut index, length) = self.index(&current)?;
-        let stored = self.stored_index();
         if length < seen {
-            // The task has truncated the file, as `> /dev/stdout` does. The offsets of the output
-            // that it has deleted must not be used again.
-            index.moved += seen.saturating_sub(stored.stale);
-            index.stale = 0;
-            self.discard(&current, &mut index, 0, limit)?;
-        } else if index != stored {
+            // The task has truncated the file, as `> /dev/stdout` does.
+            index = self.start_anew(&current, seen, limit)?;
+        } else if index != self.stored_index() {
             self.store(&index)?;
         }
         self.rename_old(&index);
@@ -83,6 +79,18 @@ impl Stream<'_> {
             }
         }
         Ok(index.stale + rest..=index.stale.saturating_add(limit.file_bytes))
+    }
+
+    /// Records that all of `current` is new output, which follows a file of the length `seen`. The
+    /// offsets of the output that the task has deleted must not be used again.
+    pub(super) fn start_anew(self, current: &File, seen: u64, limit: Limit) -> io::Result<Index> {
+        let stored = self.stored_index();
+        let mut index = Index {
+            moved: stored.moved + seen.saturating_sub(stored.stale),
+            ..Index::default()
+        };
+        self.discard(current, &mut index, 0, limit)?;
+        Ok(index)
     }
 
     /// Copies the next bytes of the current file to a new old file. `index` changes only with

@@ -16,14 +16,15 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::mem::MaybeUninit;
 use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The pause after a round, and what each checked file adds to it. They bound the CPU time.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -42,6 +43,13 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 const PROCESSES_MAX: usize = 1_024;
 const OPEN_FILES_MAX: usize = 32;
 
+/// The inode of a file and its time of birth. A new file often gets the inode of a deleted one.
+type Identity = (u64, Option<SystemTime>);
+
+fn identity(found: &Metadata) -> Identity {
+    (found.ino(), found.created().ok())
+}
+
 struct Watcher {
     run_dir: RunDir,
     work_dir: WorkDir,
@@ -53,6 +61,7 @@ struct Watcher {
 }
 
 /// `stdout` or `stderr` of a container.
+#[derive(Default)]
 struct Watched {
     name: &'static str,
     path: PathBuf,
@@ -60,6 +69,9 @@ struct Watched {
     /// The lengths at which there is nothing to do, from the last one that was seen. `None` before
     /// the first check, which completes the work of a keeper that was killed.
     fine: Option<RangeInclusive<u64>>,
+    /// The file that had these lengths, and the container's sandbox.
+    identity: Option<Identity>,
+    sandbox: Option<Identity>,
     /// The watch that reports the next write.
     watch: Option<i32>,
     has_failed: bool,
@@ -141,18 +153,14 @@ impl Watcher {
         let Ok(Some(entry)) = record::read::<Entry>(&path) else {
             return;
         };
-        if self.sandboxes.get(&path).is_some_and(|old| old.0 == entry) {
-            return;
-        }
+        // An entry that is written again is that of a new container, even if it is equal.
         let streams = STREAMS.into_iter().zip(entry.limits);
         let streams = streams.filter(|(_, limit)| limit.file_bytes > 0);
         let files = streams.map(|(name, limit)| Watched {
             name,
             path: entry.sandbox.join(name),
             limit,
-            fine: None,
-            watch: None,
-            has_failed: false,
+            ..Watched::default()
         });
         let files = files.collect();
         self.sandboxes.insert(path, (entry, files));
@@ -200,13 +208,16 @@ impl Watcher {
                 // The watch comes first, so that no write after the measurement is missed. The task
                 // can redirect this path, but it is only used for hints.
                 let flags = WatchFlags::MODIFY | WatchFlags::ONESHOT | WatchFlags::DONT_FOLLOW;
+                // These report that the file is renamed or deleted, so that another may follow.
+                let flags = flags | WatchFlags::MOVE_SELF | WatchFlags::ATTRIB;
                 let add = |events| inotify::add_watch(events, &file.path, flags).ok();
                 file.watch = self.events.as_ref().and_then(add);
-                let Ok(length) = fs::symlink_metadata(&file.path).map(|found| found.len()) else {
+                let Ok(found) = fs::symlink_metadata(&file.path) else {
                     continue;
                 };
+                let (length, is_same) = (found.len(), file.identity == Some(identity(&found)));
                 match &mut file.fine {
-                    Some(fine) if fine.contains(&length) => *fine = length..=*fine.end(),
+                    Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
                     _ => file.rotate(entry, length, (&self.work_dir, &self.run_dir)),
                 }
             }
@@ -217,16 +228,9 @@ impl Watcher {
 
 impl Watched {
     fn rotate(&mut self, entry: &Entry, length: u64, (work_dir, run_dir): (&WorkDir, &RunDir)) {
-        let seen = self.fine.as_ref().map_or(0, |fine| *fine.start());
-        let rotated = work_dir.enter(&entry.sandbox).and_then(|folder| {
-            let stream = Stream {
-                folder: &folder,
-                name: self.name,
-            };
-            stream.rotate(self.limit, seen, |inode| {
-                all_append(run_dir, &entry.id, inode)
-            })
-        });
+        let may_shorten = |inode| all_append(run_dir, &entry.id, inode);
+        let folder = work_dir.enter(&entry.sandbox);
+        let rotated = folder.and_then(|folder| self.rotate_in(&folder, may_shorten));
         let most = self.limit.file_bytes;
         self.fine = Some(match &rotated {
             Ok(fine) => fine.clone(),
@@ -239,6 +243,29 @@ impl Watched {
             let path = self.path.display();
             let _ = writeln!(io::stderr(), "cannot rotate {path}: {error}");
         }
+    }
+
+    /// Like [`Stream::rotate`], but the file and its folder may have been replaced.
+    fn rotate_in(
+        &mut self,
+        folder: &OwnedFd,
+        may_shorten: impl FnOnce(u64) -> bool,
+    ) -> io::Result<RangeInclusive<u64>> {
+        let sandbox = identity(&File::from(folder.try_clone()?).metadata()?);
+        if *self.sandbox.get_or_insert(sandbox) != sandbox {
+            // A new container has the same id, and an entry of its own. With two watchers, each
+            // would take the other's rotation for a truncation.
+            return Ok(0..=u64::MAX);
+        }
+        let name = self.name;
+        let stream = Stream { folder, name };
+        let current = stream.open(name, OFlags::RDONLY)?;
+        let found = identity(&current.metadata()?);
+        let mut seen = self.fine.as_ref().map_or(0, |fine| *fine.start());
+        if self.identity.replace(found).is_some_and(|old| old != found) {
+            stream.start_anew(&current, std::mem::take(&mut seen), self.limit)?;
+        }
+        stream.rotate(self.limit, seen, may_shorten)
     }
 }
 
@@ -261,4 +288,57 @@ fn all_append(run_dir: &RunDir, id: &str, inode: u64) -> bool {
             && flags.intersects(OFlags::WRONLY | OFlags::RDWR)
             && !flags.contains(OFlags::APPEND)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Kept;
+    use super::*;
+
+    fn watched() -> Watched {
+        Watched {
+            name: "stdout",
+            limit: Limit {
+                file_bytes: 8192,
+                old_files: 3,
+            },
+            ..Watched::default()
+        }
+    }
+
+    /// Checks the file, and returns the first offset and the bytes that are then kept.
+    fn check(file: &mut Watched, sandbox: &Path, may_shorten: bool) -> (u64, Vec<u8>) {
+        let folder = OwnedFd::from(File::open(sandbox).unwrap());
+        file.fine = Some(file.rotate_in(&folder, |_| may_shorten).unwrap());
+        let mut kept = Kept::open(folder, "stdout").unwrap();
+        let piece = kept.read(0, u64::MAX).unwrap();
+        (piece.offset, piece.bytes)
+    }
+
+    #[test]
+    fn a_longer_file_in_place_of_the_output_is_read_from_its_start() {
+        for may_shorten in [true, false] {
+            let folder = tempfile::tempdir().unwrap();
+            let (sandbox, mut file) = (folder.path(), watched());
+            let (old, new) = (vec![b'a'; 10_000], vec![b'b'; 20_000]);
+            fs::write(sandbox.join("stdout"), &old).unwrap();
+            assert!(check(&mut file, sandbox, may_shorten) == (0, old));
+            fs::rename(sandbox.join("stdout"), sandbox.join("saved")).unwrap();
+            fs::write(sandbox.join("stdout"), &new).unwrap();
+            assert!(check(&mut file, sandbox, may_shorten) == (10_000, new));
+        }
+    }
+
+    #[test]
+    fn the_output_of_a_new_container_with_the_same_id_is_left_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let (sandbox, mut file) = (folder.path().join("sandbox"), watched());
+        for (place, output) in ["the first container\n", "the next\n"].iter().enumerate() {
+            fs::create_dir(&sandbox).unwrap();
+            fs::write(sandbox.join("stdout"), output).unwrap();
+            let kept = check(&mut file, &sandbox, true);
+            assert_eq!(kept, (0, output.as_bytes().to_vec()));
+            fs::rename(&sandbox, folder.path().join(place.to_string())).unwrap();
+        }
+    }
 }
