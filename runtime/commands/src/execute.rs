@@ -78,6 +78,9 @@ pub(super) fn variable(text: &str) -> Result<(String, String), String> {
 /// At the end, how long to wait until the last messages have reached the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The variable that sets the size at which agents rotate output. Zero disables that.
+const ROTATION: &str = "TEPUI_OUTPUT_FILE_SIZE";
+
 /// How many notices may wait to be shown.
 const NOTICES_MAX: usize = 4_096;
 
@@ -140,6 +143,12 @@ impl Flags {
         let mut command = CommandInfo::shell(line);
         command.shell = self.command.is_some();
         command.environment = self.env.clone();
+        // The output is the command's result, so none of it may be deleted before it was read.
+        if self.env.iter().all(|(name, _)| name != ROTATION) {
+            command
+                .environment
+                .push((ROTATION.to_owned(), String::from("0")));
+        }
         let task = TaskTemplate {
             name: self.name.clone(),
             resources,

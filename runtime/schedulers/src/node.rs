@@ -52,6 +52,7 @@ impl<L: Hosted> InstanceLoop<L> {
             reads: HashMap::new(),
             to_publish: Vec::new(),
             is_subscribed: false,
+            has_older_nodes: false,
         };
         InstanceLoop {
             node: NodeLoop::new(machine, ports),
@@ -165,6 +166,7 @@ struct InstancePorts<L: Hosted> {
     /// These wait for [`Ports::observe`], which can read the term.
     to_publish: Vec<Publication<L::Output>>,
     is_subscribed: bool,
+    has_older_nodes: bool,
 }
 
 impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
@@ -219,6 +221,11 @@ impl<L: Hosted> Ports<ReplicatedNode<L>> for InstancePorts<L> {
         if self.is_subscribed != driver.is_subscribed() {
             self.is_subscribed = driver.is_subscribed();
             self.owner.update(describe);
+        }
+        if self.has_older_nodes != node.has_older_nodes() {
+            self.has_older_nodes = node.has_older_nodes();
+            self.owner
+                .update(|status| status.has_older_nodes = node.has_older_nodes());
         }
         for publication in self.to_publish.drain(..) {
             match publication {

@@ -262,13 +262,25 @@ fn a_task_from_before_the_rotation_keeps_all_its_output() {
 }
 
 #[test]
+fn execute_delivers_all_output_unless_rotation_is_requested() {
+    let host = Host::start(&["--output_file_size=4KB"]);
+    let line = "head -c 20000000 /dev/zero";
+    let arguments = ["execute", "--master", host.master(), "--command", line];
+    let done = tepui().args(arguments).output().unwrap();
+    assert_eq!(done.stdout.len(), 20_000_000);
+}
+
+#[test]
 fn execute_reports_the_output_that_it_has_missed() {
     let host = Host::start(&["--output_file_size=4KB"]);
     let mut execute = tepui();
     // No reader can keep up with a gigabyte in one step.
     let line = "truncate -s 1G stdout; until test -e stdout.4; do sleep 0.02; done; echo; echo end";
     execute.args(["execute", "--master", host.master(), "--command", line]);
-    let done = execute.output().unwrap();
+    let done = execute
+        .arg("--env=TEPUI_OUTPUT_FILE_SIZE=4KB")
+        .output()
+        .unwrap();
     assert!(done.status.success() && done.stdout.ends_with(b"\nend\n"));
     let told = String::from_utf8_lossy(&done.stderr);
     assert!(

@@ -92,6 +92,22 @@ pub struct App {
 }
 
 impl App {
+    /// The first setting of this app that the former release cannot store, by its name in JSON.
+    #[must_use]
+    pub fn newest_setting(&self) -> Option<&'static str> {
+        let settings = [
+            ("tty", self.tty),
+            ("linuxInfo", self.linux != LinuxInfo::default()),
+            (
+                "ipProtocol",
+                self.health_checks.iter().any(|check| check.ipv6),
+            ),
+        ];
+        settings
+            .into_iter()
+            .find_map(|(name, is_set)| is_set.then_some(name))
+    }
+
     /// An app with Marathon's defaults. It is invalid until it has a command or an image.
     #[must_use]
     pub fn new(id: PathId) -> App {

@@ -95,6 +95,9 @@ pub enum ToMaster {
         address: String,
         /// The term that the instance requests to continue, if it led on its last connection.
         term: Option<u64>,
+        /// The instance's [`wire::VERSION`](crate::wire::VERSION); 0 before version 6.
+        #[serde(default)]
+        version: u16,
     },
     /// Shows that the instance is alive, and requests a [`ToInstance::Pong`].
     Ping {
@@ -139,6 +142,10 @@ pub enum ToInstance {
         /// The [cost] of the entries of all other schedulers.
         #[serde(default)]
         other_bytes: u64,
+        /// The lowest version among this scheduler's connected instances; 0 if the master or one
+        /// of them is from before version 6.
+        #[serde(default)]
+        oldest_version: u16,
     },
     /// Stored entries, in ascending order of their keys.
     Entries {

@@ -171,6 +171,7 @@ impl Election {
             ToInstance::Pong {
                 number,
                 other_bytes,
+                oldest_version: self.members.oldest_version(),
             },
         );
     }

@@ -12,15 +12,18 @@ pub(super) const MEMBERS_MAX: usize = 64;
 pub(super) struct Member {
     instance: u64,
     address: String,
+    /// Its version of the wire format.
+    version: u16,
     /// The number of intervals that have ended since its last message.
     silent: u32,
 }
 
 impl Member {
-    pub(super) const fn new(instance: u64, address: String) -> Member {
+    pub(super) const fn new(instance: u64, address: String, version: u16) -> Member {
         Member {
             instance,
             address,
+            version,
             silent: 0,
         }
     }
@@ -57,6 +60,14 @@ impl Members {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Peer, &Member)> {
         self.0.iter().map(|(peer, member)| (*peer, member))
+    }
+
+    pub(super) fn oldest_version(&self) -> u16 {
+        self.0
+            .values()
+            .map(|member| member.version)
+            .min()
+            .unwrap_or(0)
     }
 
     /// The connection of a process.

@@ -184,9 +184,18 @@ impl Elections {
                     instance,
                     address,
                     term,
+                    version,
                 },
                 None,
-            ) => return self.join(peer, &name, Member::new(instance, address), term, cx),
+            ) => {
+                return self.join(
+                    peer,
+                    &name,
+                    Member::new(instance, address, version),
+                    term,
+                    cx,
+                );
+            }
             (ToMaster::Join { .. }, Some(_)) => {
                 return Err(Reject::Invalid("this connection has joined already".into()));
             }

@@ -128,7 +128,9 @@ impl MasterNode {
             let handover = &mut self.handover;
             (handover.expected, handover.attempts, handover.retry_at) = (None, 0, now);
         }
-        let registered = self.leading().map(|leading| leading.agents_registered());
+        let registered = self
+            .leading()
+            .map(super::leading::Leading::agents_registered);
         if registered.is_some_and(|agents| agents >= self.registry.admitted().len()) {
             self.handover.tried_at = None;
         }

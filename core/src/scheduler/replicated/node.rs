@@ -131,6 +131,13 @@ impl<L: Replicated> ReplicatedNode<L> {
         self.session.driver()
     }
 
+    /// Whether the leading master, or a connected instance of this scheduler, runs an earlier
+    /// release. Such an instance would drop the stored fields that it lacks when it leads.
+    #[must_use]
+    pub const fn has_older_nodes(&self) -> bool {
+        self.session.has_older_nodes
+    }
+
     /// The violated invariants of the instance and of its logic.
     #[must_use]
     pub fn violations(&self, cost: Cost) -> Vec<Violation> {

@@ -30,6 +30,8 @@ pub(super) struct Session {
     joined: Option<Peer>,
     /// The last connection on which the master has answered with `Lead`.
     leads: Option<Peer>,
+    /// Whether the last answer to a ping showed a node of an earlier release.
+    pub(super) has_older_nodes: bool,
 }
 
 impl Session {
@@ -47,6 +49,7 @@ impl Session {
             pings: Pings::default(),
             joined: None,
             leads: None,
+            has_older_nodes: false,
         }
     }
 
@@ -147,8 +150,14 @@ impl Session {
         {
             return None;
         }
-        if let Some(ToInstance::Pong { number, .. }) = message {
+        if let Some(ToInstance::Pong {
+            number,
+            oldest_version,
+            ..
+        }) = message
+        {
             self.pings.on_pong(number);
+            self.has_older_nodes = oldest_version < crate::wire::VERSION;
         }
         if is_current && !is_reply {
             self.pings.on_message();
@@ -233,6 +242,7 @@ impl Session {
                 instance: self.instance,
                 address: config.address.clone(),
                 term,
+                version: crate::wire::VERSION,
             };
             self.send(join, cx.now);
         }

@@ -82,6 +82,8 @@ pub struct Status {
     pub framework_id: Option<String>,
     /// `host:port` of the master to which this instance connected last.
     pub master: Option<String>,
+    /// Whether the leading master or another instance runs an earlier release.
+    pub has_older_nodes: bool,
 }
 
 /// Asks and reads one instance. Clones are cheap.

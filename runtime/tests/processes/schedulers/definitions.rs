@@ -86,3 +86,25 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
         assert!(hints.iter().all(|hint| errors.contains(hint)), "{errors}");
     }
 }
+
+#[test]
+fn settings_that_the_former_release_drops_are_refused_until_the_upgrade_is_over() {
+    for (flags, is_upgraded) in [(&["--wire_version=5"][..], false), (&[], true)] {
+        let site = Cluster::with_masters(1, flags);
+        let _service = site.service(&[]);
+        let api = &site.masters[0].api;
+        api.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+        let post = |id: &str, tty: bool| {
+            let app = json!({ "id": id, "cmd": "true", "instances": 0, "tty": tty });
+            run(&site, &["run", &file(&site, &app)])
+        };
+        assert_eq!(post("/plain", false).0, 0);
+        let (status, _, errors) = post("/terminal", true);
+        assert_eq!(status == 0, is_upgraded, "{errors}");
+        assert_eq!(
+            errors.contains("cannot have tty until"),
+            !is_upgraded,
+            "{errors}"
+        );
+    }
+}

@@ -36,6 +36,7 @@ impl<L: Replicated> ReplicatedNode<L> {
             ToInstance::Pong {
                 number,
                 other_bytes,
+                ..
             } => {
                 if let (Role::Leading(leader), true) = (&mut self.role, self.session.holds_term()) {
                     leader.on_pong(number, other_bytes, cx);

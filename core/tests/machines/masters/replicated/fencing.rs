@@ -29,6 +29,7 @@ fn join(cluster: &mut Cluster, instance: u64, term: Option<u64>) -> Peer {
         instance,
         address: format!("instance-{instance}"),
         term,
+        version: tepui_core::wire::VERSION,
     };
     send(cluster, peer, join);
     cluster.run_for(Duration::from_millis(50));

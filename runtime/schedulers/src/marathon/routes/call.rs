@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tepui_core::time::Now;
-use tepui_services::{Change, Changed, PathId, Reply, Request, Services};
+use tepui_services::{Change, Changed, Definition, PathId, Reply, Request, Services};
 
 pub type Answer = Result<Response, Error>;
 
@@ -102,6 +102,9 @@ impl Call {
             .query
             .flag("force", matches!(change, Change::DeleteApp(_)))?;
         let dry_run = self.is_dry_run()?;
+        if self.api.instance.status().has_older_nodes {
+            self.refuse_newest_settings(change.clone(), force).await?;
+        }
         let Reply::Changed(changed) = self
             .ask(Request::Change {
                 change,
@@ -137,6 +140,34 @@ impl Call {
                 });
         }
         Ok(changed)
+    }
+
+    /// Refuses a change that adds a setting which an instance of the former release would drop.
+    async fn refuse_newest_settings(&self, change: Change, force: bool) -> Result<(), Error> {
+        let dry_run = true;
+        let request = Request::Change {
+            change,
+            force,
+            dry_run,
+        };
+        let Reply::Changed(changed) = self.ask(request).await? else {
+            unreachable!("the answer to a change is Reply::Changed");
+        };
+        let setting = |one: &Option<Arc<Definition>>| one.as_ref()?.app.newest_setting();
+        // An app that has such a setting already can still be scaled and mended.
+        let mut apps = changed
+            .deployment
+            .apps
+            .iter()
+            .filter(|app| setting(&app.before).is_none());
+        let Some((id, name)) = apps.find_map(|app| Some((&app.id, setting(&app.after)?))) else {
+            return Ok(());
+        };
+        let text = format!(
+            "{id} cannot have {name} until the masters and all instances of `tepui service` are \
+             upgraded, because an earlier release would drop it"
+        );
+        Err(Error::invalid_at("/", text))
     }
 
     /// Makes a change, and answers with its deployment.
