@@ -85,10 +85,6 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
         if let Action::Scale(scale) = &step.action {
             at_most("scale: instances", scale.instances.into(), TASKS_MAX)?;
         }
-        // With a pause between them, repetitions end with the run.
-        if let Some(repeat) = step.repeat.filter(|repeat| repeat.every.is_zero()) {
-            at_most("times", repeat.times.unwrap_or(u32::MAX).into(), TASKS_MAX)?;
-        }
     }
     Ok(())
 }

@@ -42,6 +42,15 @@ pub fn load(path: &Path) -> Result<Scenario, Bad> {
         line: None,
         message: format!("cannot be read: {error}"),
     })?;
+    if is_empty(&text) {
+        let message = "the scenario is empty: begin with `cluster: { masters: 3, agents: 5 }`";
+        let (line, message) = (None, message.to_owned());
+        return Err(Bad {
+            file,
+            line,
+            message,
+        });
+    }
     parse(&file, &text)
 }
 
@@ -82,10 +91,6 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
         line,
         message,
     };
-    if is_empty(text) {
-        let message = "the scenario is empty: begin with `cluster: { masters: 3, agents: 5 }`";
-        return Err(bad(None, message.to_owned()));
-    }
     let scenario: Scenario = serde_saphyr::from_str(text).map_err(|error| {
         let line = error.location().map(|at| at.line());
         bad(line, explain(&error.without_snippet().to_string()))
@@ -238,8 +243,10 @@ mod tests {
             "null",
             "seed: 1\ncluster:\nworkload: []",
         ] {
-            assert!(fails(text).message.contains("is empty"), "{text}");
+            assert!(is_empty(text), "{text}");
         }
+        let empty = load(Path::new("/dev/null")).unwrap_err();
+        assert!(empty.message.contains("is empty"), "{empty}");
     }
 
     #[test]

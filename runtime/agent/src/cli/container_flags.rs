@@ -23,6 +23,8 @@ use tepui_docker::Logins;
 use tepui_images::{Credentials, Options, Reference};
 use tepui_isolation::network::{Networks, Settings};
 
+const USUAL_PLUGINS: &str = "/usr/lib/cni:/opt/cni/bin";
+
 /// What runs containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Containerizer {
@@ -133,11 +135,12 @@ pub(crate) struct ContainerFlags {
     )]
     pub(super) network_cni_config_dir: PathBuf,
     /// The folders with CNI plug-ins, separated by colons.
+    /// With the default, /usr/libexec/cni is searched too.
     #[arg(
         long,
         env = "TEPUI_NETWORK_CNI_PLUGINS_DIR",
         value_delimiter = ':',
-        default_value = "/usr/lib/cni:/opt/cni/bin:/usr/libexec/cni"
+        default_value = USUAL_PLUGINS
     )]
     pub(super) network_cni_plugins_dir: Vec<PathBuf>,
     /// The name servers of containers on networks that name none: addresses such as
@@ -237,11 +240,20 @@ impl ContainerFlags {
         parsed.map_err(|error| format!("invalid --default_container_dns: {error}"))
     }
 
+    /// Where plug-ins are looked for. The flag's default stays as scripts have read it.
+    pub(super) fn plugins_dirs(&self) -> Vec<PathBuf> {
+        let mut folders = self.network_cni_plugins_dir.clone();
+        if std::env::split_paths(USUAL_PLUGINS).eq(folders.iter().cloned()) {
+            folders.push(PathBuf::from("/usr/libexec/cni"));
+        }
+        folders
+    }
+
     /// The networks that containers can join.
     pub(super) fn networks(&self, work_dir: &WorkDir, reaper: Reaper) -> Networks {
         let settings = Settings {
             config_dir: self.network_cni_config_dir.clone(),
-            plugins_dirs: self.network_cni_plugins_dir.clone(),
+            plugins_dirs: self.plugins_dirs(),
             state_dir: work_dir.root().join("meta/networks"),
             plugin_timeout: PLUGIN_TIMEOUT,
         };

@@ -339,7 +339,9 @@ pub(super) fn found(to: &Connection<'_>, reply: &super::Reply) -> Result<Option<
     }
     let keys = job.definition.as_object_mut();
     let keys = keys.ok_or_else(super::connection::unreadable)?;
-    keys.retain(|key, value| !STATUS.contains(&&**key) && !super::editor::is_empty(value));
+    // Programs read `runAsUser`, which is empty if the agent chooses the user.
+    let is_shown = |key: &str, value: &_| key == "runAsUser" || !super::editor::is_empty(value);
+    keys.retain(|key, value| !STATUS.contains(&&**key) && is_shown(key, value));
     Ok(Some(job))
 }
 

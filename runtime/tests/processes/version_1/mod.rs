@@ -253,6 +253,7 @@ fn revive_containers(old: &Old) -> Vec<Running> {
         let running = Running::start(&mut shell, &old.path("task.log"));
         let stat = fs::read_to_string(format!("/proc/{}/stat", running.child.id())).unwrap();
         let mut file: Value = serde_json::from_slice(&bytes).unwrap();
+        move_to_boot(old, file["boot_id"].as_str().unwrap(), boot_id.trim());
         file["pid"] = running.child.id().into();
         file["start_ticks"] = stat
             .split(' ')
@@ -270,6 +271,23 @@ fn revive_containers(old: &Old) -> Vec<Running> {
         (old_tasks(old) == 2 * running.len()).then_some(())
     });
     running
+}
+
+/// Replaces the boot id in the agent's journal. With another one, the agent would find that its
+/// host has booted, and report its tasks as lost.
+fn move_to_boot(old: &Old, then: &str, now: &str) {
+    let path = old.path("agent-1/meta/journal/journal-0000000002");
+    let (stored, mut moved) = (fs::read(&path).unwrap(), Vec::new());
+    for mut record in journal::scan(&stored, 2).records {
+        let mut windows = record.payload.windows(then.len());
+        if let Some(at) = windows.position(|bytes| bytes == then.as_bytes()) {
+            record.payload[at..at + then.len()].copy_from_slice(now.as_bytes());
+        }
+        let number = u64::from_le_bytes(stored[record.at + 8..][..8].try_into().unwrap());
+        journal::append(&mut moved, 2, number, number - 1, &record.payload);
+    }
+    moved.resize(stored.len(), 0);
+    fs::write(path, moved).unwrap();
 }
 
 fn old_tasks(old: &Old) -> usize {

@@ -120,7 +120,7 @@ pub(super) fn programs(names: &[&str]) -> Result<(), String> {
 
 pub(super) fn networks(survey: &Survey<'_>) -> Result<(), String> {
     survey.all_of(&[Part::Networks, Part::HostNames])?;
-    let folders = &survey.flags.containers.network_cni_plugins_dir;
+    let folders = &survey.flags.containers.plugins_dirs();
     find_all(&PLUGINS, folders).map_err(|why| why + " in --network_cni_plugins_dir")?;
     programs(&["iptables"])
 }
