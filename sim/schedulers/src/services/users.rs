@@ -16,8 +16,8 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, Change, Config, Error, Event, Output, PathId, ProbeOutcome, ProbeResult, Reply,
-    Request, Response, Selection, Services,
+    Answer, AppChange, Change, Config, Error, Event, Mode, Output, PathId, ProbeOutcome,
+    ProbeResult, Reply, Request, Response, Selection, Services,
 };
 use tepui_sim::replicated::{Process, Users};
 
@@ -116,11 +116,28 @@ impl Deployers {
         if self.settings.calm || cx.now() < healed_at + PATIENCE {
             return None;
         }
-        // `/shop/db` waits for ever for an agent that was shut down for good.
-        let mut hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
-        let host = hosts.find(|host| !cx.connected_agents().contains(&host.as_str()));
-        if host.is_some() && self.rng.chance(1, 2) {
-            let id = path("/shop/db");
+        // Agents that were cut off during their maintenance shut down for good after the healing.
+        // Then an app with one instance on each host may want more hosts than are left.
+        let left = cx.connected_agents().len() as u32;
+        let is_too_large = |id: &PathId| {
+            leader
+                .app(id)
+                .is_some_and(|view| view.definition.app.instances > left)
+        };
+        if let Some(id) = ["/shop/db", "/shop/front"]
+            .map(path)
+            .into_iter()
+            .find(is_too_large)
+        {
+            let (apps, mode) = (vec![(id, AppChange::Scale(left))], Mode::Update);
+            return Some(forced(Change::Apps { apps, mode }));
+        }
+        // `/shop/db` waits for ever for such an agent.
+        let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
+        let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
+        let lost: Vec<String> = lost.collect();
+        if !lost.is_empty() && self.rng.chance(1, 2) {
+            let (id, host) = (path("/shop/db"), Some(pick(&mut self.rng, &lost)));
             let tasks = Selection::App { id, host };
             return Some(Request::Kill { tasks, wipe: true });
         }
