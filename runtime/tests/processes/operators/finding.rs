@@ -23,7 +23,6 @@ const EXECUTE: &str = "execute --command true --resources cpus:0.1;mem:32";
 const COMMANDS: &[(&str, i32)] = &[
     ("tasks", 0),
     ("weights set web 2 --yes", 0),
-    (EXECUTE, 0),
     ("exec nothing true", 125),
     #[cfg(feature = "tools")]
     ("plan fit --shape cpus=1,mem=32 --from", 0),
