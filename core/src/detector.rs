@@ -70,6 +70,11 @@ impl Detector {
         }
     }
 
+    /// Makes the first master of the list the next one to try, instead of a random one.
+    pub fn begin_with_first(&mut self) {
+        self.next = 0;
+    }
+
     /// The address to connect to now: the leader that the last answer named, else the next master
     /// in the list.
     pub fn target(&mut self) -> String {

@@ -270,6 +270,10 @@ impl SchedulerDriver {
         self.ask_again(cx);
     }
 
+    pub(super) fn begin_with_first_master(&mut self) {
+        self.detector.begin_with_first();
+    }
+
     /// An id for a new connection.
     pub(super) fn next_peer(&mut self) -> Peer {
         let peer = Peer::Outbound(self.peers);

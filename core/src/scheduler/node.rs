@@ -63,6 +63,14 @@ impl<F: Logic> FrameworkNode<F> {
         }
     }
 
+    /// Connects to the first master of the list first, instead of a random one. For a caller that
+    /// has found that this master answers.
+    #[must_use]
+    pub fn beginning_with_first_master(mut self) -> FrameworkNode<F> {
+        self.driver.begin_with_first_master();
+        self
+    }
+
     /// Rebuilds a scheduler after a restart. `logic` must be in the state of its first start;
     /// `writes` are all durable records, oldest first.
     ///

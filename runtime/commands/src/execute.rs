@@ -212,7 +212,7 @@ async fn serve(
     let addresses = masters.addresses().to_vec();
     let config = Config::default();
     let machine = FrameworkNode::new(config, info, logic, &rng, addresses, clock.now());
-    let mut node_loop = NodeLoop::new(machine, ports);
+    let mut node_loop = NodeLoop::new(machine.beginning_with_first_master(), ports);
     let launched = Arc::new(AtomicBool::new(false));
     let unwritable = Arc::new(Notify::new());
     let showing = Showing {

@@ -22,4 +22,4 @@ pub use plot::{
     Curve, Curves, Groups, Heat, Plot, Row, Series, Shape, Spread, Spreading, Stacks, Tone,
 };
 pub use table::{Cell, Table};
-pub use text::{plain, symbol};
+pub use text::{is_plain, plain, symbol};

@@ -22,10 +22,17 @@ pub fn symbol(c: char) -> Option<char> {
     }
 }
 
+/// Whether a text has no character that needs a symbol. Nearly all texts are plain ASCII.
+#[must_use]
+pub fn is_plain(text: &str) -> bool {
+    let is_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    is_ascii || text.chars().all(|c| symbol(c).is_none())
+}
+
 /// The text with symbols instead of control characters, also of ends of lines.
 #[must_use]
 pub fn plain(text: &str) -> Cow<'_, str> {
-    if text.chars().all(|c| symbol(c).is_none()) {
+    if is_plain(text) {
         return Cow::Borrowed(text);
     }
     Cow::Owned(text.chars().map(|c| symbol(c).unwrap_or(c)).collect())

@@ -7,13 +7,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use tepui_core::resources::Role;
-use tepui_workload::Protocol;
 
 /// The most hints for one request.
 const HINTS_MAX: usize = 100;
-
-/// The apps of a blue-green deployment have the same value, and share their ports on purpose.
-const DEPLOYMENT_GROUP_LABEL: &str = "HAPROXY_DEPLOYMENT_GROUP";
 
 impl Draft<'_> {
     /// As Marathon 1.9 does: the app could never start with these roles.
@@ -71,15 +67,14 @@ impl Draft<'_> {
         let others = others.flatten().map(|definition| &*definition.app);
         let mut owners: BTreeMap<(u16, bool), &App> = BTreeMap::new();
         for app in others.filter(|app| !self.apps.contains_key(&app.id)) {
-            owners.extend(listened(app).map(|port| (port, app)));
+            owners.extend(app.listened_ports().map(|port| (port, app)));
         }
         let mut hints = Vec::new();
         for app in self.wanted() {
             let mut shared = None;
-            for port in listened(app) {
+            for port in app.listened_ports() {
                 let owner = *owners.entry(port).or_insert(app);
-                let [one, other] = [app, owner].map(|app| app.labels.get(DEPLOYMENT_GROUP_LABEL));
-                if owner.id != app.id && (one.is_none() || one != other) {
+                if !app.may_share_ports_with(owner) {
                     shared.get_or_insert((port.0, &owner.id));
                 }
             }
@@ -93,10 +88,4 @@ impl Draft<'_> {
         }
         hints
     }
-}
-
-/// Each service port that is chosen already, and whether it is only for UDP.
-fn listened(app: &App) -> impl Iterator<Item = (u16, bool)> {
-    let chosen = app.ports.iter().filter(|port| port.service_port != 0);
-    chosen.map(|port| (port.service_port, port.protocol == Protocol::Udp))
 }

@@ -11,7 +11,9 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
-use tepui_workload::{Constraint, Container, Fetch, LinuxInfo, Network, Port, VolumeSource};
+use tepui_workload::{
+    Constraint, Container, Fetch, LinuxInfo, Network, Port, Protocol, VolumeSource,
+};
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
 pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
@@ -92,6 +94,20 @@ pub struct App {
 }
 
 impl App {
+    /// Each service port that is chosen already, and whether it is only for UDP. Two apps conflict
+    /// if both are equal.
+    pub fn listened_ports(&self) -> impl Iterator<Item = (u16, bool)> {
+        let chosen = self.ports.iter().filter(|port| port.service_port != 0);
+        chosen.map(|port| (port.service_port, port.protocol == Protocol::Udp))
+    }
+
+    /// Whether both are the same app, or the two apps of a blue-green deployment.
+    #[must_use]
+    pub fn may_share_ports_with(&self, other: &App) -> bool {
+        let [own, theirs] = [self, other].map(|app| app.labels.get("HAPROXY_DEPLOYMENT_GROUP"));
+        self.id == other.id || own.is_some() && own == theirs
+    }
+
     /// The first setting of this app that the former release cannot store, by its name in JSON.
     #[must_use]
     pub fn newest_setting(&self) -> Option<&'static str> {

@@ -5,30 +5,16 @@ mod amounts;
 mod time;
 
 pub use amounts::{bytes, count, counted, mib, resources};
-pub use tepui_page::text::{cpus, percent};
+pub use tepui_page::text::{cpus, percent, plain};
 pub use time::{age, clock, day_clock};
 
 use std::borrow::Cow;
 use std::fmt::Write;
-use tepui_page::text::symbol;
+use tepui_page::text::{is_plain, symbol};
 use unicode_width::UnicodeWidthChar;
 
 /// The sign at the end of a text that was cut.
 const CUT: char = '\u{2026}';
-
-/// Whether a text has no character that needs a symbol. Nearly all texts are plain ASCII.
-fn is_plain(text: &str) -> bool {
-    let is_ascii = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
-    is_ascii || text.chars().all(|c| symbol(c).is_none())
-}
-
-/// The text with symbols instead of control characters, also of ends of lines.
-pub fn plain(text: &str) -> Cow<'_, str> {
-    if is_plain(text) {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(text.chars().map(|c| symbol(c).unwrap_or(c)).collect())
-}
 
 /// A `tepui` command that can be pasted into a shell. All commands in texts are made here: names
 /// come from frameworks, and without quotes a hostile one would run as a command of its own.

@@ -23,6 +23,7 @@ const EXECUTE: &str = "execute --command true --resources cpus:0.1;mem:32";
 const COMMANDS: &[(&str, i32)] = &[
     ("tasks", 0),
     ("weights set web 2 --yes", 0),
+    (EXECUTE, 0),
     ("exec nothing true", 125),
     #[cfg(feature = "tools")]
     ("plan fit --shape cpus=1,mem=32 --from", 0),
@@ -38,7 +39,8 @@ fn no_command_waits_for_a_silent_master() {
         &cluster,
         &format!("context add lab {address},{}", cluster.master()),
     );
-    for (line, code) in COMMANDS {
+    // A scheduler that chooses its first master at random would pass a single run half of the time.
+    for (line, code) in COMMANDS.iter().chain(&[(EXECUTE, 0); 6]) {
         let output = run(&cluster, line);
         assert_eq!(output.status.code(), Some(*code), "{line}: {output:?}");
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -4,7 +4,6 @@ use super::Object;
 use super::status::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_services::{App, AppView, Group, PathId};
-use tepui_workload::Protocol;
 
 const HINTS_MAX: usize = 50;
 
@@ -71,12 +70,9 @@ fn shared_ports(apps: &[&App]) -> Vec<(PathId, String)> {
     let mut hints = Vec::new();
     for &app in apps {
         let mut shared = None;
-        for port in app.ports.iter().filter(|port| port.service_port != 0) {
-            let key = (port.service_port, port.protocol == Protocol::Udp);
+        for key in app.listened_ports() {
             let owner = *owners.entry(key).or_insert(app);
-            // The two apps of a blue-green deployment share their ports on purpose.
-            let pair = [app, owner].map(|one| one.labels.get("HAPROXY_DEPLOYMENT_GROUP"));
-            if owner.id != app.id && (pair[0].is_none() || pair[0] != pair[1]) {
+            if !app.may_share_ports_with(owner) {
                 shared = Some((&owner.id, key.0));
             }
         }

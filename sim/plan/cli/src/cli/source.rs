@@ -57,7 +57,7 @@ pub(super) struct Source {
     order: Option<PathBuf>,
     /// A column with another name or other units than above: `cpu_milli=Cores*1000`,
     /// `tasks.memory_mib=RAM_GiB*1024`. Applies to both lists, unless it begins with `nodes.` or
-    /// `tasks.`; may be given more than once. `count=` and `status=` say that there is none.
+    /// `tasks.`; may be given more than once. `count=` or `status=` ignores that column.
     #[arg(long = "column", value_name = "USUAL=THEIRS[*FACTOR]")]
     columns: Vec<ColumnName>,
     /// A column of --nodes that contains an attribute; may be given more than once.
