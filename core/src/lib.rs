@@ -9,6 +9,7 @@
 //!   all masters agree on ([`registry`]), and who is offered which resources ([`allocator`]).
 //! - `agent`: [`agent`], and the [`executor`]s that run its tasks.
 //! - `scheduler`: [`scheduler`], the driver for frameworks, and [`frameworks`] built on it.
+//! - `access`: hosts, principals and their rights in a secure cluster, [`access`].
 //! - `detector`: how agents and schedulers find the leading master, [`detector`].
 //! - `placement`: on which agents a task fits, and which of them is best, [`placement`].
 //! - `data`: agents, frameworks, tasks and offers ([`model`]), [`resources`], and the messages
@@ -23,6 +24,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod access;
 pub mod agent;
 mod base;
 mod data;

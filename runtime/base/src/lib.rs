@@ -6,6 +6,7 @@
 //! - [`net`]: one port for native connections and HTTP; links between masters.
 //! - [`node`]: how each state machine is driven, and the ports of a framework.
 //! - [`http`]: parts of the endpoints of masters and agents, and requests to them.
+//! - [`access`]: who sends a request, and what that caller may do.
 //! - [`cli`]: common flags, logging, signals and exit codes.
 //! - `zookeeper`: the leader's node in ZooKeeper, where clients of Mesos look for it.
 //! - [`verbosity`]: how much is logged.
@@ -13,6 +14,7 @@
 //! - [`histogram`]: durations for Prometheus.
 //! - [`mod@format`]: the version of the wire format that the process uses.
 
+pub mod access;
 pub mod cli;
 pub mod disk;
 pub mod driver;

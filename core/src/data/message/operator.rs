@@ -1,6 +1,7 @@
 //! Requests of operators to the leading master, and its answers. Queries are not requests: they
 //! read the leader's views.
 
+use crate::access;
 use crate::ids::{AgentId, FrameworkId, TaskId};
 use crate::model::{DrainConfig, MachineId, MasterInfo, ResourceOperation, Window};
 use crate::resources::Role;
@@ -171,6 +172,9 @@ pub enum Request {
         /// Its latest term. The request fails if an instance was elected since.
         term: u64,
     },
+    /// Changes hosts, principals, tokens or secrets: all of these changes, or none. All masters
+    /// must be of this release.
+    ChangeAccess(Vec<access::Change>),
 }
 
 /// A successful answer. Changes that must survive a failover are stored durably.

@@ -92,6 +92,7 @@ pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Re
         | Operation::MarkFrameworkPresent { .. }
         | Operation::RemoveFramework { .. }
         | Operation::RecordLedTime { .. }
+        | Operation::ChangeAccess(_)
         | Operation::ChangeScheduler { .. } => Ok(()),
     }
 }

@@ -105,6 +105,7 @@ impl Operation {
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. } => registry.frameworks.apply(self),
+            Operation::ChangeAccess(changes) => Ok(registry.access.apply(changes)?),
             Operation::ChangeScheduler { name, change } => {
                 let (records, frameworks) = (&mut registry.schedulers, &registry.frameworks);
                 Ok(schedulers::apply(records, frameworks, name, change)?)

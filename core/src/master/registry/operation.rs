@@ -1,4 +1,5 @@
 use super::schedulers::{SchedulerChange, SchedulerReject};
+use crate::access::{self, AccessReject};
 use crate::ids::{AgentId, FrameworkId, MasterId};
 use crate::log::Ballot;
 use crate::model::{AgentInfo, DrainConfig, MachineId, MasterInfo, Quota, Window};
@@ -147,6 +148,8 @@ pub enum Operation {
         /// The change.
         change: SchedulerChange,
     },
+    /// Changes hosts, principals, tokens or secrets: all of these changes, or none.
+    ChangeAccess(Vec<access::Change>),
 }
 
 /// Why an operation was rejected. The result is the same on every replica, and the registry was not
@@ -212,6 +215,9 @@ pub enum Reject {
     /// The change of a replicated scheduler is not allowed.
     #[error(transparent)]
     Scheduler(#[from] SchedulerReject),
+    /// The change of hosts, principals, tokens or secrets is not allowed.
+    #[error(transparent)]
+    Access(#[from] AccessReject),
 }
 
 impl Operation {
@@ -240,6 +246,7 @@ impl Operation {
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. }
+            | Operation::ChangeAccess(_)
             | Operation::ChangeScheduler { .. } => None,
         }
     }

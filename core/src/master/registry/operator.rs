@@ -90,6 +90,7 @@ impl OperatorState {
             | Operation::MarkFrameworkPresent { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. }
+            | Operation::ChangeAccess(_)
             | Operation::ChangeScheduler { .. } => {}
         }
     }

@@ -4,6 +4,7 @@ use super::operation::{Operation, Reject};
 use super::operator::OperatorState;
 use super::schedulers::SchedulerRecords;
 use super::tombstones::Tombstones;
+use crate::access::Access;
 use crate::ids::AgentId;
 use crate::log::Ballot;
 use crate::model::{AgentInfo, MasterInfo};
@@ -32,6 +33,7 @@ pub struct Registry {
     pub(super) frameworks: FrameworkRecords,
     pub(super) operator: OperatorState,
     pub(super) schedulers: SchedulerRecords,
+    pub(super) access: Access,
     /// The ids of admitted and unreachable agents, by the nonce of their first registration.
     /// Snapshots omit this field, since it follows from the others.
     pub(super) registrations: BTreeMap<u64, AgentId>,
@@ -149,6 +151,12 @@ impl Registry {
     #[must_use]
     pub const fn schedulers(&self) -> &SchedulerRecords {
         &self.schedulers
+    }
+
+    /// Hosts, principals, tokens and secrets.
+    #[must_use]
+    pub const fn access(&self) -> &Access {
+        &self.access
     }
 
     /// The state of the agent `id`.

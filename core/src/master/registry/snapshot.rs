@@ -6,6 +6,7 @@ use super::operator::OperatorState;
 use super::registry::{Admission, Leader, Registry, Unreachable};
 use super::schedulers::{self, SchedulerRecords};
 use super::tombstones::Tombstones;
+use crate::access::Access;
 use crate::ids::AgentId;
 use crate::time::Wall;
 use crate::wire::{self, DecodeError, Format};
@@ -60,6 +61,9 @@ pub(crate) struct Record<'a> {
     cluster: u64,
     #[serde(default)]
     schedulers: Cow<'a, SchedulerRecords>,
+    /// `None` until it is first changed, so that the former release can read the snapshot.
+    #[serde(default)]
+    access: Option<Access>,
 }
 
 /// Encodes a snapshot.
@@ -76,6 +80,7 @@ pub fn encode(registry: &Registry, format: &Format) -> Arc<[u8]> {
         frameworks: Cow::Borrowed(&registry.frameworks),
         cluster: registry.cluster,
         schedulers: Cow::Borrowed(&registry.schedulers),
+        access: (registry.access.revision > 0).then(|| registry.access.clone()),
     }))
 }
 
@@ -129,6 +134,7 @@ pub fn decode(bytes: &[u8], format: &Format) -> Result<Registry, SnapshotError> 
         removed: record.removed.into_owned(),
         frameworks: record.frameworks.into_owned(),
         schedulers: record.schedulers.into_owned(),
+        access: record.access.unwrap_or_default(),
         ..Registry::default()
     };
     schedulers::recount_early(&mut registry.schedulers);

@@ -36,6 +36,7 @@ fn info_at(number: u64, port: u16) -> Arc<AgentInfo> {
         resources: Resources::default(),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     })
 }
 

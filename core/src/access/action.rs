@@ -1,0 +1,253 @@
+//! What callers do, and which verbs allow it.
+
+use serde::{Deserialize, Serialize};
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
+/// A right of a principal. `run` and `operate` include `view`, which includes `metrics`.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Verb {
+    /// Read metrics.
+    Metrics,
+    /// Read state, definitions and sandboxes.
+    View,
+    /// Start and change apps, jobs, frameworks and their secrets.
+    Run,
+    /// Drain, kill, tear down, and set quotas, weights and maintenance.
+    Operate,
+    /// Everything, also hosts, principals and tokens.
+    Admin,
+}
+
+/// What a request does. The actions before [`Action::ViewCluster`] have their names from Mesos'
+/// ACLs. Rules store the name, so the order is free.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr, VariantArray,
+)]
+#[strum(serialize_all = "snake_case")]
+#[allow(missing_docs)]
+pub enum Action {
+    RegisterFrameworks,
+    RunTasks,
+    TeardownFrameworks,
+    ReserveResources,
+    UnreserveResources,
+    CreateVolumes,
+    DestroyVolumes,
+    ResizeVolumes,
+    GetQuotas,
+    UpdateQuotas,
+    ViewRoles,
+    UpdateWeights,
+    ViewFrameworks,
+    ViewTasks,
+    ViewExecutors,
+    ViewContainers,
+    AccessSandboxes,
+    LaunchNestedContainersAsUser,
+    LaunchNestedContainerSessionsAsUser,
+    AttachContainersInput,
+    AttachContainersOutput,
+    KillNestedContainers,
+    WaitNestedContainers,
+    RemoveNestedContainers,
+    LaunchStandaloneContainers,
+    KillStandaloneContainers,
+    WaitStandaloneContainers,
+    RemoveStandaloneContainers,
+    ViewStandaloneContainers,
+    /// Reads metrics and statistics.
+    GetEndpoints,
+    AccessMesosLogs,
+    ViewFlags,
+    SetLogLevel,
+    DrainAgents,
+    DeactivateAgents,
+    ReactivateAgents,
+    MarkAgentsGone,
+    PruneImages,
+    GetMaintenanceSchedules,
+    UpdateMaintenanceSchedules,
+    StartMaintenances,
+    StopMaintenances,
+    GetMaintenanceStatuses,
+    /// Reads what concerns no role, app or job: masters, agents and totals.
+    ViewCluster,
+    KillTasks,
+    RescindOffers,
+    ViewApps,
+    UpdateApps,
+    ViewJobs,
+    UpdateJobs,
+    RunJobs,
+    /// Reads the names and versions of secrets. No action reads a value.
+    ViewSecrets,
+    UpdateSecrets,
+    UseSecrets,
+    /// Runs an instance of a replicated scheduler.
+    LeadSchedulers,
+    /// Everything else: masters, hosts, principals, tokens and the authority.
+    Administer,
+}
+
+impl Verb {
+    /// All verbs, the weakest first.
+    pub const ALL: &[Verb] = <Verb as VariantArray>::VARIANTS;
+
+    /// The name in commands and JSON.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+}
+
+impl Action {
+    /// All actions.
+    pub const ALL: &[Action] = <Action as VariantArray>::VARIANTS;
+
+    /// The name in ACLs and in the audit log.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+
+    /// Whether Mesos' ACLs have this action.
+    #[must_use]
+    pub fn is_of_mesos(self) -> bool {
+        self < Action::ViewCluster
+    }
+
+    /// Each of these verbs allows the action, the weakest first. `admin` allows all actions.
+    #[must_use]
+    pub const fn verbs(self) -> &'static [Verb] {
+        use Action as A;
+        match self {
+            A::GetEndpoints => &[Verb::Metrics, Verb::View, Verb::Run, Verb::Operate],
+            A::GetQuotas
+            | A::ViewRoles
+            | A::ViewFrameworks
+            | A::ViewTasks
+            | A::ViewExecutors
+            | A::ViewContainers
+            | A::AccessSandboxes
+            | A::AttachContainersOutput
+            | A::WaitNestedContainers
+            | A::GetMaintenanceSchedules
+            | A::GetMaintenanceStatuses
+            | A::ViewCluster
+            | A::ViewApps
+            | A::ViewJobs
+            | A::ViewSecrets => &[Verb::View, Verb::Run, Verb::Operate],
+            A::RegisterFrameworks
+            | A::RunTasks
+            | A::LaunchNestedContainersAsUser
+            | A::LaunchNestedContainerSessionsAsUser
+            | A::AttachContainersInput
+            | A::RemoveNestedContainers
+            | A::UpdateApps
+            | A::UpdateJobs
+            | A::UpdateSecrets
+            | A::UseSecrets
+            | A::LeadSchedulers => &[Verb::Run],
+            A::ReserveResources
+            | A::UnreserveResources
+            | A::CreateVolumes
+            | A::DestroyVolumes
+            | A::ResizeVolumes
+            | A::KillTasks
+            | A::KillNestedContainers
+            | A::RunJobs => &[Verb::Run, Verb::Operate],
+            A::TeardownFrameworks
+            | A::UpdateQuotas
+            | A::UpdateWeights
+            | A::DrainAgents
+            | A::DeactivateAgents
+            | A::ReactivateAgents
+            | A::MarkAgentsGone
+            | A::PruneImages
+            | A::UpdateMaintenanceSchedules
+            | A::StartMaintenances
+            | A::StopMaintenances
+            | A::RescindOffers => &[Verb::Operate],
+            A::LaunchStandaloneContainers
+            | A::KillStandaloneContainers
+            | A::WaitStandaloneContainers
+            | A::RemoveStandaloneContainers
+            | A::ViewStandaloneContainers
+            | A::AccessMesosLogs
+            | A::ViewFlags
+            | A::SetLogLevel
+            | A::Administer => &[Verb::Admin],
+        }
+    }
+
+    /// Whether the action changes nothing.
+    #[must_use]
+    pub fn is_read(self) -> bool {
+        use Action as A;
+        self.verbs().contains(&Verb::View)
+            || matches!(
+                self,
+                A::WaitStandaloneContainers
+                    | A::ViewStandaloneContainers
+                    | A::AccessMesosLogs
+                    | A::ViewFlags
+            )
+    }
+
+    /// Whether the action reads what belongs to no role, app or job.
+    pub(super) const fn is_common(self) -> bool {
+        use Action as A;
+        matches!(
+            self,
+            A::GetEndpoints
+                | A::ViewCluster
+                | A::GetMaintenanceSchedules
+                | A::GetMaintenanceStatuses
+        )
+    }
+
+    /// Whether the action lets the caller act as the object's user.
+    pub(super) const fn acts_as_user(self) -> bool {
+        use Action as A;
+        matches!(
+            self,
+            A::RunTasks
+                | A::LaunchNestedContainersAsUser
+                | A::LaunchNestedContainerSessionsAsUser
+                | A::AttachContainersInput
+        )
+    }
+
+    /// The part of `object` that an ACL of this action names.
+    pub(super) const fn subject_of<'a>(self, object: &super::Object<'a>) -> Option<&'a str> {
+        use Action as A;
+        match self {
+            A::RegisterFrameworks
+            | A::ReserveResources
+            | A::CreateVolumes
+            | A::ResizeVolumes
+            | A::GetQuotas
+            | A::UpdateQuotas
+            | A::ViewRoles
+            | A::UpdateWeights => object.role,
+            A::TeardownFrameworks | A::UnreserveResources | A::DestroyVolumes => object.principal,
+            A::GetEndpoints => object.path,
+            _ => object.user,
+        }
+    }
+}

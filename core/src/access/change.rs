@@ -1,0 +1,378 @@
+//! Changes of [`Access`]. The result depends only on the state and the change.
+
+use super::state::{
+    AUTHORITIES_MAX, Access, Authority, Grant, HOSTS_MAX, Host, HostId, Mode, NAME_BYTES_MAX,
+    PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRETS_BYTES_MAX, SECRETS_MAX,
+    Sealed, Secret, TOKENS_MAX, Token, TokenId,
+};
+use crate::time::Wall;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// How long an expired token is kept, in milliseconds.
+const EXPIRED_KEPT: i64 = 7 * 24 * 60 * 60 * 1_000;
+/// What sealing may add to a value.
+const SEAL_BYTES_MAX: usize = 64;
+
+/// One change. Add new variants at the end, since records encode them by number.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum Change {
+    /// Seals new values with the cluster key `key`, if `former` is the one in use.
+    UseKey { former: Option<u64>, key: u64 },
+    /// Moves the mode forwards. That needs an authority.
+    SetMode(Mode),
+    /// Adds the authority with the next number, which signs from now on.
+    AddAuthority(Authority),
+    /// Stops trusting all authorities before the one with this number.
+    RetireAuthorities { before: u64 },
+    /// Adds a host, and uses the token once. Masters add their own hosts without a token. Repeating
+    /// it with the same id and key uses nothing.
+    Join {
+        token: Option<TokenId>,
+        id: HostId,
+        host: Host,
+    },
+    /// Records that a host has a certificate of this authority.
+    Renew { id: HostId, authority: u64 },
+    /// Refuses a host for ever.
+    Revoke { id: HostId, at: Wall },
+    /// Adds or replaces a principal.
+    SetPrincipal { name: String, principal: Principal },
+    /// Deletes a principal and its tokens.
+    DeletePrincipal { name: String },
+    /// Adds a token, and forgets those that expired long before it.
+    AddToken { id: TokenId, token: Token },
+    /// Deletes a token, and those that were obtained with it.
+    DeleteToken { id: TokenId },
+    /// Uses a token with [`Grant::Login`] once.
+    UseLogin { id: TokenId, at: Wall },
+    /// Adds or replaces a secret.
+    SetSecret {
+        name: String,
+        value: Sealed,
+        at: Wall,
+    },
+    /// Stores the same value under another key, unless the secret has changed since `version`.
+    Reseal {
+        name: String,
+        version: u64,
+        value: Sealed,
+    },
+    /// Deletes a secret.
+    DeleteSecret { name: String },
+    /// Replaces the networks that need no TLS.
+    SetPlainNetworks(Vec<String>),
+}
+
+/// Why changes were rejected. The text names the cause and the cure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
+#[error("{0}")]
+pub struct AccessReject(pub String);
+
+type Applied = Result<(), AccessReject>;
+
+fn require(holds: bool, why: impl FnOnce() -> String) -> Applied {
+    holds.then_some(()).ok_or_else(|| AccessReject(why()))
+}
+
+fn has_room(count: usize, most: usize, what: &str) -> Applied {
+    require(count < most, || {
+        format!("a cluster can have at most {most} {what}")
+    })
+}
+
+/// Names appear in headers, paths and logs. Basic authentication ends a name at a colon.
+fn check_name(name: &str, what: &str) -> Applied {
+    let is_allowed = |c: char| c.is_ascii_graphic() && !":%".contains(c);
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed);
+    require(is_valid, || {
+        format!(
+            "the name of a {what} has 1 to {NAME_BYTES_MAX} visible ASCII characters, and no ':' \
+             or '%'"
+        )
+    })
+}
+
+/// Checks the name of a secret. It is also a path below an agent's folder of secrets.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_secret_name(name: &str) -> Result<(), String> {
+    check_name(name, "secret")?;
+    let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.');
+    require(name.split('/').all(is_plain), || {
+        String::from("no part of a secret's name between slashes may be empty or begin with '.'")
+    })
+}
+
+fn check_list(list: &[String]) -> Applied {
+    let fits = |entry: &String| (1..=NAME_BYTES_MAX).contains(&entry.len());
+    require(list.len() <= PATTERNS_MAX && list.iter().all(fits), || {
+        format!("a list has at most {PATTERNS_MAX} entries, each of 1 to {NAME_BYTES_MAX} bytes")
+    })
+}
+
+impl Access {
+    /// Applies all of `changes`, or none.
+    ///
+    /// # Errors
+    /// When the state does not allow one of them.
+    pub fn apply(&mut self, changes: &[Change]) -> Applied {
+        let mut next = self.clone();
+        next.revision += 1;
+        changes.iter().try_for_each(|change| next.change(change))?;
+        let is_admin = |principal: &Arc<Principal>| principal.rights.is_admin();
+        let has_admin = |access: &Access| access.principals.values().any(is_admin);
+        let is_same = Arc::ptr_eq(&self.principals, &next.principals);
+        require(is_same || has_admin(&next) || !has_admin(self), || {
+            String::from("no administrator would be left: give 'admin' to another principal first")
+        })?;
+        *self = next;
+        Ok(())
+    }
+
+    /// The token `id`, if it can be used at `now`. The caller compares its digest.
+    ///
+    /// # Errors
+    /// When it is unknown, expired or used up.
+    pub fn usable_token(&self, id: TokenId, now: Wall) -> Result<&Arc<Token>, AccessReject> {
+        let why = match self.tokens.get(&id) {
+            None => "is unknown: it was deleted, or is mistyped",
+            Some(token) if token.expires.is_some_and(|end| end <= now) => "has expired",
+            Some(token) if token.uses == Some(0) => "is used up",
+            Some(token) => return Ok(token),
+        };
+        Err(AccessReject(format!(
+            "token {id} {why}. Make a new one with `tepui token create`"
+        )))
+    }
+
+    fn change(&mut self, change: &Change) -> Applied {
+        match change {
+            Change::UseKey { former, key } => {
+                require(self.key == *former, || {
+                    String::from("the cluster key has changed: try again")
+                })?;
+                self.key = Some(*key);
+            }
+            Change::SetMode(mode) => {
+                require(*mode >= self.mode, || {
+                    String::from("a secure cluster cannot be opened again")
+                })?;
+                require(!self.authorities.is_empty(), || {
+                    String::from("the cluster has no authority: run `tepui security enable`")
+                })?;
+                self.mode = *mode;
+            }
+            Change::AddAuthority(authority) => self.add_authority(authority)?,
+            Change::RetireAuthorities { before } => {
+                require(*before <= self.latest_authority(), || {
+                    format!("there is no authority {before}")
+                })?;
+                let all = Arc::make_mut(&mut self.authorities).iter_mut();
+                all.filter(|one| one.number < *before)
+                    .for_each(|one| one.key = None);
+            }
+            Change::Join { token, id, host } => self.join(*token, *id, host)?,
+            Change::Renew { id, authority } => {
+                let host = self.host_mut(*id)?;
+                require(host.revoked.is_none(), || revoked(*id))?;
+                host.authority = *authority;
+            }
+            Change::Revoke { id, at } => drop(self.host_mut(*id)?.revoked.get_or_insert(*at)),
+            Change::SetPrincipal { name, principal } => self.set_principal(name, principal)?,
+            Change::DeletePrincipal { name } => {
+                let found = Arc::make_mut(&mut self.principals).remove(name);
+                require(found.is_some(), || format!("there is no principal {name}"))?;
+                Arc::make_mut(&mut self.tokens)
+                    .retain(|_, one| one.grant.principal() != Some(name));
+            }
+            Change::AddToken { id, token } => self.add_token(*id, token)?,
+            Change::DeleteToken { id } => self.delete_token(*id)?,
+            Change::UseLogin { id, at } => {
+                self.use_token(*id, *at, "a login", |grant| {
+                    matches!(grant, Grant::Login(_))
+                })?;
+            }
+            Change::SetSecret { name, value, at } => self.set_secret(name, value, *at)?,
+            Change::Reseal {
+                name,
+                version,
+                value,
+            } => {
+                let secret = Arc::make_mut(&mut self.secrets).get_mut(name);
+                if let Some(secret) = secret.filter(|secret| secret.version == *version) {
+                    secret.value = value.clone();
+                }
+            }
+            Change::DeleteSecret { name } => {
+                let found = Arc::make_mut(&mut self.secrets).remove(name);
+                require(found.is_some(), || format!("there is no secret {name}"))?;
+            }
+            Change::SetPlainNetworks(networks) => {
+                check_list(networks)?;
+                self.plain_networks = Arc::new(networks.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn latest_authority(&self) -> u64 {
+        self.authorities.last().map_or(0, |latest| latest.number)
+    }
+
+    fn add_authority(&mut self, authority: &Authority) -> Applied {
+        let is_next = authority.number == self.latest_authority() + 1 && authority.key.is_some();
+        require(is_next, || {
+            String::from("the authority has changed meanwhile: try again")
+        })?;
+        let all = Arc::make_mut(&mut self.authorities);
+        if all.len() == AUTHORITIES_MAX {
+            require(all.remove(0).key.is_none(), || {
+                String::from("too many authorities are in use: complete a rotation first")
+            })?;
+        }
+        all.push(authority.clone());
+        Ok(())
+    }
+
+    fn host_mut(&mut self, id: HostId) -> Result<&mut Host, AccessReject> {
+        let host = Arc::make_mut(&mut self.hosts).get_mut(&id);
+        let unknown = || AccessReject(format!("there is no host {id}: see `tepui hosts`"));
+        host.map(Arc::make_mut).ok_or_else(unknown)
+    }
+
+    fn join(&mut self, token: Option<TokenId>, id: HostId, host: &Host) -> Applied {
+        if let Some(known) = self.hosts.get(&id) {
+            require(known.revoked.is_none(), || revoked(id))?;
+            return require(known.key == host.key && known.master == host.master, || {
+                format!("host {id} has joined before, with another key or in another role")
+            });
+        }
+        has_room(self.hosts.len(), HOSTS_MAX, "hosts")?;
+        check_list(&host.names)?;
+        if let Some(master) = host.master {
+            let is_taken = |one: &Arc<Host>| one.master == host.master && one.revoked.is_none();
+            require(!self.hosts.values().any(is_taken), || {
+                format!("another host has the number of {master}: try again")
+            })?;
+        }
+        if let Some(token) = token {
+            let (wanted, what) = match host.master {
+                Some(_) => (Grant::Master, "the join of a master"),
+                None => (Grant::Agent, "the join of an agent"),
+            };
+            self.use_token(token, host.joined, what, |grant| *grant == wanted)?;
+        }
+        Arc::make_mut(&mut self.hosts).insert(id, Arc::new(host.clone()));
+        Ok(())
+    }
+
+    fn use_token(
+        &mut self,
+        id: TokenId,
+        at: Wall,
+        what: &str,
+        fits: impl Fn(&Grant) -> bool,
+    ) -> Applied {
+        let mut token = Token::clone(self.usable_token(id, at)?);
+        require(fits(&token.grant), || {
+            format!("token {id} is not for {what}: see `tepui token create --help`")
+        })?;
+        if let Some(uses) = &mut token.uses {
+            *uses -= 1;
+            Arc::make_mut(&mut self.tokens).insert(id, Arc::new(token));
+        }
+        Ok(())
+    }
+
+    fn set_principal(&mut self, name: &str, principal: &Principal) -> Applied {
+        check_name(name, "principal")?;
+        // Such names are those of hosts and replicated schedulers.
+        require(!name.contains('/'), || {
+            String::from("the name of a principal has no '/'")
+        })?;
+        principal
+            .rights
+            .lists()
+            .into_iter()
+            .try_for_each(check_list)?;
+        if !self.principals.contains_key(name) {
+            has_room(self.principals.len(), PRINCIPALS_MAX, "principals")?;
+        }
+        Arc::make_mut(&mut self.principals).insert(name.into(), Arc::new(principal.clone()));
+        Ok(())
+    }
+
+    fn add_token(&mut self, id: TokenId, token: &Token) -> Applied {
+        if let Some(name) = token.grant.principal() {
+            require(self.principals.contains_key(name), || {
+                format!("there is no principal {name}: add it with `tepui principal add`")
+            })?;
+        }
+        require(token.note.len() <= NAME_BYTES_MAX, || {
+            format!("a note has at most {NAME_BYTES_MAX} bytes")
+        })?;
+        let mut token = token.clone();
+        // The parent may have been deleted since the request was authenticated.
+        if let Some(parent) = token.parent {
+            let end = self.usable_token(parent, token.created)?.expires;
+            token.expires = token.expires.into_iter().chain(end).min();
+        }
+        let long_ago = Wall(token.created.0.saturating_sub(EXPIRED_KEPT));
+        let tokens = Arc::make_mut(&mut self.tokens);
+        tokens.retain(|_, one| one.expires.is_none_or(|end| end > long_ago));
+        has_room(tokens.len(), TOKENS_MAX, "tokens")?;
+        let former = tokens.insert(id, Arc::new(token));
+        require(former.is_none(), || format!("token {id} exists already"))
+    }
+
+    fn delete_token(&mut self, id: TokenId) -> Applied {
+        let tokens = Arc::make_mut(&mut self.tokens);
+        require(tokens.remove(&id).is_some(), || {
+            format!("there is no token {id}: see `tepui token list`")
+        })?;
+        let mut deleted = alloc::collections::BTreeSet::from([id]);
+        while !deleted.is_empty() {
+            let parents = core::mem::take(&mut deleted);
+            tokens.retain(|id, one| {
+                let is_orphan = one.parent.is_some_and(|parent| parents.contains(&parent));
+                !(is_orphan && deleted.insert(*id))
+            });
+        }
+        Ok(())
+    }
+
+    fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall) -> Applied {
+        check_secret_name(name)?;
+        require(
+            value.bytes.0.len() <= SECRET_BYTES_MAX + SEAL_BYTES_MAX,
+            || format!("a secret has at most {SECRET_BYTES_MAX} bytes"),
+        )?;
+        require(self.key == Some(value.key), || {
+            String::from("the cluster key has changed: try again")
+        })?;
+        let (value, version) = (value.clone(), self.revision);
+        let secrets = Arc::make_mut(&mut self.secrets);
+        secrets.insert(
+            name.into(),
+            Secret {
+                value,
+                version,
+                changed,
+            },
+        );
+        has_room(secrets.len() - 1, SECRETS_MAX, "secrets")?;
+        let bytes = secrets.values().map(|one| one.value.bytes.0.len()).sum();
+        has_room(bytes, SECRETS_BYTES_MAX, "bytes of secrets")
+    }
+}
+
+fn revoked(id: HostId) -> String {
+    format!("host {id} was revoked. To bring it back, join it with an empty work directory")
+}

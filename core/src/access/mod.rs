@@ -1,0 +1,21 @@
+//! Who belongs to a secure cluster, and who may do what.
+//!
+//! [`Access`] is part of the registry, so all masters agree on it. It contains no secret in clear:
+//! only digests, and values that are sealed with a key that is kept outside of the log. The runtime
+//! does the cryptography, and asks [`Rights::allows`] before it acts for a caller.
+
+mod action;
+mod change;
+mod rights;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use action::{Action, Verb};
+pub use change::{AccessReject, Change, check_secret_name};
+pub use rights::{Acls, HostPath, Launch, Object, Rights, Rule, covers};
+pub use state::{
+    AUTHORITIES_MAX, Access, Authority, Bytes, Grant, HOSTS_MAX, Host, HostId, Mode,
+    NAME_BYTES_MAX, PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRETS_BYTES_MAX,
+    SECRETS_MAX, Sealed, Secret, TOKENS_MAX, Token, TokenId,
+};

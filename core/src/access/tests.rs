@@ -1,0 +1,215 @@
+use super::*;
+use crate::ids::MasterId;
+use crate::time::Wall;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+fn list(names: &[&str]) -> Vec<String> {
+    names.iter().map(ToString::to_string).collect()
+}
+
+fn team() -> Rights {
+    Rights {
+        may: vec![Verb::Run],
+        roles: list(&["*", "eng/%"]),
+        apps: list(&["/shop/%"]),
+        users: list(&["%"]),
+        secrets: list(&["shop/%"]),
+        host_paths: list(&["/cache:ro", "/data/"]),
+        ..Rights::default()
+    }
+}
+
+#[test]
+fn a_principal_without_rights_may_do_nothing() {
+    for &action in Action::ALL {
+        assert!(!Rights::default().allows_some(action), "{action:?}");
+        assert!(
+            !Rights::default().allows(action, &Object::role("*")),
+            "{action:?}"
+        );
+        assert!(Rights::all().allows(action, &Object::CLUSTER), "{action:?}");
+    }
+}
+
+#[test]
+fn verbs_apply_only_to_their_subtrees() {
+    let may = |action, object| team().allows(action, &object);
+    assert!(may(Action::UpdateApps, Object::app("/shop/web")));
+    assert!(may(Action::ViewApps, Object::app("/shop/a/b")));
+    for other in ["/shop", "/shopping/web", "/"] {
+        assert!(!may(Action::UpdateApps, Object::app(other)), "{other}");
+    }
+    assert!(may(Action::RegisterFrameworks, Object::role("eng/ci")));
+    assert!(!may(Action::RegisterFrameworks, Object::role("eng")));
+    let in_own_role = Object {
+        role: Some("*"),
+        ..Object::app("/bank")
+    };
+    assert!(!may(Action::AccessSandboxes, in_own_role));
+    assert!(!may(Action::UpdateQuotas, Object::role("eng/ci")));
+    assert!(may(Action::ViewCluster, Object::CLUSTER));
+    assert!(!may(Action::KillTasks, Object::CLUSTER) && !team().sees_all());
+}
+
+#[test]
+fn a_launch_needs_each_of_its_users_paths_and_secrets() {
+    let as_user = |user| {
+        team().may_launch(&Launch {
+            users: list(&[user]),
+            ..Launch::default()
+        })
+    };
+    assert_eq!(as_user("www"), Ok(()));
+    for root in ["root", "0", "00", "+0", "0:1", "www:root"] {
+        assert!(as_user(root).is_err(), "{root}");
+    }
+    let with_path = |path: &str, is_writable| {
+        let host_paths = vec![HostPath {
+            path: path.into(),
+            is_writable,
+        }];
+        team()
+            .may_launch(&Launch {
+                host_paths,
+                ..Launch::default()
+            })
+            .is_ok()
+    };
+    assert!(with_path("/cache/a", false) && with_path("/data", true));
+    assert!(!with_path("/cache/a", true));
+    assert!(!with_path("/database", false) && !with_path("/data/../etc", false));
+    let secrets = list(&["shop/db", "bank/db"]);
+    let refused = team().may_launch(&Launch {
+        secrets,
+        ..Launch::default()
+    });
+    assert_eq!(refused, Err(String::from("use the secret 'bank/db'")));
+    let privileges = list(&["privileged"]);
+    assert!(
+        team()
+            .may_launch(&Launch {
+                privileges,
+                ..Launch::default()
+            })
+            .is_err()
+    );
+}
+
+#[test]
+fn the_first_acl_that_matches_decides_and_gives_no_other_right() {
+    let rule = |objects: Option<&[&str]>, allows| Rule {
+        action: "register_frameworks".into(),
+        objects: objects.map(list),
+        allows,
+    };
+    let rules = vec![rule(Some(&["eng/%"]), true), rule(None, false)];
+    let rights = Rights {
+        acls: Some(Acls {
+            rules,
+            permissive: true,
+        }),
+        ..Rights::default()
+    };
+    assert!(rights.allows(Action::RegisterFrameworks, &Object::role("eng/ci")));
+    assert!(!rights.allows(Action::RegisterFrameworks, &Object::role("eng")));
+    assert!(rights.allows(Action::UpdateWeights, &Object::role("eng")));
+    assert!(!rights.allows_some(Action::Administer) && !rights.allows_some(Action::UpdateApps));
+}
+
+fn token(id: u64, grant: Grant, parent: Option<u64>) -> Change {
+    let token = Token {
+        digest: Bytes::default(),
+        grant,
+        created: Wall(0),
+        expires: Some(Wall(100)),
+        uses: Some(1),
+        parent: parent.map(TokenId),
+        note: String::new(),
+    };
+    Change::AddToken {
+        id: TokenId(id),
+        token,
+    }
+}
+
+fn join(id: u64, master: Option<u32>, at: i64) -> [Change; 1] {
+    let host = Host {
+        names: list(&["10.0.0.2"]),
+        master: master.map(MasterId),
+        key: Bytes::from(&id.to_le_bytes()[..]),
+        authority: 1,
+        joined: Wall(at),
+        revoked: None,
+    };
+    [Change::Join {
+        token: Some(TokenId(1)),
+        id: HostId(id),
+        host,
+    }]
+}
+
+#[test]
+fn a_join_token_is_good_for_its_role_time_and_uses() {
+    let mut access = Access::default();
+    access.apply(&[token(1, Grant::Agent, None)]).unwrap();
+    let mut refusal = |changes: &[Change]| {
+        access
+            .apply(changes)
+            .err()
+            .map(|why| why.0)
+            .unwrap_or_default()
+    };
+    assert!(refusal(&join(7, Some(2), 1)).contains("not for the join of a master"));
+    assert!(refusal(&join(7, None, 100)).contains("has expired"));
+    assert_eq!(refusal(&join(7, None, 1)), "");
+    assert_eq!(refusal(&join(7, None, 2)), "", "a repetition");
+    assert!(refusal(&join(8, None, 2)).contains("used up"));
+    assert_eq!(
+        refusal(&[Change::Revoke {
+            id: HostId(7),
+            at: Wall(3)
+        }]),
+        ""
+    );
+    assert!(refusal(&join(7, None, 4)).contains("was revoked"));
+    assert!(
+        refusal(&[Change::Renew {
+            id: HostId(7),
+            authority: 1
+        }])
+        .contains("was revoked")
+    );
+}
+
+#[test]
+fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
+    let (name, mut access) = (String::from("operator"), Access::default());
+    let principal = Principal {
+        rights: Rights::all(),
+        password: None,
+    };
+    let own = |id, parent| token(id, Grant::Principal(name.clone()), parent);
+    let added = Change::SetPrincipal {
+        name: name.clone(),
+        principal,
+    };
+    access
+        .apply(&[
+            added,
+            own(3, None),
+            own(2, Some(3)),
+            own(1, Some(2)),
+            own(4, None),
+        ])
+        .unwrap();
+    access
+        .apply(&[Change::DeleteToken { id: TokenId(3) }])
+        .unwrap();
+    assert_eq!(access.tokens.keys().collect::<Vec<_>>(), [&TokenId(4)]);
+    assert!(access.apply(&[own(5, Some(3))]).is_err());
+    let before = access.clone();
+    assert!(access.apply(&[Change::DeletePrincipal { name }]).is_err());
+    assert_eq!(access, before);
+}

@@ -1,0 +1,143 @@
+//! The audit log: one line of JSON for each change and each refusal.
+
+use super::How;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The route of every server that answers with its lines, as a JSON list, the oldest first. Its
+/// parameters are `principal`, `since` (milliseconds since the Unix epoch) and `limit`.
+pub const AUDIT: &str = "/security/audit";
+
+/// A file of this size replaces its predecessor, `NAME.1`.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The most lines in an answer, and of each kind in a process without a folder.
+pub(super) const LINES_MAX: usize = 10_000;
+/// Longer texts are cut.
+const TEXT_CHARS_MAX: usize = 400;
+
+/// Refusals have their own file, so that a flood of them displaces no change.
+const FILES: [&str; 2] = ["audit.jsonl", "refusals.jsonl"];
+
+/// One change or refusal. Fields are only ever added.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditLine {
+    /// Milliseconds since the Unix epoch.
+    pub time: i64,
+    /// Empty if the caller has proved no name.
+    pub principal: String,
+    /// How the name was proved.
+    pub how: How,
+    /// The id of the token, if there was one.
+    pub token: Option<String>,
+    /// The client's address.
+    pub address: IpAddr,
+    /// The method and the path, without the query; or the kind of a native connection.
+    pub request: String,
+    /// Empty if the request was refused before its action was known.
+    pub action: String,
+    /// What the action concerns.
+    pub object: String,
+    /// The status of the answer.
+    pub status: u16,
+    /// Why it was refused; `None` if it was allowed.
+    pub refusal: Option<String>,
+}
+
+/// Where a server's lines go.
+#[derive(Clone, Debug)]
+pub struct Audit {
+    folder: Option<Arc<Path>>,
+    /// Its lock also orders the writes to the files.
+    recent: Arc<Mutex<[VecDeque<AuditLine>; 2]>>,
+}
+
+impl Audit {
+    /// Writes files in `folder`. Without one, the lines go to the process' log, and the latest stay
+    /// in memory.
+    #[must_use]
+    pub fn new(folder: Option<&Path>) -> Audit {
+        Audit {
+            folder: folder.map(Arc::from),
+            recent: Arc::default(),
+        }
+    }
+
+    pub(super) fn write(&self, mut line: AuditLine) {
+        let texts = [&mut line.request, &mut line.object]
+            .into_iter()
+            .chain(&mut line.refusal);
+        for text in texts {
+            let end = text.char_indices().nth(TEXT_CHARS_MAX);
+            text.truncate(end.map_or(text.len(), |(at, _)| at));
+        }
+        let json = serde_json::to_string(&line).expect("plain data");
+        let kind = usize::from(line.refusal.is_some());
+        let mut recent = self.recent.lock();
+        if let Some(folder) = &self.folder {
+            // A full disk must not stop the operator who wants to clear it.
+            if let Err(error) = append(&folder.join(FILES[kind]), &json) {
+                tracing::error!(%error, "cannot write the audit log: {json}");
+            }
+            return;
+        }
+        match line.refusal {
+            None => tracing::info!("audit: {json}"),
+            Some(_) => tracing::debug!("audit: {json}"),
+        }
+        if recent[kind].len() == LINES_MAX {
+            recent[kind].pop_front();
+        }
+        recent[kind].push_back(line);
+    }
+
+    /// The latest `limit` lines that are `wanted`, the oldest first. This reads files.
+    pub(super) fn read(&self, wanted: impl Fn(&AuditLine) -> bool, limit: usize) -> Vec<AuditLine> {
+        let mut lines: Vec<_> = self
+            .recent
+            .lock()
+            .iter()
+            .flatten()
+            .filter(|line| wanted(line))
+            .cloned()
+            .collect();
+        let files = self
+            .folder
+            .iter()
+            .flat_map(|folder| FILES.map(|name| folder.join(name)));
+        for path in files.flat_map(|path| [former(&path), path]) {
+            let bytes = fs::read(path).unwrap_or_default();
+            // A line that a crash has cut is skipped.
+            let read = bytes
+                .rsplit(|byte| *byte == b'\n')
+                .filter_map(|line| serde_json::from_slice(line).ok());
+            let mut latest: Vec<_> = read.filter(&wanted).take(limit).collect();
+            latest.reverse();
+            lines.append(&mut latest);
+        }
+        lines.sort_by_key(|line| line.time);
+        lines.split_off(lines.len().saturating_sub(limit))
+    }
+}
+
+fn former(path: &Path) -> PathBuf {
+    path.with_extension("jsonl.1")
+}
+
+fn append(path: &Path, json: &str) -> io::Result<()> {
+    if fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES_MAX) {
+        fs::rename(path, former(path))?;
+    }
+    let mut file = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(format!("{json}\n").as_bytes())
+}

@@ -1,0 +1,218 @@
+//! Who sent a request, and what that caller may do.
+
+use super::credential::Known;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use tepui_core::access::{Action, HostId, Object, Rights};
+use tepui_http::secure::Name;
+
+/// Carries the caller of a request that a server passes on.
+pub(super) const PASSED_FOR: HeaderName = HeaderName::from_static("x-tepui-for");
+
+/// How many decisions of one request the audit log names.
+const DECISIONS_MAX: usize = 16;
+
+/// Makes a refusal in the form that a server's clients expect.
+pub type Refuse = fn(StatusCode, &str) -> Response;
+
+pub(super) fn in_text(status: StatusCode, why: &str) -> Response {
+    (status, format!("{why}\n")).into_response()
+}
+
+/// The caller of one request or connection. In an open cluster it has all rights and no name.
+#[derive(Clone, Debug)]
+pub struct Caller(Arc<Asking>);
+
+#[derive(Debug)]
+struct Asking {
+    known: Known,
+    address: IpAddr,
+    node: Option<Name>,
+    refuse: Refuse,
+    decisions: Mutex<Vec<Decision>>,
+}
+
+/// A change that was allowed, or anything that was refused.
+#[derive(Debug)]
+pub(super) struct Decision {
+    pub(super) action: Action,
+    pub(super) object: String,
+    pub(super) refusal: Option<String>,
+}
+
+impl Caller {
+    pub(super) fn new(known: Known, address: IpAddr, node: Option<Name>, refuse: Refuse) -> Caller {
+        let (address, decisions) = (address.to_canonical(), Mutex::default());
+        Caller(Arc::new(Asking {
+            known,
+            address,
+            node,
+            refuse,
+            decisions,
+        }))
+    }
+
+    /// A caller that has not come through a gate, such as the server itself.
+    #[must_use]
+    pub fn of(known: Known) -> Caller {
+        Caller::new(known, Ipv4Addr::UNSPECIFIED.into(), None, in_text)
+    }
+
+    /// The caller of a request. Without a gate in front, it has no rights.
+    #[must_use]
+    pub fn in_head(head: &Parts) -> Caller {
+        let found = head.extensions.get::<Caller>().cloned();
+        found.unwrap_or_else(|| Caller::of(Known::anonymous()))
+    }
+
+    /// The name, the rights and how they were proved.
+    #[must_use]
+    pub fn known(&self) -> &Known {
+        &self.0.known
+    }
+
+    /// The proven name. `None` in an open cluster, and for an anonymous caller.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        Some(self.0.known.name.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Whether the cluster has asked this caller for no name.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.0.known.how == super::How::Open
+    }
+
+    /// The client's address, also if another server has passed the request on.
+    #[must_use]
+    pub fn address(&self) -> IpAddr {
+        self.0.address
+    }
+
+    /// The name in the caller's own certificate. `None` for a request that was passed on.
+    #[must_use]
+    pub fn node(&self) -> Option<&Name> {
+        self.0.node.as_ref()
+    }
+
+    /// The host whose certificate the caller has.
+    #[must_use]
+    pub fn host(&self) -> Option<HostId> {
+        match self.node()? {
+            Name::Master { host, .. } | Name::Agent { host } => Some(HostId(*host)),
+            Name::Instance { .. } => None,
+        }
+    }
+
+    /// What the caller may do.
+    #[must_use]
+    pub fn rights(&self) -> &Rights {
+        &self.0.known.rights
+    }
+
+    /// Whether no view needs a filter.
+    #[must_use]
+    pub fn sees_all(&self) -> bool {
+        self.rights().sees_all()
+    }
+
+    /// Whether `action` is allowed. This is for filters: nothing is audited.
+    #[must_use]
+    pub fn may(&self, action: Action, object: &Object<'_>) -> bool {
+        self.rights().allows(action, object)
+    }
+
+    /// Like [`Caller::may`], but a change or a refusal gets a line in the audit log.
+    ///
+    /// # Errors
+    /// The answer 403.
+    #[allow(clippy::result_large_err)]
+    pub fn require(&self, action: Action, object: &Object<'_>) -> Result<(), Response> {
+        let decided = self.decide(action, object);
+        decided.map_err(|why| (self.0.refuse)(StatusCode::FORBIDDEN, &why))
+    }
+
+    /// Like [`Caller::require`], for handlers that make their own answers.
+    ///
+    /// # Errors
+    /// The sentence for the caller.
+    pub fn decide(&self, action: Action, object: &Object<'_>) -> Result<(), String> {
+        if self.may(action, object) {
+            if !action.is_read() {
+                self.note(action, object, None);
+            }
+            return Ok(());
+        }
+        let verb = action.verbs()[0].name();
+        let what = format!(
+            "{} on {object}: that needs the verb '{verb}' there",
+            action.name()
+        );
+        Err(self.forbid(action, object, &what))
+    }
+
+    /// Audits a refusal that the handler has decided. `what` continues "NAME may not". Returns the
+    /// sentence for the caller.
+    #[must_use]
+    pub fn forbid(&self, action: Action, object: &Object<'_>, what: &str) -> String {
+        let name = self.name().unwrap_or("A caller without a name");
+        let why = format!("{name} may not {what}. `tepui whoami` shows your rights.");
+        self.note(action, object, Some(why.clone()));
+        why
+    }
+
+    fn note(&self, action: Action, object: &Object<'_>, refusal: Option<String>) {
+        if self.is_open() {
+            return;
+        }
+        let mut decisions = self.0.decisions.lock();
+        // The last place is overwritten, because a refusal is the last decision of its request.
+        decisions.truncate(DECISIONS_MAX - 1);
+        let object = object.to_string();
+        decisions.push(Decision {
+            action,
+            object,
+            refusal,
+        });
+    }
+
+    pub(super) fn take_decisions(&self) -> Vec<Decision> {
+        std::mem::take(&mut self.0.decisions.lock())
+    }
+
+    /// Replaces the credentials in `headers` by this caller's name and rights, so that the next
+    /// server acts for the caller without receiving its secret.
+    pub fn pass_on(&self, headers: &mut HeaderMap) {
+        headers.remove(PASSED_FOR);
+        // In an open cluster, the schedulers check a password of their own.
+        if self.is_open() {
+            return;
+        }
+        headers.remove(header::AUTHORIZATION);
+        headers.remove(header::COOKIE);
+        let json = serde_json::to_vec(&(&self.0.known, self.0.address)).expect("plain data");
+        let value = HeaderValue::try_from(STANDARD.encode(json)).expect("base64 is text");
+        headers.insert(PASSED_FOR, value);
+    }
+}
+
+/// Reads what [`Caller::pass_on`] has written.
+pub(super) fn passed_on(value: &HeaderValue) -> Option<(Known, IpAddr)> {
+    serde_json::from_slice(&STANDARD.decode(value).ok()?).ok()
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Caller, Infallible> {
+        Ok(Caller::in_head(head))
+    }
+}

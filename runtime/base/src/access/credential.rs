@@ -1,0 +1,203 @@
+//! What callers send to prove their names, and who checks it.
+
+use axum::http::{HeaderMap, header};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock};
+use tepui_core::access::{HostId, Mode, Rights, TokenId};
+use tepui_http::secure::Name;
+
+/// The page's cookie has this name, followed by the port: browsers share cookies among ports.
+pub const COOKIE: &str = "tepui_";
+
+/// The longest `Authorization` header or cookie, in bytes.
+pub const CREDENTIAL_BYTES_MAX: usize = 2 << 10;
+
+/// What a caller has presented. Its `Debug` shows no secret.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs)]
+pub enum Credential {
+    /// A token or a ticket, as Bearer or in the cookie.
+    Token(String),
+    /// Basic authentication. The password may be a token.
+    Password { name: String, password: String },
+    /// A host's certificate that the handshake has verified.
+    Host { id: HostId, is_master: bool },
+    /// A verified certificate that was issued for this token.
+    Instance(TokenId),
+}
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credential")
+    }
+}
+
+impl From<&Name> for Credential {
+    fn from(name: &Name) -> Credential {
+        match *name {
+            Name::Master { host, .. } => Credential::Host {
+                id: HostId(host),
+                is_master: true,
+            },
+            Name::Agent { host } => Credential::Host {
+                id: HostId(host),
+                is_master: false,
+            },
+            Name::Instance { token, .. } => Credential::Instance(TokenId(token)),
+        }
+    }
+}
+
+impl Credential {
+    /// Reads the value of an `Authorization` header.
+    ///
+    /// # Errors
+    /// If it is neither Bearer nor Basic, or too long.
+    pub fn parse(value: &[u8]) -> Result<Credential, Denied> {
+        let text = str::from_utf8(value)
+            .ok()
+            .filter(|_| value.len() <= CREDENTIAL_BYTES_MAX);
+        let found = text.and_then(|text| {
+            let (scheme, rest) = text.trim().split_once(' ')?;
+            if scheme.eq_ignore_ascii_case("bearer") {
+                return Some(Credential::Token(rest.trim().to_owned()));
+            }
+            let basic = Some(rest.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+            let pair = String::from_utf8(STANDARD.decode(basic).ok()?).ok()?;
+            let (name, password) = pair.split_once(':')?;
+            let (name, password) = (name.to_owned(), password.to_owned());
+            Some(Credential::Password { name, password })
+        });
+        found.ok_or_else(|| {
+            Denied::Refused(format!(
+                "The Authorization header must be 'Bearer TOKEN', or Basic with a principal and its \
+                 secret, in at most {CREDENTIAL_BYTES_MAX} bytes."
+            ))
+        })
+    }
+
+    /// The credential in a request's headers. The cookie counts only with a `cookie_port`.
+    ///
+    /// # Errors
+    /// As [`Credential::parse`].
+    pub fn in_headers(
+        headers: &HeaderMap,
+        cookie_port: Option<u16>,
+    ) -> Result<Option<Credential>, Denied> {
+        if let Some(value) = headers.get(header::AUTHORIZATION) {
+            return Credential::parse(value.as_bytes()).map(Some);
+        }
+        let Some(port) = cookie_port else {
+            return Ok(None);
+        };
+        let start = format!("{COOKIE}{port}=");
+        let lines = headers.get_all(header::COOKIE).iter();
+        let mut cookies = lines
+            .filter_map(|line| line.to_str().ok())
+            .flat_map(|line| line.split(';'));
+        let token = cookies.find_map(|cookie| cookie.trim().strip_prefix(&start));
+        let token = token.filter(|token| (1..=CREDENTIAL_BYTES_MAX).contains(&token.len()));
+        Ok(token.map(|token| Credential::Token(token.to_owned())))
+    }
+}
+
+/// How a caller has proved its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[allow(missing_docs)]
+pub enum How {
+    /// The cluster asks for no name.
+    Open,
+    Anonymous,
+    Token,
+    Password,
+    Certificate,
+}
+
+/// A caller whose credential was checked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Known {
+    /// The principal, or `master/HOST` or `agent/HOST`. Empty if there is no name.
+    pub name: String,
+    /// How the name was proved.
+    pub how: How,
+    /// What the caller may do.
+    pub rights: Arc<Rights>,
+    /// The token that was presented, or that a ticket or certificate was issued for.
+    pub token: Option<TokenId>,
+}
+
+static ALL: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::all()));
+
+impl Known {
+    /// Any caller of an open cluster.
+    #[must_use]
+    pub fn open() -> Known {
+        Known {
+            name: String::new(),
+            how: How::Open,
+            rights: Arc::clone(&ALL),
+            token: None,
+        }
+    }
+
+    /// A caller without a name and without rights.
+    #[must_use]
+    pub fn anonymous() -> Known {
+        Known {
+            how: How::Anonymous,
+            rights: Arc::default(),
+            ..Known::open()
+        }
+    }
+
+    /// A host that is not revoked. A master has all rights, an agent none.
+    #[must_use]
+    pub fn host(id: HostId, is_master: bool) -> Known {
+        let (name, rights) = match is_master {
+            true => (format!("master/{id}"), Arc::clone(&ALL)),
+            false => (format!("agent/{id}"), Arc::default()),
+        };
+        Known {
+            name,
+            how: How::Certificate,
+            rights,
+            token: None,
+        }
+    }
+}
+
+/// Why a caller has no name. The texts name the cause and the cure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Denied {
+    /// The credential is missing or wrong.
+    #[error("{0}")]
+    Refused(String),
+    /// The credential cannot be checked now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// The result of [`Directory::identify`].
+pub type Identifying<'a> = Pin<Box<dyn Future<Output = Result<Known, Denied>> + Send + 'a>>;
+
+/// Checks credentials against what the masters have stored.
+pub trait Directory: fmt::Debug + Send + Sync {
+    /// The mode of this server now.
+    fn mode(&self) -> Mode;
+
+    /// Who has this credential. `plain_from` is the caller's address if it came without TLS: then
+    /// it must be in one of the networks that may do so.
+    fn identify<'a>(
+        &'a self,
+        credential: &'a Credential,
+        plain_from: Option<IpAddr>,
+    ) -> Identifying<'a>;
+}

@@ -1,0 +1,428 @@
+//! The one place through which every request to a server of the cluster passes.
+
+use super::audit::{AUDIT, Audit, AuditLine, LINES_MAX};
+use super::caller::{Caller, PASSED_FOR, Refuse, in_text, passed_on};
+use super::credential::{Credential, Denied, Directory, Known};
+use super::places::{Client, PLACES_MAX, Place, Places};
+use super::streams;
+use crate::http::reply::{Parameters, json};
+use axum::Router;
+use axum::extract::{RawQuery, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::SystemTime;
+use tepui_core::access::{Action, Mode, Object};
+use tepui_http::secure::{self, Arrival, Name};
+
+/// The route that lists a server's routes, as JSON.
+pub const ROUTES: &str = "/debug/routes";
+
+/// On a refusal of a caller without a name: the pin of the cluster's authority.
+pub const AUTHORITY: HeaderName = HeaderName::from_static("x-tepui-authority");
+
+/// What a request needs before its handler runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// Nothing, not even TLS.
+    Public,
+    /// TLS. The handler checks a secret of its own, or shows a login. The caller may be anonymous.
+    Anybody,
+    /// Any name, also that of an agent. The handler decides the rest.
+    Named,
+    /// The certificate of a host or of an instance.
+    Node,
+    /// The certificate of a master.
+    Master,
+    /// The action on some object. The handler filters, or checks the object.
+    Partly(Action),
+    /// The action on the whole cluster.
+    Whole(Action),
+}
+
+/// A server's table of needs. A request for which it returns `None` is closed to all but
+/// administrators, so a new route is closed until it is opened.
+pub type Needs = fn(&Parts) -> Option<Need>;
+
+/// Finds out who sends each request, refuses those without the right, and writes the audit log.
+#[derive(Clone, Debug)]
+pub struct Gate {
+    directory: Arc<dyn Directory>,
+    audit: Audit,
+    places: Places,
+    refuse: Refuse,
+    login: Option<&'static str>,
+    scheduler: Option<Arc<str>>,
+    more_routes: Vec<String>,
+}
+
+/// How a caller was identified, so that it can be checked again.
+#[derive(Clone, Debug)]
+pub(super) struct Proof {
+    pub(super) arrival: Arrival,
+    pub(super) credential: Option<Credential>,
+}
+
+impl Gate {
+    /// A gate that refuses in plain text.
+    #[must_use]
+    pub fn new(directory: Arc<dyn Directory>, audit: Audit) -> Gate {
+        Gate {
+            directory,
+            audit,
+            places: Places::default(),
+            refuse: in_text,
+            login: None,
+            scheduler: None,
+            more_routes: Vec::new(),
+        }
+    }
+
+    /// Sends browsers without a name to this path.
+    #[must_use]
+    pub fn with_login(self, path: &'static str) -> Gate {
+        Gate {
+            login: Some(path),
+            ..self
+        }
+    }
+
+    /// For an instance of the scheduler `name`: the others may pass requests on to it.
+    #[must_use]
+    pub fn of_scheduler(self, name: &str, refuse: Refuse) -> Gate {
+        Gate {
+            scheduler: Some(Arc::from(name)),
+            refuse,
+            ..self
+        }
+    }
+
+    /// Lists these paths at [`ROUTES`] too. They are for handlers that route by themselves.
+    #[must_use]
+    pub fn with_routes(mut self, paths: impl IntoIterator<Item = String>) -> Gate {
+        self.more_routes.extend(paths);
+        self
+    }
+
+    /// The mode of this server now.
+    #[must_use]
+    pub fn mode(&self) -> Mode {
+        self.directory.mode()
+    }
+
+    /// The caller of a connection. A credential counts before a certificate.
+    ///
+    /// # Errors
+    /// If the cluster is secure and no name is proved, or if what was presented is wrong.
+    pub async fn identify(
+        &self,
+        arrival: &Arrival,
+        credential: Option<&Credential>,
+    ) -> Result<Caller, Denied> {
+        let (mode, address) = (self.mode(), arrival.from.ip());
+        let has_proof = arrival.is_tls && (credential.is_some() || arrival.peer.is_some());
+        if mode == Mode::Open || mode == Mode::Securing && !has_proof {
+            return Ok(Caller::new(Known::open(), address, None, self.refuse));
+        }
+        let plain_from = (!arrival.is_tls).then(|| address.to_canonical());
+        let node = arrival.peer.as_ref().map(|peer| peer.name.as_ref());
+        let (known, node) = match (credential, node) {
+            // An instance sends its token and its certificate, which was issued for that token.
+            (_, Some(Ok(name @ Name::Instance { .. }))) | (None, Some(Ok(name))) => {
+                let known = self.directory.identify(&name.into(), None).await?;
+                (known, Some(name.clone()))
+            }
+            (Some(credential), _) => (self.directory.identify(credential, plain_from).await?, None),
+            (None, Some(Err(why))) => return Err(Denied::Refused(why.to_string())),
+            (None, None) => return Err(Denied::Refused(String::from(no_name(arrival)))),
+        };
+        Ok(Caller::new(known, address, node, self.refuse))
+    }
+
+    /// Writes a line for each decision of `caller`, or for `refusal` if there was none. The gate
+    /// does this for HTTP; native connections call it themselves.
+    pub fn audit(&self, caller: &Caller, request: &str, status: StatusCode, refusal: Option<&str>) {
+        let known = caller.known();
+        let line = |action: &str, object: String, refusal: Option<String>| {
+            let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+            self.audit.write(AuditLine {
+                time: i64::try_from(time.as_millis()).unwrap_or(i64::MAX),
+                principal: known.name.clone(),
+                how: known.how,
+                token: known.token.map(|id| id.to_string()),
+                address: caller.address(),
+                request: request.to_owned(),
+                action: action.to_owned(),
+                object,
+                status: status.as_u16(),
+                refusal,
+            });
+        };
+        let decisions = caller.take_decisions();
+        if let Some(why) = refusal.filter(|_| decisions.iter().all(|one| one.refusal.is_none())) {
+            line("", String::new(), Some(why.to_owned()));
+        }
+        // A redirected change is audited by the server that makes it.
+        for one in decisions.into_iter().filter(|_| !is_sent_on(status)) {
+            line(one.action.name(), one.object, one.refusal);
+        }
+    }
+
+    /// A caller at this connection that has proved no name.
+    #[must_use]
+    pub fn anonymous(&self, arrival: &Arrival) -> Caller {
+        Caller::new(Known::anonymous(), arrival.from.ip(), None, self.refuse)
+    }
+
+    /// Puts `router` behind this gate, and adds [`ROUTES`] and [`AUDIT`].
+    pub fn guard(self, router: Router, needs: Needs) -> Router {
+        let audit = self.audit.clone();
+        let lines = async move |RawQuery(query): RawQuery| {
+            let reading = tokio::task::spawn_blocking(move || read(&audit, query.as_deref()));
+            json(&reading.await.unwrap_or_default(), None)
+        };
+        let router = router.route(AUDIT, get(lines));
+        let mut paths = routes(&router);
+        paths.extend(self.more_routes.iter().cloned().chain([ROUTES.to_owned()]));
+        let router = router.route(ROUTES, get(async move || json(&paths, None)));
+        let gate = Arc::new(self);
+        router.layer(from_fn(move |request: Request, next: Next| {
+            let gate = Arc::clone(&gate);
+            async move { gate.pass(request, next, needs).await }
+        }))
+    }
+
+    async fn pass(self: Arc<Gate>, request: Request, next: Next, needs: Needs) -> Response {
+        let (mut head, body) = request.into_parts();
+        let Some(arrival) = head.extensions.get::<Arrival>().cloned() else {
+            return (self.refuse)(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "The connection has ended.",
+            );
+        };
+        let asked = format!("{} {}", head.method, head.uri.path());
+        let need = match head.uri.path() {
+            AUDIT | ROUTES => None,
+            _ => needs(&head),
+        };
+        let need = need.unwrap_or(Need::Whole(Action::Administer));
+        let (caller, proof, place) = match self.admit(&head, &arrival, need).await {
+            Ok(admitted) => admitted,
+            Err((caller, status, why)) => {
+                self.audit(&caller, &asked, status, Some(&why));
+                return self.refusal(&head, &arrival, status, &why);
+            }
+        };
+        head.extensions.insert(caller.clone());
+        let hangup = head.extensions.get().cloned();
+        let request = Request::from_parts(head, body);
+        let answer = match caller.is_open() {
+            true => next.run(request).await,
+            false => {
+                let mut audited = Audited(&self, &caller, &asked, StatusCode::REQUEST_TIMEOUT);
+                let answer = next.run(request).await;
+                audited.3 = answer.status();
+                answer
+            }
+        };
+        match hangup.filter(|_| need != Need::Public) {
+            Some(hangup) => streams::watched(answer, self, (caller, proof), hangup, place),
+            None => answer,
+        }
+    }
+
+    async fn admit(
+        &self,
+        head: &Parts,
+        arrival: &Arrival,
+        need: Need,
+    ) -> Result<(Caller, Proof, Option<Place>), (Caller, StatusCode, String)> {
+        let mut proof = Proof {
+            arrival: arrival.clone(),
+            credential: None,
+        };
+        let mode = self.mode();
+        if mode == Mode::Open {
+            let caller = Caller::new(Known::open(), arrival.from.ip(), None, self.refuse);
+            return Ok((caller, proof, None));
+        }
+        let nobody = || self.anonymous(arrival);
+        if need == Need::Public {
+            return Ok((nobody(), proof, None));
+        }
+        let unknown = self
+            .places
+            .take(Client::Address(arrival.from.ip().to_canonical()));
+        let unknown = unknown.ok_or_else(|| too_many(nobody()))?;
+        let port = arrival.is_tls.then(|| arrival.to.port());
+        let identified = match Credential::in_headers(&head.headers, port) {
+            Ok(credential) => {
+                proof.credential = credential;
+                self.identify(arrival, proof.credential.as_ref()).await
+            }
+            Err(_) if mode == Mode::Securing && !arrival.is_tls => {
+                self.identify(arrival, None).await
+            }
+            Err(why) => Err(why),
+        };
+        let caller = match identified {
+            Ok(caller) => self.behind(caller, head)?,
+            Err(_) if need == Need::Anybody && arrival.is_tls => {
+                return Ok((nobody(), proof, Some(unknown)));
+            }
+            Err(Denied::Refused(why)) => return Err((nobody(), StatusCode::UNAUTHORIZED, why)),
+            Err(Denied::Unavailable(why)) => {
+                return Err((nobody(), StatusCode::SERVICE_UNAVAILABLE, why));
+            }
+        };
+        if let Err(why) = check(&caller, need, head.uri.path()) {
+            return Err((caller, StatusCode::FORBIDDEN, why));
+        }
+        // Administrators must get through a flood, and masters call for many.
+        if caller.rights().is_admin() {
+            return Ok((caller, proof, None));
+        }
+        match self
+            .places
+            .take(Client::Principal(caller.known().name.clone()))
+        {
+            Some(place) => Ok((caller, proof, Some(place))),
+            None => Err(too_many(caller)),
+        }
+    }
+
+    /// The caller for whom `sender` has passed the request on, or else `sender` itself.
+    fn behind(&self, sender: Caller, head: &Parts) -> Result<Caller, (Caller, StatusCode, String)> {
+        let Some(value) = head.headers.get(PASSED_FOR) else {
+            return Ok(sender);
+        };
+        let is_trusted = match sender.node() {
+            Some(Name::Master { .. }) => true,
+            Some(Name::Instance { scheduler, .. }) => {
+                self.scheduler.as_deref() == Some(scheduler)
+                    && sender.may(Action::LeadSchedulers, &Object::scheduler(scheduler))
+            }
+            Some(Name::Agent { .. }) => false,
+            None => sender.is_open(),
+        };
+        match passed_on(value).filter(|_| is_trusted) {
+            Some((known, address)) => Ok(Caller::new(known, address, None, self.refuse)),
+            None => Err((
+                sender,
+                StatusCode::FORBIDDEN,
+                String::from("Only masters and instances of this scheduler may call for others."),
+            )),
+        }
+    }
+
+    fn refusal(&self, head: &Parts, arrival: &Arrival, status: StatusCode, why: &str) -> Response {
+        let mut answer = (self.refuse)(status, why);
+        if status != StatusCode::UNAUTHORIZED {
+            return answer;
+        }
+        let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+        let wants_page = text(header::ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
+        let elsewhere = match (arrival.is_tls, text(header::HOST)) {
+            (false, Some(host)) => Some(format!("https://{host}{}", head.uri)),
+            _ => self.login.map(String::from),
+        };
+        if let Some(place) = elsewhere.filter(|_| wants_page && head.method == Method::GET) {
+            return (StatusCode::FOUND, [(header::LOCATION, place)]).into_response();
+        }
+        let headers = answer.headers_mut();
+        let pin = secure::pin().and_then(|pin| HeaderValue::try_from(pin.to_string()).ok());
+        headers.extend(pin.map(|pin| (AUTHORITY, pin)));
+        // A browser would show its dialog, and then send the password with requests of other sites.
+        let scheme = match head.headers.contains_key("sec-fetch-mode") {
+            true => "Bearer realm=\"tepui\"",
+            false => "Basic realm=\"tepui\"",
+        };
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
+        answer
+    }
+}
+
+/// Audits a request when it ends. A client that leaves before the answer may have changed
+/// something all the same.
+struct Audited<'a>(&'a Gate, &'a Caller, &'a str, StatusCode);
+
+impl Drop for Audited<'_> {
+    fn drop(&mut self) {
+        let Audited(gate, caller, request, status) = *self;
+        let is_refused = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        gate.audit(
+            caller,
+            request,
+            status,
+            is_refused.then_some("The request was refused."),
+        );
+    }
+}
+
+fn is_sent_on(status: StatusCode) -> bool {
+    status == StatusCode::TEMPORARY_REDIRECT
+}
+
+fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
+    let whole = Object {
+        path: Some(path),
+        ..Object::CLUSTER
+    };
+    let only = |holds: bool, who: &str| match holds || caller.is_open() {
+        true => Ok(()),
+        false => Err(format!("Only {who} of the cluster may call this.")),
+    };
+    match need {
+        Need::Public | Need::Anybody | Need::Named => Ok(()),
+        Need::Node => only(caller.node().is_some(), "nodes"),
+        Need::Master => only(
+            matches!(caller.node(), Some(Name::Master { .. })),
+            "masters",
+        ),
+        Need::Partly(action) if caller.rights().allows_some(action) => Ok(()),
+        // Only the handler can tell whether an administrator's request changes anything.
+        Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
+        Need::Partly(action) | Need::Whole(action) => caller.decide(action, &whole),
+    }
+}
+
+fn no_name(arrival: &Arrival) -> &'static str {
+    match arrival.is_tls {
+        true => {
+            "This cluster is secure: send a token, as 'Authorization: Bearer TOKEN'. \
+             Commands read it from TEPUI_TOKEN, or store it with `tepui login`."
+        }
+        false => {
+            "This cluster is secure: use https and a token. Clients without TLS need a \
+             principal with its secret, from a network that `tepui security plain` names."
+        }
+    }
+}
+
+fn too_many(caller: Caller) -> (Caller, StatusCode, String) {
+    let why = format!("You have {PLACES_MAX} requests in progress. Wait for their answers.");
+    (caller, StatusCode::TOO_MANY_REQUESTS, why)
+}
+
+fn read(audit: &Audit, query: Option<&str>) -> Vec<AuditLine> {
+    let asked = Parameters::of(query);
+    let since = asked.get("since").and_then(|text| text.parse().ok());
+    let limit = asked.get("limit").and_then(|text| text.parse().ok());
+    let principal = asked.get("principal");
+    let wanted = |line: &AuditLine| {
+        line.time >= since.unwrap_or(0) && principal.is_none_or(|name| name == line.principal)
+    };
+    audit.read(wanted, limit.unwrap_or(LINES_MAX).min(LINES_MAX))
+}
+
+/// The paths of `router`. axum shows them only in its `Debug`, each in quotation marks.
+fn routes(router: &Router) -> BTreeSet<String> {
+    let shown = format!("{router:?}");
+    let quoted = shown.split('"').skip(1).step_by(2);
+    let paths = quoted.filter(|text| text.starts_with('/') && !text.contains("__private__"));
+    paths.map(String::from).collect()
+}

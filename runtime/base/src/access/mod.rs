@@ -1,0 +1,21 @@
+//! Names and rights at the servers of a secure cluster.
+//!
+//! Each server puts its router behind a [`Gate`], which gives every request a [`Caller`]. Handlers
+//! ask the caller before they act. The decisions are those of [`tepui_core::access`].
+
+mod audit;
+mod caller;
+mod credential;
+mod gate;
+mod places;
+mod remote;
+mod streams;
+
+pub use audit::{AUDIT, Audit, AuditLine};
+pub use caller::{Caller, Refuse};
+pub use credential::{
+    COOKIE, CREDENTIAL_BYTES_MAX, Credential, Denied, Directory, How, Identifying, Known,
+};
+pub use gate::{AUTHORITY, Gate, Need, Needs, ROUTES};
+pub use places::PLACES_MAX;
+pub use remote::{Remote, WHOIS, Whois};

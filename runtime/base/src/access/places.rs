@@ -1,0 +1,47 @@
+//! Limits how many requests one client has in progress, so that a flood leaves room for others.
+
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The most requests of one client at once, including its open streams.
+pub const PLACES_MAX: usize = 512;
+
+/// Whose requests are counted together.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Client {
+    /// Until the name is proved.
+    Address(IpAddr),
+    Principal(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Places(Arc<Mutex<HashMap<Client, usize>>>);
+
+/// A request counts until this is dropped.
+#[derive(Debug)]
+pub(super) struct Place(Places, Client);
+
+impl Places {
+    pub(super) fn take(&self, client: Client) -> Option<Place> {
+        let mut counts = self.0.lock();
+        let count = counts.entry(client.clone()).or_default();
+        if *count == PLACES_MAX {
+            return None;
+        }
+        *count += 1;
+        Some(Place(self.clone(), client))
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut counts = self.0.0.lock();
+        let count = counts.get_mut(&self.1).expect("a place is counted");
+        *count -= 1;
+        if *count == 0 {
+            counts.remove(&self.1);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! How agents and schedulers check credentials: they ask a master, so that they hold no digests.
+
+use super::credential::{Credential, Denied, Directory, Identifying, Known};
+use crate::http::client;
+use crate::net::find::Masters;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tepui_core::access::Mode;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+/// The masters' route. It takes a [`Whois`], and answers 200 with a `Result<Known, Denied>`.
+pub const WHOIS: &str = "/security/whois";
+
+/// How long an answer is used. A deleted token works for this long.
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(5);
+/// The most answers that are kept.
+const KEPT_MAX: usize = 4_096;
+/// The most questions to masters at once.
+const QUESTIONS_MAX: usize = 8;
+/// How long one master may take.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A question to a master.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Whois {
+    /// What the caller has presented.
+    pub credential: Credential,
+    /// As in [`Directory::identify`].
+    pub plain_from: Option<IpAddr>,
+}
+
+/// The [`Directory`] of a process that is no master.
+#[derive(Debug)]
+pub struct Remote {
+    masters: Masters,
+    mode: fn() -> Mode,
+    /// The index of the master that has answered last.
+    latest: AtomicUsize,
+    kept: Mutex<HashMap<Whois, (Instant, Known)>>,
+    questions: Semaphore,
+}
+
+impl Remote {
+    /// Asks `masters` with this process' identity. `mode` is called for each request.
+    #[must_use]
+    pub fn new(masters: Masters, mode: fn() -> Mode) -> Remote {
+        Remote {
+            masters,
+            mode,
+            latest: AtomicUsize::new(0),
+            kept: Mutex::default(),
+            questions: Semaphore::new(QUESTIONS_MAX),
+        }
+    }
+
+    fn recall(&self, whois: &Whois) -> Option<Known> {
+        let kept = self.kept.lock();
+        let (since, known) = kept.get(whois)?;
+        (since.elapsed() < KEPT_FOR).then(|| known.clone())
+    }
+
+    async fn find(&self, whois: Whois) -> Result<Known, Denied> {
+        if let Some(known) = self.recall(&whois) {
+            return Ok(known);
+        }
+        let _turn = self.questions.acquire().await;
+        // In a burst, an earlier request has asked the same meanwhile.
+        if let Some(known) = self.recall(&whois) {
+            return Ok(known);
+        }
+        let since = Instant::now();
+        let known = self.ask(&whois).await?;
+        let mut kept = self.kept.lock();
+        if kept.len() >= KEPT_MAX {
+            kept.clear();
+        }
+        kept.insert(whois, (since, known.clone()));
+        Ok(known)
+    }
+
+    async fn ask(&self, whois: &Whois) -> Result<Known, Denied> {
+        let body = serde_json::to_vec(whois).expect("plain data");
+        let addresses = self.masters.addresses();
+        let (first, mut failure) = (self.latest.load(Ordering::Relaxed), String::new());
+        for index in (0..addresses.len()).map(|step| (first + step) % addresses.len()) {
+            let target = self.masters.target(addresses[index].clone());
+            let asking = async {
+                let address = target.find().await.map_err(|error| error.to_string())?;
+                let answer = client::post(&address, WHOIS, &body).await?;
+                let read = serde_json::from_slice::<Result<Known, Denied>>(&answer.body);
+                read.map_err(|_| tepui_http::excerpt(&String::from_utf8_lossy(&answer.body)))
+            };
+            failure = match timeout(PATIENCE, asking).await {
+                Err(_) => format!("{target} does not answer"),
+                Ok(Err(why) | Ok(Err(Denied::Unavailable(why)))) => why,
+                Ok(Ok(decided)) => {
+                    self.latest.store(index, Ordering::Relaxed);
+                    return decided;
+                }
+            };
+        }
+        Err(Denied::Unavailable(format!(
+            "No master can check your name now ({failure}). Try again."
+        )))
+    }
+}
+
+impl Directory for Remote {
+    fn mode(&self) -> Mode {
+        (self.mode)()
+    }
+
+    fn identify<'a>(
+        &'a self,
+        credential: &'a Credential,
+        plain_from: Option<IpAddr>,
+    ) -> Identifying<'a> {
+        let credential = credential.clone();
+        Box::pin(self.find(Whois {
+            credential,
+            plain_from,
+        }))
+    }
+}

@@ -1,0 +1,74 @@
+//! Ends a stream when its caller has lost the name or the rights with which it began.
+
+use super::caller::Caller;
+use super::credential::Denied;
+use super::gate::{Gate, Proof};
+use super::places::Place;
+use super::remote::KEPT_FOR;
+use crate::http::hangup::Hangup;
+use axum::body::{Body, HttpBody};
+use axum::response::Response;
+use http_body_util::BodyExt;
+use std::sync::Arc;
+use tepui_core::access::Mode;
+use tokio::task::AbortHandle;
+
+/// Lives as long as the body of the answer.
+struct Watch {
+    task: AbortHandle,
+    _place: Option<Place>,
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+pub(super) fn watched(
+    answer: Response,
+    gate: Arc<Gate>,
+    (caller, proof): (Caller, Proof),
+    hangup: Hangup,
+    place: Option<Place>,
+) -> Response {
+    if answer.body().size_hint().exact().is_some() {
+        return answer;
+    }
+    let task = tokio::spawn(async move {
+        while is_unchanged(&gate, &caller, &proof).await {
+            tokio::time::sleep(KEPT_FOR).await;
+        }
+        hangup.now();
+    });
+    let watch = Watch {
+        task: task.abort_handle(),
+        _place: place,
+    };
+    answer.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let _owned = &watch;
+            frame
+        }))
+    })
+}
+
+async fn is_unchanged(gate: &Gate, caller: &Caller, proof: &Proof) -> bool {
+    if caller.is_open() {
+        return gate.mode() != Mode::Secure;
+    }
+    if caller.name().is_none() {
+        return true;
+    }
+    match gate
+        .identify(&proof.arrival, proof.credential.as_ref())
+        .await
+    {
+        // The server that has passed a request on watches its caller.
+        Ok(now) if now.node().is_some() && caller.node().is_none() => true,
+        Ok(now) => now.rights() == caller.rights(),
+        // Streams outlast a time without masters.
+        Err(Denied::Unavailable(_)) => true,
+        Err(Denied::Refused(_)) => false,
+    }
+}
