@@ -1,13 +1,19 @@
 //! Requests inside the cluster. Each has a connection of its own.
+//!
+//! In a secure cluster, the functions here accept only masters, also after a redirect. For other
+//! servers, [`Expect`] has methods of the same names. The process' setup decides about TLS, and
+//! not the scheme of a URL, so that no redirect leads from TLS to plain HTTP.
 
 pub use crate::link::connect;
+pub use crate::secure::Expect;
 
 use crate::link::Link;
+use crate::secure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use std::fmt::Display;
 use std::path::Path;
@@ -44,7 +50,7 @@ pub async fn get(address: &str, path: &str) -> Result<Answer, String> {
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answer, String> {
-    ask(address, path, None, enough).await
+    Expect::Master.get_start(address, path, enough).await
 }
 
 /// Sends JSON in a POST to `http://address/path`, following redirects.
@@ -52,11 +58,60 @@ pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answe
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
-    ask(address, path, Some(json), usize::MAX).await
+    Expect::Master.post(address, path, json).await
+}
+
+/// Each method fails as the function of its name in [`crate::cluster`] does.
+impl Expect {
+    /// Like [`get`].
+    pub async fn get(&self, address: &str, path: &str) -> Result<Answer, String> {
+        ask(self, address, path, None, usize::MAX).await
+    }
+
+    /// Like [`get_start`].
+    pub async fn get_start(
+        &self,
+        address: &str,
+        path: &str,
+        enough: usize,
+    ) -> Result<Answer, String> {
+        ask(self, address, path, None, enough).await
+    }
+
+    /// Like [`post`].
+    pub async fn post(&self, address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
+        ask(self, address, path, Some(json), usize::MAX).await
+    }
+
+    /// Like [`follow`].
+    pub async fn follow(
+        &self,
+        url: &str,
+        json: Option<&[u8]>,
+    ) -> Result<Response<Incoming>, String> {
+        follow_from(Route::Cluster(self), url, json, None).await
+    }
+
+    /// Like [`send`].
+    pub async fn send(
+        &self,
+        host: &str,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, String> {
+        send_by(Route::Cluster(self), host, request, None).await
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Route<'a> {
+    Cluster(&'a Expect),
+    /// Without TLS and credentials, perhaps in another network namespace.
+    Plain(Option<&'a Path>),
 }
 
 /// Like [`get`], but returns only the status and waits at most `patience`. `network` is the network
-/// namespace of the address, unless it is this process' own.
+/// namespace of the address, unless it is this process' own. The request is always plain and has no
+/// credential, because the server may be a task.
 ///
 /// # Errors
 /// If the request fails. The text names the address.
@@ -67,20 +122,25 @@ pub async fn status(
     patience: Duration,
 ) -> Result<u16, String> {
     let url = format!("http://{address}{path}");
-    let answer = tokio::time::timeout(patience, follow_from(network, &url, None, None)).await;
+    let answer = tokio::time::timeout(
+        patience,
+        follow_from(Route::Plain(network), &url, None, None),
+    )
+    .await;
     let answer = answer.unwrap_or_else(|_| Err(format!("{address} does not answer")));
     Ok(answer?.status().as_u16())
 }
 
 async fn ask(
+    expect: &Expect,
     address: &str,
     path: &str,
     json: Option<&[u8]>,
     enough: usize,
 ) -> Result<Answer, String> {
-    let url = format!("http://{address}{path}");
+    let url = format!("{}://{address}{path}", secure::scheme());
     let asked = async {
-        let response = follow(&url, json).await?;
+        let response = expect.follow(&url, json).await?;
         let status = response.status();
         let (mut incoming, mut body) = (response.into_body(), Vec::new());
         while body.len() < enough
@@ -104,10 +164,11 @@ async fn ask(
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn follow(url: &str, json: Option<&[u8]>) -> Result<Response<Incoming>, String> {
-    follow_from(None, url, json, None).await
+    Expect::Master.follow(url, json).await
 }
 
-/// Like [`follow`], with Basic authentication if there is a `login` of the form `USER:PASSWORD`.
+/// Like [`follow`], with Basic authentication if there is a `login` of the form `USER:PASSWORD`,
+/// and the process has no token.
 ///
 /// # Errors
 /// If the request fails. The text names the address.
@@ -116,19 +177,20 @@ pub async fn follow_as(
     json: Option<&[u8]>,
     login: Option<&str>,
 ) -> Result<Response<Incoming>, String> {
-    follow_from(None, url, json, login).await
+    follow_from(Route::Cluster(&Expect::Master), url, json, login).await
 }
 
 async fn follow_from(
-    network: Option<&Path>,
+    route: Route<'_>,
     url: &str,
     json: Option<&[u8]>,
     login: Option<&str>,
 ) -> Result<Response<Incoming>, String> {
     let mut url = url.to_owned();
+    let has_tls = matches!(route, Route::Cluster(_)) && secure::is_on();
     for _ in 0..REDIRECTS_MAX {
-        let response = send_to(network, &url, json, login).await?;
-        match location(&response).and_then(|location| resolve(&url, location)) {
+        let response = send_to(route, &url, json, login).await?;
+        match location(&response).and_then(|location| resolve(&url, location, has_tls)) {
             Some(next) => url = next,
             None => return Ok(response),
         }
@@ -143,29 +205,32 @@ fn location(response: &Response<Incoming>) -> Option<&str> {
     location.and_then(|value| value.to_str().ok())
 }
 
-/// The URL of a redirect from `url`; `None` if that is not HTTP. Masters redirect to
-/// `//host:port/path`, as Mesos does.
-fn resolve(url: &str, location: &str) -> Option<String> {
+/// The URL of a redirect from `url`; `None` if the client does not have its protocol. Masters
+/// redirect to `//host:port/path`, as Mesos does.
+fn resolve(url: &str, location: &str, has_tls: bool) -> Option<String> {
+    let scheme = if has_tls { "https" } else { "http" };
     if location.starts_with("//") {
-        return Some(format!("http:{location}"));
+        return Some(format!("{scheme}:{location}"));
     }
     if location.starts_with('/') {
         let (host, _) = split(url);
-        return Some(format!("http://{host}{location}"));
+        return Some(format!("{scheme}://{host}{location}"));
     }
-    location.starts_with("http://").then(|| location.to_owned())
+    let is_known = location.starts_with("http://") || has_tls && location.starts_with("https://");
+    is_known.then(|| location.to_owned())
 }
 
 /// The host, with its port if there is one, and the path with the query.
 fn split(url: &str) -> (&str, String) {
-    let rest = url.strip_prefix("http://").unwrap_or(url);
+    let rest = url.strip_prefix("http://").or(url.strip_prefix("https://"));
+    let rest = rest.unwrap_or(url);
     let rest = rest.split('#').next().unwrap_or_default();
     let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
     (host, format!("/{path}"))
 }
 
 async fn send_to(
-    network: Option<&Path>,
+    route: Route<'_>,
     url: &str,
     json: Option<&[u8]>,
     login: Option<&str>,
@@ -178,9 +243,6 @@ async fn send_to(
     if let Some(user) = json.and(user()) {
         request = request.header(USER, user);
     }
-    if let Some(login) = login {
-        request = request.header("Authorization", format!("Basic {}", STANDARD.encode(login)));
-    }
     let body = Bytes::copy_from_slice(json.unwrap_or_default());
     let request = request
         .header("Host", host)
@@ -188,7 +250,7 @@ async fn send_to(
         .header("Connection", "close")
         .body(Full::new(body))
         .map_err(|error| format!("cannot ask {host}: {error}"))?;
-    send(network, host, request).await
+    send_by(route, host, request, login).await
 }
 
 /// The person who runs this process, as the login has set it.
@@ -198,7 +260,8 @@ fn user() -> Option<HeaderValue> {
     names.find_map(|name| HeaderValue::try_from(name).ok())
 }
 
-/// Sends a request on a new connection. The body of the response is still to be read.
+/// Sends a request on a new connection. The body of the response is still to be read. A request
+/// into another `network` namespace is plain, as for [`status`].
 ///
 /// # Errors
 /// If the request fails. The text names the address.
@@ -207,14 +270,40 @@ pub async fn send(
     host: &str,
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, String> {
+    let route = match network {
+        None => Route::Cluster(&Expect::Master),
+        Some(_) => Route::Plain(network),
+    };
+    send_by(route, host, request, None).await
+}
+
+async fn send_by(
+    route: Route<'_>,
+    host: &str,
+    mut request: Request<Full<Bytes>>,
+    login: Option<&str>,
+) -> Result<Response<Incoming>, String> {
     let port = host.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     let address = match port {
         Some(Ok(_)) => host.to_owned(),
         _ => format!("{host}:80"),
     };
     let failed = |error: &dyn Display| format!("cannot ask {address}: {error}");
-    let link = Link::open(network, &address).await;
-    let link = link.map_err(|error| failed(&error))?;
+    let link = async {
+        match route {
+            Route::Cluster(expect) => Link::open(expect, &address).await,
+            Route::Plain(network) => {
+                Link::over(connect(network, &address).await?.into(), &address).await
+            }
+        }
+    };
+    let link = link.await.map_err(|error| failed(&error))?;
+    if let Some(login) = login.filter(|_| link.authorization.is_none()) {
+        let login = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login)));
+        request
+            .headers_mut()
+            .insert(AUTHORIZATION, login.map_err(|error| failed(&error))?);
+    }
     link.send(request).await.map_err(|error| failed(&error))
 }
 
@@ -264,7 +353,10 @@ mod tests {
             ("http://b/", Some("http://b/")),
             ("https://b/", None),
         ] {
-            assert_eq!(resolve(from, location).as_deref(), url, "{location}");
+            assert_eq!(resolve(from, location, false).as_deref(), url, "{location}");
+        }
+        for location in ["//b/", "https://b/"] {
+            assert_eq!(resolve(from, location, true).unwrap(), "https://b/");
         }
         assert_eq!(split(from), ("a:5050", String::from("/state?x=1")));
         assert_eq!(split("http://a#part"), ("a", String::from("/")));

@@ -1,7 +1,7 @@
 //! Tepui's HTTP client.
 //!
 //! [`Link`] is the one place that speaks HTTP/1. [`cluster`] builds on it for requests to masters,
-//! agents, schedulers and tasks. These never go through a proxy.
+//! agents, schedulers and tasks. These never go through a proxy. [`secure`] adds TLS to them.
 //!
 //! [`Http`] is for servers that are not trusted, such as image registries. Each step has a time
 //! limit, TLS trusts the host's certificate authorities, and [`Proxies`] come from the environment.
@@ -15,6 +15,7 @@ mod dial;
 mod failure;
 mod link;
 mod proxy;
+pub mod secure;
 pub mod server;
 mod timeouts;
 mod tls;
@@ -26,6 +27,6 @@ pub use failure::{Failure, excerpt};
 pub use link::{Link, Stream};
 pub use proxy::Proxies;
 pub use timeouts::Timeouts;
-pub use tls::{TlsError, connector, unverified};
+pub use tls::{TlsError, connector, provider, unverified};
 pub use tokio_rustls::TlsConnector;
 pub use url::{Url, encoded, escaped, split_login};

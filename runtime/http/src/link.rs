@@ -1,11 +1,12 @@
 //! Opens connections and speaks HTTP/1 on them, for all clients.
 
 use crate::dial::dial;
+use crate::secure::{self, Expect, Wire};
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper::header::{HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -58,27 +59,44 @@ pub async fn connect(network: Option<&Path>, address: &str) -> io::Result<TcpStr
 /// A connection for one request. It has no time limits, and ends when the response is dropped.
 pub struct Link {
     host: HeaderValue,
+    /// What the process' credentials are for this server.
+    pub(crate) authorization: Option<HeaderValue>,
+    /// Whether a secure process has fallen back to a plain connection.
+    is_fallback: bool,
     sender: SendRequest<UnsyncBoxBody<Bytes, Infallible>>,
     pub(crate) task: AbortHandle,
 }
 
 impl Link {
-    /// Connects to a server in the cluster, as [`connect`] does. Nothing is sent yet.
+    /// Connects to a server in the cluster, as [`secure::connect`] does. No request is sent yet.
     ///
     /// # Errors
-    /// If the server cannot be reached.
-    pub async fn open(network: Option<&Path>, address: &str) -> io::Result<Link> {
-        Link::over(connect(network, address).await?, address).await
+    /// If the server cannot be reached, or is not what the caller expects.
+    pub async fn open(expect: &Expect, address: &str) -> io::Result<Link> {
+        Link::over(secure::connect(address, expect).await?, address).await
     }
 
     /// Uses a connection to the server at `address`. Every request inside the cluster starts here.
     ///
     /// # Errors
-    /// If `address` is not valid in a header.
-    pub async fn over(stream: TcpStream, address: &str) -> io::Result<Link> {
+    /// If `address` is not valid in a header, or the process' credentials fail.
+    pub async fn over(wire: Wire, address: &str) -> io::Result<Link> {
         // Typed characters must not wait for more of them. If this fails, the link is only slower.
-        let _ = stream.set_nodelay(true);
-        Link::start(&Builder::new(), Box::new(stream), address).await
+        let _ = wire.tcp().set_nodelay(true);
+        let authorization = secure::authorization(&wire)
+            .await?
+            .map(HeaderValue::try_from);
+        let mut authorization = authorization.transpose().map_err(io::Error::other)?;
+        authorization
+            .iter_mut()
+            .for_each(|value| value.set_sensitive(true));
+        let is_fallback = wire.server().is_none() && secure::is_on();
+        let link = Link::start(&Builder::new(), Box::new(wire), address).await?;
+        Ok(Link {
+            authorization,
+            is_fallback,
+            ..link
+        })
     }
 
     pub(crate) async fn start(
@@ -91,10 +109,17 @@ impl Link {
         let (sender, connection) = shaken.map_err(io::Error::other)?;
         // The task's error also reaches the reader of the response.
         let task = tokio::spawn(connection).abort_handle();
-        Ok(Link { host, sender, task })
+        Ok(Link {
+            host,
+            authorization: None,
+            is_fallback: false,
+            sender,
+            task,
+        })
     }
 
-    /// Sends the request, with a `Host` if it has none, and waits for the head of the response.
+    /// Sends the request, and waits for the head of the response. `Host` and `Authorization` are
+    /// added if the request has none.
     ///
     /// # Errors
     /// If the connection breaks, or the server speaks no HTTP.
@@ -102,7 +127,16 @@ impl Link {
     where
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
-        request.headers_mut().entry(HOST).or_insert(self.host);
+        let headers = request.headers_mut();
+        headers.entry(HOST).or_insert(self.host);
+        if let Some(authorization) = self.authorization {
+            headers.entry(AUTHORIZATION).or_insert(authorization);
+        }
+        // Anybody on the network can cause a fallback, and must not get a token for it.
+        let is_token = |value: &HeaderValue| value.as_bytes().starts_with(b"Bearer ");
+        if self.is_fallback && headers.get(AUTHORIZATION).is_some_and(is_token) {
+            headers.remove(AUTHORIZATION);
+        }
         self.sender.send_request(request.map(B::boxed_unsync)).await
     }
 }

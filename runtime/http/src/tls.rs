@@ -76,7 +76,9 @@ pub fn unverified(more: Option<&Path>) -> Result<TlsConnector, TlsError> {
     with_verifier(Verifier(None), more)
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// The cryptography of all TLS connections.
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
     // Deprecated for its lack of post-quantum algorithms. The alternative is a C library that needs
     // cmake.
     #[allow(deprecated)]

@@ -2,10 +2,11 @@
 
 use crate::ids::MasterId;
 use alloc::string::String;
+use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The first message on a connection with tepui's own protocol, from the side that opened it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// What kind of node the sender is.
     pub kind: Kind,
@@ -13,6 +14,21 @@ pub struct Hello {
     pub address: String,
     /// For a master, the cluster that its log belongs to; zero before it has one.
     pub history: u64,
+    /// For a scheduler with a token, what an HTTP client would send as `Authorization`; otherwise
+    /// empty. It is sent only over TLS.
+    #[serde(default)]
+    pub credential: String,
+}
+
+/// Omits the credential.
+impl fmt::Debug for Hello {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hello")
+            .field("kind", &self.kind)
+            .field("address", &self.address)
+            .field("history", &self.history)
+            .finish_non_exhaustive()
+    }
 }
 
 impl From<Kind> for Hello {
@@ -21,6 +37,7 @@ impl From<Kind> for Hello {
             kind,
             address: String::new(),
             history: 0,
+            credential: String::new(),
         }
     }
 }

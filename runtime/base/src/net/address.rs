@@ -1,11 +1,14 @@
 //! Addresses of the form `host:port`, and this host's name.
 
-/// Reads `host:port`, also from the form `http://host:port/` that browsers show.
+/// Reads `host:port`, also from the forms `http://host:port/` and `https://host:port/`.
 ///
 /// # Errors
 /// Says what is missing.
 pub fn parse(text: &str) -> Result<String, String> {
-    let text = text.strip_prefix("http://").unwrap_or(text);
+    let bare = text
+        .strip_prefix("http://")
+        .or(text.strip_prefix("https://"));
+    let text = bare.unwrap_or(text);
     let text = text.strip_suffix('/').unwrap_or(text);
     match text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && !host.contains('/') => {
@@ -26,10 +29,10 @@ mod tests {
 
     #[test]
     fn addresses_may_have_the_form_that_browsers_show() {
-        for text in ["host:1", "http://host:1", "http://host:1/"] {
+        for text in ["host:1", "http://host:1", "https://host:1/"] {
             assert_eq!(parse(text).as_deref(), Ok("host:1"), "{text}");
         }
-        for bad in ["https://host:1", "http://host", "host", "host:0", ":1"] {
+        for bad in ["ftp://host:1", "http://host", "host", "host:0", ":1"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
     }

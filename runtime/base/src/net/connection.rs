@@ -1,7 +1,7 @@
 //! One native connection: frames in, frames out, both bounded.
 
-use super::FrameReader;
 use super::framing::{FrameError, encode_frame};
+use super::{FrameReader, Wire};
 use crate::driver::Handle;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -9,8 +9,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 use tepui_core::machine::Machine;
-use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
 /// How many messages are encoded into one write.
@@ -36,9 +35,9 @@ pub enum Conversation {
 #[derive(Debug)]
 pub struct Stream {
     /// Frames that come in.
-    pub reader: FrameReader<OwnedReadHalf>,
-    /// Where bytes go out.
-    pub writer: OwnedWriteHalf,
+    pub reader: FrameReader<ReadHalf<Wire>>,
+    /// Where bytes go out. See [`write`].
+    pub writer: WriteHalf<Wire>,
 }
 
 /// The node's requests to the tokio task of a connection.
@@ -101,7 +100,7 @@ where
 
 /// Writes the messages of `queue`, many at once, until the queue ends.
 async fn speak<Out: Serialize>(
-    mut writer: OwnedWriteHalf,
+    mut writer: WriteHalf<Wire>,
     mut queue: mpsc::Receiver<Out>,
 ) -> Result<(), FrameError> {
     loop {
@@ -128,16 +127,25 @@ async fn speak<Out: Serialize>(
         if queue.is_closed() {
             flush(&mut writer, &bytes).await?;
         } else {
-            writer.write_all(&bytes).await?;
+            write(&mut writer, &bytes).await?;
         }
     }
-    // The peer may have closed the connection first.
-    let _ = writer.shutdown().await;
+    // The peer may have closed the connection first. TLS sends an alert, which it may not read.
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, writer.shutdown()).await;
     Ok(())
 }
 
-async fn flush(writer: &mut OwnedWriteHalf, bytes: &[u8]) -> Result<(), FrameError> {
-    match tokio::time::timeout(FLUSH_TIMEOUT, writer.write_all(bytes)).await {
+/// Writes all `bytes`, and flushes: TLS keeps what did not fit into the socket until the next call.
+///
+/// # Errors
+/// When the connection breaks.
+pub async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    writer.write_all(bytes).await?;
+    writer.flush().await
+}
+
+async fn flush(writer: &mut WriteHalf<Wire>, bytes: &[u8]) -> Result<(), FrameError> {
+    match tokio::time::timeout(FLUSH_TIMEOUT, write(writer, bytes)).await {
         Ok(result) => Ok(result?),
         Err(_) => Err(FrameError::Io(io::ErrorKind::TimedOut.into())),
     }

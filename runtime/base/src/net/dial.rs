@@ -1,11 +1,12 @@
 //! Opens the connections that a state machine requests.
 
-use super::connection::{Conversation, Stream, converse};
+use super::connection::{Conversation, Stream, converse, write};
 use super::find::Target;
 use super::framing::opening;
 use super::links::Links;
 use super::socket::Patience;
-use super::{FrameReader, FrameRoom, Hello, Kind};
+use super::{FrameError, FrameReader, FrameRoom, Hello, Kind, Wire, refusal};
+use crate::cli::security;
 use crate::driver::Handle;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,8 +14,7 @@ use std::io;
 use std::time::Duration;
 use tepui_core::ids::Peer;
 use tepui_core::machine::Machine;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use tepui_http::secure::{self, Expect, Protocol};
 use tokio::task::JoinHandle;
 
 /// How long the peer may take to accept a connection.
@@ -42,35 +42,52 @@ pub struct Call<M: Machine, In> {
     pub room: FrameRoom,
 }
 
-/// Connects to `address` and sends the preface and the hello.
+/// Connects to the master at `address` and sends the preface and the hello.
 ///
 /// # Errors
-/// When the connection cannot be opened in time.
-pub async fn connect(address: &str, hello: impl Into<Hello>) -> io::Result<TcpStream> {
-    let hello = hello.into();
-    let timeout = match hello.kind {
+/// When the connection cannot be opened in time, or the peer proves no master's name. What the
+/// operator must mend is logged.
+pub async fn connect(address: &str, hello: impl Into<Hello>) -> io::Result<Wire> {
+    let opened = open(address, hello.into()).await;
+    opened.inspect_err(|error| {
+        if error.kind() == io::ErrorKind::PermissionDenied {
+            refusal::warn(address, &error.to_string());
+        }
+    })
+}
+
+async fn open(address: &str, mut hello: Hello) -> io::Result<Wire> {
+    let kind = hello.kind;
+    let timeout = match kind {
         Kind::Master(_) => MASTER_CONNECT_TIMEOUT,
         _ => CONNECT_TIMEOUT,
     };
-    let mut stream = match tokio::time::timeout(timeout, tepui_http::dial(address)).await {
-        Ok(stream) => stream?,
-        Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+    // The limit is not for the handshake, which takes longer when a master is busy. `Patience`
+    // notices a network that fails during it.
+    let dial = || async move {
+        let stream = tokio::time::timeout(timeout, tepui_http::dial(address)).await;
+        let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
+        stream.set_nodelay(true)?;
+        Patience::of(kind).apply(&stream)?;
+        Ok(stream)
     };
-    stream.set_nodelay(true)?;
-    Patience::of(hello.kind).apply(&stream)?;
-    stream.write_all(&opening(hello)).await?;
-    Ok(stream)
+    let mut wire = secure::connect_by(dial, address, &Expect::Master, Protocol::Native).await?;
+    if kind == Kind::Scheduler {
+        hello.credential = secure::authorization(&wire).await?.unwrap_or_default();
+    }
+    write(&mut wire, &opening(hello)).await?;
+    Ok(wire)
 }
 
 /// Connects to the current address of `target`.
-async fn reach(target: &Target, kind: Kind) -> io::Result<TcpStream> {
+async fn reach(target: &Target, kind: Kind) -> io::Result<Wire> {
     let found = target.find().await;
     connect(&found.inspect_err(|error| target.warn(error))?, kind).await
 }
 
 /// Both halves of a connected stream.
 #[must_use]
-pub fn halves(stream: TcpStream, room: FrameRoom) -> Stream {
+pub fn halves(stream: Wire, room: FrameRoom) -> Stream {
     FrameReader::new(stream, room).split()
 }
 
@@ -106,9 +123,20 @@ where
                     return;
                 }
                 let to_input = |message| to_input(peer, message);
-                let ended = converse(halves(stream, room), requests, &node, to_input).await;
-                if let Conversation::Broken(error) = ended {
-                    tracing::debug!(%target, %error, "the connection is over");
+                // When a running node gets an identity, it connects again to prove it.
+                let is_nameless = !secure::is_on();
+                let ended = tokio::select! {
+                    ended = converse(halves(stream, room), requests, &node, to_input) => Some(ended),
+                    () = security::identified(), if is_nameless => None,
+                };
+                match ended {
+                    Some(Conversation::Broken(error @ FrameError::Refused(_))) => {
+                        refusal::warn(&target.to_string(), &error.to_string());
+                    }
+                    Some(Conversation::Broken(error)) => {
+                        tracing::debug!(%target, %error, "the connection is over");
+                    }
+                    _ => {}
                 }
             }
         }

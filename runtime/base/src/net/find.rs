@@ -64,7 +64,13 @@ impl Masters {
         }
         // People copy the address from their browser.
         let bare = |one| str::trim_end_matches(str::trim_start_matches(one, "http://"), '/');
-        let addresses = text.split(',').map(bare).map(super::address::parse);
+        let addresses = text.split(',').map(bare).map(|one| {
+            let address = super::address::parse(one)?;
+            if one.starts_with("https://") {
+                tepui_http::secure::require_tls(&address);
+            }
+            Ok(address)
+        });
         addresses.collect::<Result<_, String>>().map(Masters::known)
     }
 

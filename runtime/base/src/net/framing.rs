@@ -66,6 +66,9 @@ pub enum FrameError {
     /// The frames that are arriving already use all the memory that is reserved for them.
     #[error("no memory for a frame of {0} bytes: too many large frames arrive at once")]
     NoRoom(usize),
+    /// The peer does not accept this side. The text has the cause and the cure.
+    #[error("it refuses the connection: {0}")]
+    Refused(String),
 }
 
 /// Appends one frame with `value` in it.

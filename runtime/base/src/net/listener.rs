@@ -2,7 +2,7 @@
 
 use super::framing::{FrameError, HELLO_TIMEOUT, PREFACE, PREFACE_NAME_BYTES};
 use super::socket::Patience;
-use super::{FrameReader, FrameRoom, Hello, Kind};
+use super::{FrameReader, FrameRoom, Hello, Kind, Wire};
 use socket2::{Domain, Socket, Type};
 use std::future::Future;
 use std::io;
@@ -11,20 +11,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tepui_core::ids::Peer;
+use tepui_http::secure::{self, Protocol};
 use tokio::net::{TcpListener, TcpStream};
 
 /// How long to wait when the host cannot open more connections.
 pub const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
+/// What a node without TLS logs when it connects to a secure cluster.
+const PLAIN_REFUSED: &str = "this cluster is secure, and the connection has no TLS. A host gets its \
+    identity from 'tepui join' or --join_token, and its programs find it with --security_dir. A \
+    scheduler may use a token, with --token_file";
+
 /// An accepted connection.
 #[derive(Debug)]
 pub enum Incoming {
-    /// A native connection, whose hello has arrived.
-    Native(Hello, FrameReader<TcpStream>),
+    /// A native connection, whose hello has arrived. The reader has its `arrival()`.
+    Native(Hello, FrameReader<Wire>),
     /// A node of the release 1cf39c78, and its address. The connection is closed already.
     Version1(Kind, SocketAddr),
     /// Anything else.
-    Http(TcpStream),
+    Http(Wire),
 }
 
 /// Listens on `ip:port`, for the current runtime.
@@ -111,20 +117,31 @@ where
 
 async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, FrameError> {
     stream.set_nodelay(true)?;
-    let ours = match tokio::time::timeout(HELLO_TIMEOUT, is_ours(&stream)).await {
-        Ok(ours) => ours?,
+    let mut wire = Wire::from(stream);
+    let protocol = match tokio::time::timeout(HELLO_TIMEOUT, is_ours(wire.tcp())).await {
+        Ok(ours) => match ours? {
+            true => Protocol::Native,
+            false => {
+                wire = secure::accept(wire).await?;
+                wire.protocol().unwrap_or(Protocol::Http)
+            }
+        },
         // A silent connection counts as HTTP: native peers send their preface at once, but HTTP
         // clients may keep an unused connection open.
-        Err(_) if said_nothing(&stream).await => false,
+        Err(_) if said_nothing(wire.tcp()).await => Protocol::Http,
         Err(_) => return Err(FrameError::Silent),
     };
-    if !ours {
-        Patience::HTTP.apply(&stream)?;
-        return Ok(Incoming::Http(stream));
+    if protocol == Protocol::Http {
+        Patience::HTTP.apply(wire.tcp())?;
+        return Ok(Incoming::Http(wire));
     }
-    let mut reader = FrameReader::new(stream, room);
+    let mut reader = FrameReader::new(wire, room);
+    if !reader.arrival().is_tls && secure::context().is_some_and(|own| !own.allows_plain()) {
+        reader.refuse(PLAIN_REFUSED).await;
+        return Err(FrameError::Refused(PLAIN_REFUSED.into()));
+    }
     let hello = reader.hello().await?;
-    Patience::of(hello.kind).apply(reader.stream())?;
+    Patience::of(hello.kind).apply(reader.stream().tcp())?;
     Ok(Incoming::Native(hello, reader))
 }
 

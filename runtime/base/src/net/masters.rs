@@ -1,9 +1,10 @@
 //! The links between masters: one connection in each direction, each written by the side that
 //! opened it. What cannot be sent at once is dropped: the log sends again what it needs.
 
-use super::dial::connect;
+use super::connection::{Stream, write};
+use super::dial::{connect, halves};
 use super::framing::encode_frame;
-use super::{Hello, Kind};
+use super::{FrameError, FrameRoom, Hello, Kind, Wire, refusal};
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tepui_core::ids::MasterId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
 
 /// How many messages wait for one master before further ones are dropped.
@@ -102,6 +101,7 @@ impl Myself {
             kind: Kind::Master(self.id),
             address: self.address.clone(),
             history: self.cluster.get(),
+            credential: String::new(),
         }
     }
 }
@@ -230,6 +230,10 @@ impl LinkWriter {
                         return;
                     }
                 }
+                // `connect` has logged an error of this kind.
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                    reachable = false;
+                }
                 Err(error) if reachable => {
                     reachable = false;
                     let address = &self.address;
@@ -254,17 +258,24 @@ impl LinkWriter {
         }
     }
 
-    /// Writes messages until the connection breaks. The other master never writes on it, so
-    /// whatever a read returns, the end of the stream or an error, is the first sign that it is
-    /// gone.
-    async fn write<T: Serialize>(&self, stream: TcpStream, queue: &mut mpsc::Receiver<T>) {
-        let (mut read, mut write) = stream.into_split();
+    /// Writes messages until the connection breaks. The other master writes only a refusal, so
+    /// whatever a read returns is the first sign that the link is over.
+    async fn write<T: Serialize>(&self, stream: Wire, queue: &mut mpsc::Receiver<T>) {
+        let Stream {
+            mut reader,
+            mut writer,
+        } = halves(stream, FrameRoom::new(0));
         let mut batch = Vec::new();
         let mut bytes = Vec::new();
-        let mut unexpected = [0; 1];
+        let mut ending = std::pin::pin!(reader.next::<()>());
         loop {
             tokio::select! {
-                _ = read.read(&mut unexpected) => return,
+                ended = &mut ending => {
+                    if let Err(error @ FrameError::Refused(_)) = ended {
+                        refusal::warn(&self.address, &error.to_string());
+                    }
+                    return;
+                }
                 count = queue.recv_many(&mut batch, WRITE_BATCH_MAX) => {
                     if count == 0 || !self.me.cluster.may_send_to(self.id) {
                         return;
@@ -275,7 +286,7 @@ impl LinkWriter {
                             tracing::error!(%error, "dropped a message to a master");
                         }
                     }
-                    if write.write_all(&bytes).await.is_err() {
+                    if write(&mut writer, &bytes).await.is_err() {
                         return;
                     }
                 }

@@ -1,5 +1,5 @@
 //! The network: one port for everything. A connection that begins with our preface carries frames
-//! of `wire` envelopes; any other is HTTP.
+//! of `wire` envelopes; any other is HTTP. In a secure cluster either of them may be inside TLS.
 
 pub mod address;
 pub mod connection;
@@ -10,6 +10,7 @@ pub mod links;
 pub mod listener;
 pub mod masters;
 pub mod reader;
+mod refusal;
 pub mod socket;
 
 pub use connection::{Conversation, converse};
@@ -17,3 +18,4 @@ pub use framing::FrameError;
 pub use links::{AGENT_QUEUE_MAX, Links, SCHEDULER_QUEUE_MAX};
 pub use reader::{FrameReader, FrameRoom};
 pub use tepui_core::message::hello::{Hello, Kind};
+pub use tepui_http::secure::Wire;

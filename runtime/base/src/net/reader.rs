@@ -3,18 +3,18 @@
 //! Memory grows with the bytes that arrived, not with the length in a header, and all frames that
 //! are arriving share one budget. Before its hello, a peer may only send a few bytes.
 
-use super::Hello;
 use super::framing::{
     FRAME_BYTES_MAX, FrameError, HEADER_BYTES, HELLO_TIMEOUT, PREFACE, decode_hello,
 };
+use super::{Hello, refusal};
 use crate::format;
 use serde::de::DeserializeOwned;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::wire::DecodeError;
+use tepui_http::secure::{Arrival, Wire};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -180,6 +180,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
         };
         let (length, checksum) = (word(0) as usize, word(4));
+        if word(0) == refusal::MARK {
+            let length = (word(4) as usize).min(refusal::BYTES_MAX);
+            return match rest.get(..length) {
+                Some(text) => Err(FrameError::Refused(refusal::text(text))),
+                None => Ok(Err(length - rest.len())),
+            };
+        }
         if length > bytes_max {
             return Err(FrameError::Long(length, bytes_max));
         }
@@ -249,19 +256,29 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-impl FrameReader<TcpStream> {
+impl FrameReader<Wire> {
+    /// How the connection has arrived.
+    pub fn arrival(&self) -> &Arrival {
+        self.stream.arrival()
+    }
+
+    /// Closes the connection. The peer logs `why`, which should have the cause and the cure.
+    pub async fn refuse(self, why: &str) {
+        refusal::send(self.stream, why).await;
+    }
+
     /// Moves the stream to the runtime in which this is called.
     ///
     /// # Errors
     /// When the host refuses.
-    pub fn moved_here(self) -> io::Result<FrameReader<TcpStream>> {
-        let stream = TcpStream::from_std(self.stream.into_std()?)?;
+    pub fn moved_here(self) -> io::Result<FrameReader<Wire>> {
+        let stream = self.stream.moved_here()?;
         Ok(FrameReader { stream, ..self })
     }
 
     /// The same reader on one half of its stream, and the other half.
     pub fn split(self) -> super::connection::Stream {
-        let (stream, writer) = self.stream.into_split();
+        let (stream, writer) = tokio::io::split(self.stream);
         let reader = FrameReader {
             stream,
             buffer: self.buffer,

@@ -11,6 +11,7 @@ mod names;
 
 pub use names::{Authority, Names};
 
+use crate::secure::Arrival;
 use crate::server::Parameters;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
@@ -58,7 +59,7 @@ impl Guard {
     pub fn pass(&self, head: &Parts) -> Result<Passed, Box<Response>> {
         let host = self.host(head)?;
         if changes(&head.method) {
-            self.check_origin(&head.headers, host.as_ref())?;
+            self.check_origin(head, host.as_ref())?;
         }
         let asked = Parameters::of(head.uri.query());
         let path = head.uri.path();
@@ -97,15 +98,18 @@ impl Guard {
         }
     }
 
-    fn check_origin(
-        &self,
-        headers: &HeaderMap,
-        host: Option<&Authority>,
-    ) -> Result<(), Box<Response>> {
+    fn check_origin(&self, head: &Parts, host: Option<&Authority>) -> Result<(), Box<Response>> {
+        let headers = &head.headers;
+        let is_tls = head
+            .extensions
+            .get::<Arrival>()
+            .is_some_and(|arrival| arrival.is_tls);
         let site = value(headers, &HeaderName::from_static("sec-fetch-site"));
         let elsewhere = matches!(site, Some("cross-site" | "same-site"));
         let origin = value(headers, &header::ORIGIN);
         let foreign = origin.is_some_and(|origin| {
+            // Anybody on the network can supply the plain page of this node's address.
+            let host = host.filter(|_| !is_tls || origin.starts_with("https://"));
             let origin = Authority::of_url(origin);
             origin.is_none_or(|origin| host != Some(&origin) && !self.names.is_allowed(&origin))
         });

@@ -12,6 +12,7 @@ pub mod prometheus;
 
 pub use parameters::{Parameters, unescaped};
 
+use crate::secure::{self, Wire};
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::{Request, StatusCode};
@@ -26,7 +27,6 @@ use hyper_util::service::TowerToHyperService;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::io::{AsyncWriteExt, copy, sink};
-use tokio::net::TcpStream;
 
 /// The usual limit for a request's first line and headers together.
 pub const HEAD_BYTES_MAX: usize = 512 << 10;
@@ -51,37 +51,46 @@ pub struct Served {
 }
 
 /// Serves one connection. Refuses it if the maximum is reached and every connection has a request.
-/// The connection is counted from this call on, not only when the future runs.
-pub fn serve(stream: TcpStream, served: Served) -> impl Future<Output = ()> {
+/// The connection is counted from this call on, not only when the future runs. It may begin with a
+/// TLS handshake. Every request has a [`secure::Arrival`] as an extension.
+pub fn serve(stream: impl Into<Wire>, served: Served) -> impl Future<Output = ()> {
+    let stream = stream.into();
     let hangup = Hangup::default();
     let connection = served.connections.enter(hangup.clone());
     async move {
-        match connection {
-            Some(connection) => converse(stream, served, connection, hangup).await,
-            None => tracing::warn!("refused an HTTP connection: all places have requests"),
+        let Some(connection) = connection else {
+            return tracing::warn!("refused an HTTP connection: all places have requests");
+        };
+        let accepted = tokio::select! {
+            biased;
+            accepted = secure::accept(stream) => accepted,
+            () = hangup.wanted() => return,
+        };
+        match accepted {
+            Ok(stream) => converse(stream, served, connection, hangup).await,
+            Err(error) => tracing::debug!(%error, "a TLS handshake failed"),
         }
     }
 }
 
-async fn converse(mut stream: TcpStream, served: Served, connection: Connection, hangup: Hangup) {
+async fn converse(mut stream: Wire, served: Served, connection: Connection, hangup: Hangup) {
     let Served {
         router,
         guard,
         head_bytes_max,
         ..
     } = served;
-    let client = stream.peer_addr().ok();
+    let arrival = stream.arrival().clone();
     let routed = TowerToHyperService::new(router);
     let here = connection.clone();
     let hanging_up = hangup.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let answering = here.busy();
         let (mut head, body) = path::listed(request).into_parts();
-        let passed = guard.pass(&head);
         head.extensions.insert(hanging_up.clone());
-        if let Some(client) = client {
-            head.extensions.insert(ConnectInfo(client));
-        }
+        head.extensions.insert(ConnectInfo(arrival.from));
+        head.extensions.insert(arrival.clone());
+        let passed = guard.pass(&head);
         let wants_gzip = gzip::is_read(&head.headers);
         let answered = passed.map(|passed| {
             let request = gzip::decompress(Request::from_parts(head, body));
@@ -131,7 +140,7 @@ async fn converse(mut stream: TcpStream, served: Served, connection: Connection,
 }
 
 /// hyper's own answer has no text.
-async fn refuse_head(mut stream: TcpStream, bytes_max: usize) -> std::io::Result<u64> {
+async fn refuse_head(mut stream: Wire, bytes_max: usize) -> std::io::Result<u64> {
     let why = format!("a request's first line and headers may have at most {bytes_max} bytes\n");
     let answer = format!(
         "HTTP/1.1 431 Request Header Fields Too Large\r\nConnection: close\r\n\

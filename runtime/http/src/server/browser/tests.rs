@@ -97,3 +97,23 @@ fn every_answer_tells_browsers_what_they_may_do_with_it() {
         INTERFACE_POLICY
     );
 }
+
+#[test]
+fn a_plain_page_changes_nothing_over_tls() {
+    let post = |origin| {
+        let address = ([10, 0, 0, 1], 5050).into();
+        let arrival = Arrival {
+            from: address,
+            to: address,
+            is_tls: true,
+            peer: None,
+        };
+        let request = Request::post("/teardown").header("host", "10.0.0.1:5050");
+        let request = request.header("origin", origin).extension(arrival);
+        guard()
+            .pass(&request.body(()).unwrap().into_parts().0)
+            .is_ok()
+    };
+    assert!(post("https://10.0.0.1:5050"));
+    assert!(!post("http://10.0.0.1:5050"));
+}

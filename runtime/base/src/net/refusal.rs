@@ -1,0 +1,64 @@
+//! Tells the operator of a node why its native connections are refused.
+//!
+//! A refusal takes the place of a frame: `MARK: u32 LE | length: u32 LE | text`. It needs no
+//! message of a state machine, and earlier releases close the connection as for a long frame.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+use tepui_http::secure::Wire;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
+
+/// No frame has this length.
+pub(super) const MARK: u32 = u32::from_le_bytes(*b"NOPE");
+
+/// The longest text.
+pub(super) const BYTES_MAX: usize = 1_000;
+
+/// How long, and how many bytes, a refused peer may go on sending.
+const LINGER: (Duration, u64) = (Duration::from_secs(2), 1 << 20);
+
+/// A node tries again several times a second, but logs each cause only this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Further causes within the interval are not logged.
+const WARNINGS_MAX: usize = 64;
+
+/// Sends `why`, and closes the connection.
+pub(super) async fn send(mut wire: Wire, why: &str) {
+    let text = &why.as_bytes()[..why.len().min(BYTES_MAX)];
+    let header = [MARK, text.len() as u32].map(u32::to_le_bytes);
+    let refusing = async {
+        wire.write_all(&[header.as_flattened(), text].concat())
+            .await?;
+        wire.shutdown().await?;
+        // Closing with unread bytes resets the connection, and the peer could lose the text.
+        copy(&mut wire.take(LINGER.1), &mut sink()).await
+    };
+    // An error means that the peer is gone.
+    let _: Result<io::Result<_>, _> = tokio::time::timeout(LINGER.0, refusing).await;
+}
+
+/// The text of a refusal, fit for a log.
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).replace(char::is_control, " ")
+}
+
+/// Logs why the master at `address` cannot be used, unless that was logged a short time ago.
+pub(super) fn warn(address: &str, why: &str) {
+    static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+    // The cause may be a rotation of the authority that this node has missed.
+    crate::cli::security::nudge();
+    // Times in the text differ between two attempts.
+    let cause = format!(
+        "{address} {}",
+        why.replace(|c: char| c.is_ascii_digit(), "")
+    );
+    let mut logged = LOGGED.lock();
+    logged.retain(|_, at| at.elapsed() < WARNING_INTERVAL);
+    if logged.len() < WARNINGS_MAX && !logged.contains_key(&cause) {
+        logged.insert(cause, Instant::now());
+        tracing::warn!("cannot use the master at {address}: {why}");
+    }
+}

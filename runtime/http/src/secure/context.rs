@@ -1,0 +1,255 @@
+//! The handshakes of clients and servers.
+
+use super::turns::Turns;
+use super::wire::Stream;
+use super::{Expect, FIRST_BYTE, Name, Peer, Pin, Trust, Wire, denied, key_digest};
+use crate::tls::provider;
+use rustls::client::Resumption;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, OtherError, ServerConfig};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use webpki::EndEntityCert;
+
+/// How many handshakes the servers of a process run at once: in all, and with one address.
+static TURNS: Turns = Turns::new(2_048, 32);
+
+/// How long a server lets a client wait for its turn, and then for the handshake.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a client waits. If that were less than its server allows, a busy server would spend its
+/// time on clients that have left.
+const CLIENT_TIMEOUT: Duration = SERVER_TIMEOUT.saturating_mul(2);
+
+/// The trust and the identity of a process. Certificates and keys are in DER.
+#[derive(Clone, Default)]
+pub struct Setup {
+    /// The trusted authorities, the newest one last.
+    pub authorities: Vec<Vec<u8>>,
+    /// Also trusts the authority with this pin, which the peer must send.
+    pub pin: Option<Pin>,
+    /// The chain of certificates and the private key. Only with them a process accepts TLS.
+    pub own: Option<(Vec<Vec<u8>>, Vec<u8>)>,
+    /// Whether native connections may be plain, and clients fall back to plain connections. This is
+    /// for the time in which a running cluster is secured.
+    pub allows_plain: bool,
+}
+
+/// What a connection carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// HTTP/1.
+    Http,
+    /// Tepui's frames.
+    Native,
+}
+
+impl Protocol {
+    /// Its name in the handshake (ALPN).
+    pub(super) fn name(self) -> &'static [u8] {
+        match self {
+            Protocol::Http => b"http/1.1",
+            Protocol::Native => b"tepui/1",
+        }
+    }
+}
+
+/// A [`Setup`] that is ready for handshakes.
+pub struct Context {
+    trust: Arc<Trust>,
+    client: TlsConnector,
+    server: Option<Arc<ServerConfig>>,
+    pin: Option<Pin>,
+    allows_plain: bool,
+}
+
+impl Context {
+    /// Prepares handshakes.
+    ///
+    /// # Errors
+    /// If a certificate or the key is invalid, or they do not belong together.
+    pub fn new(setup: Setup) -> Result<Context, String> {
+        let failed = |error: rustls::Error| format!("cannot use this host's certificate: {error}");
+        let trust = Arc::new(Trust::new(&setup.authorities, setup.pin)?);
+        let issuer = setup.own.as_ref().and_then(|(chain, _)| chain.get(1));
+        let newest = issuer.or(setup.authorities.last());
+        let pin = newest.and_then(|der| Pin::of(der)).or(setup.pin);
+        let own = setup.own.map(|(chain, key)| certified(chain, key));
+        let own = own.transpose().map_err(failed)?;
+
+        let client = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(failed)?
+            .dangerous()
+            .with_custom_certificate_verifier(trust.clone());
+        let mut client = match own.clone() {
+            Some(own) => client.with_client_cert_resolver(own),
+            None => client.with_no_client_auth(),
+        };
+        client.resumption = Resumption::disabled();
+        let server = own.map(|own| server_config(trust.clone(), own));
+        Ok(Context {
+            client: Arc::new(client).into(),
+            server: server.transpose().map_err(failed)?,
+            trust,
+            pin,
+            allows_plain: setup.allows_plain,
+        })
+    }
+
+    /// The pin of the authority that has signed the own certificate, or else of the newest one.
+    #[must_use]
+    pub fn pin(&self) -> Option<Pin> {
+        self.pin
+    }
+
+    /// See [`Setup::allows_plain`].
+    #[must_use]
+    pub fn allows_plain(&self) -> bool {
+        self.allows_plain
+    }
+
+    /// The settings of handshakes as a server. `None` without an own certificate.
+    #[must_use]
+    pub fn server(&self) -> Option<Arc<ServerConfig>> {
+        self.server.clone()
+    }
+
+    /// Connects to an HTTP server with this setup instead of the process', and always with TLS.
+    ///
+    /// # Errors
+    /// As for [`super::connect_by`].
+    pub async fn connect(&self, address: &str, expect: &Expect) -> io::Result<Wire> {
+        self.open(|| crate::dial(address), expect, Protocol::Http, true)
+            .await
+    }
+
+    /// Like [`super::connect_by`], with this setup.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn open<F: Future<Output = io::Result<TcpStream>>>(
+        &self,
+        dial: impl Fn() -> F,
+        expect: &Expect,
+        protocol: Protocol,
+        requires_tls: bool,
+    ) -> io::Result<Wire> {
+        let Wire {
+            stream: Stream::Plain(tcp),
+            arrival,
+            ..
+        } = dial().await?.into()
+        else {
+            unreachable!("a new connection is plain");
+        };
+        // The request follows the last message of the handshake without waiting for an answer.
+        tcp.set_nodelay(true)?;
+        let client = self.client.with_alpn(vec![protocol.name().to_vec()]);
+        let handshake = client.connect(arrival.from.ip().into(), tcp);
+        let error = match timeout(CLIENT_TIMEOUT, handshake)
+            .await
+            .map_err(|_| late())?
+        {
+            Ok(tls) => {
+                let name = expected(tls.get_ref().1.peer_certificates(), expect)?;
+                return Ok(Wire::encrypted(tls.into(), &arrival, None, Some(name)));
+            }
+            Err(error) => error,
+        };
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(rustls::Error::Other(OtherError(why))) => Err(denied(why.to_string())),
+            // An open node answers a handshake with "400 Bad Request".
+            Some(rustls::Error::InvalidMessage(_)) if self.allows_plain && !requires_tls => {
+                Ok(dial().await?.into())
+            }
+            Some(rustls::Error::InvalidMessage(_)) => Err(denied(
+                "it does not speak TLS, so it is no node of this secure cluster. Check the \
+                 address. An open cluster is used without a token and without --security_dir",
+            )),
+            _ => Err(error),
+        }
+    }
+
+    /// Like [`super::accept`], with this setup.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn accept(&self, wire: Wire) -> io::Result<Wire> {
+        let (Some(server), None) = (self.server(), wire.protocol()) else {
+            return Ok(wire);
+        };
+        let mut first = [0];
+        wire.tcp().peek(&mut first).await?;
+        let (tcp, arrival) = match wire {
+            Wire {
+                stream: Stream::Plain(tcp),
+                arrival,
+                ..
+            } if first == [FIRST_BYTE] => (tcp, arrival),
+            plain => return Ok(plain),
+        };
+        let turn = timeout(SERVER_TIMEOUT, TURNS.take(arrival.from.ip())).await;
+        let _turn = turn.map_err(|_| late())?;
+        // Most connections never get here, and their tasks should not have this size.
+        let handshake = Box::pin(TlsAcceptor::from(server).accept(tcp));
+        let tls = timeout(SERVER_TIMEOUT, handshake)
+            .await
+            .map_err(|_| late())??;
+        let peer = tls.get_ref().1.peer_certificates().and_then(|chain| {
+            let own = EndEntityCert::try_from(chain.first()?).ok()?;
+            Some(Peer {
+                key: key_digest(&own.subject_public_key_info()),
+                name: self.trust.verify(chain, UnixTime::now().as_secs()),
+            })
+        });
+        Ok(Wire::encrypted(tls.into(), &arrival, peer, None))
+    }
+}
+
+fn certified(chain: Vec<Vec<u8>>, key: Vec<u8>) -> Result<Arc<SingleCertAndKey>, rustls::Error> {
+    let key = PrivateKeyDer::try_from(key).map_err(|why| rustls::Error::General(why.into()))?;
+    let chain = chain.into_iter().map(CertificateDer::from).collect();
+    Ok(Arc::new(
+        CertifiedKey::from_der(chain, key, &provider())?.into(),
+    ))
+}
+
+fn server_config(
+    trust: Arc<Trust>,
+    own: Arc<SingleCertAndKey>,
+) -> Result<Arc<ServerConfig>, rustls::Error> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(trust)
+        .with_cert_resolver(own);
+    let protocols = [Protocol::Native.name(), Protocol::Http.name(), b"http/1.0"];
+    config.alpn_protocols = protocols.map(<[u8]>::to_vec).into();
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
+}
+
+/// The name in a chain that the handshake has verified, if it is of the expected kind.
+fn expected(chain: Option<&[CertificateDer<'_>]>, expect: &Expect) -> io::Result<Name> {
+    let own = chain.and_then(|chain| EndEntityCert::try_from(chain.first()?).ok());
+    let name = own.and_then(|own| own.valid_uri_names().find_map(Name::from_uri));
+    match name.ok_or_else(|| denied("its certificate has no name"))? {
+        name if expect.admits(&name) => Ok(name),
+        name => Err(denied(format!(
+            "it is not {expect}: its certificate is that of {}. Nothing was sent to it. Check the \
+             address and the port",
+            name.uri()
+        ))),
+    }
+}
+
+fn late() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "no TLS handshake in time")
+}

@@ -1,0 +1,152 @@
+//! TLS inside a secure cluster.
+//!
+//! A process is open until [`install`] gives it a [`Setup`]. From then on its requests inside the
+//! cluster use TLS, and its servers accept TLS beside plain connections, on the same port.
+//!
+//! A client verifies the server in the handshake, and compares its [`Name`] with what it
+//! [`Expect`]s before it sends anything. Addresses in certificates are only for other programs.
+//! A server completes the handshake with any client, and reports the result in an [`Arrival`]. So
+//! a refusal can be a sentence instead of a TLS alert.
+//!
+//! Sessions are not resumed. That would save no round trip, and nothing after a failover, when
+//! clients connect to a master that has not seen them.
+
+mod context;
+mod name;
+mod trust;
+mod turns;
+mod wire;
+
+pub use context::{Context, Protocol, Setup};
+pub use name::{Arrival, Expect, Name, Peer, Unverified};
+pub use trust::{Pin, Trust, key_digest, time};
+pub use wire::Wire;
+
+use parking_lot::RwLock;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+/// The first byte that a TLS client sends.
+pub const FIRST_BYTE: u8 = 0x16;
+
+static CONTEXT: RwLock<Option<Arc<Context>>> = RwLock::new(None);
+static CREDENTIALS: RwLock<Option<Arc<dyn Credentials>>> = RwLock::new(None);
+/// The addresses that the user has written with `https://`.
+static TLS_ONLY: RwLock<BTreeSet<String>> = RwLock::new(BTreeSet::new());
+
+/// The result of [`Credentials::authorization`]. An error fails the request.
+pub type Authorization<'a> =
+    std::pin::Pin<Box<dyn Future<Output = Result<Option<String>, String>> + Send + 'a>>;
+
+/// The tokens of a process.
+pub trait Credentials: Send + Sync {
+    /// The value of the header `Authorization` for a server that has proved its name.
+    fn authorization<'a>(&'a self, server: &'a Name) -> Authorization<'a>;
+}
+
+/// Sets the trust and the identity of this process. Open connections keep the former ones.
+///
+/// # Errors
+/// If a certificate or the key is invalid. The former setup stays then.
+pub fn install(setup: Setup) -> Result<(), String> {
+    *CONTEXT.write() = Some(Arc::new(Context::new(setup)?));
+    Ok(())
+}
+
+/// Sets where the requests of this process get their `Authorization`.
+pub fn set_credentials(credentials: Arc<dyn Credentials>) {
+    *CREDENTIALS.write() = Some(credentials);
+}
+
+/// Forbids plain connections to `address`, also if this process is open.
+pub fn require_tls(address: &str) {
+    TLS_ONLY.write().insert(address.to_owned());
+}
+
+/// What [`install`] has set last.
+#[must_use]
+pub fn context() -> Option<Arc<Context>> {
+    CONTEXT.read().clone()
+}
+
+/// Whether [`install`] was called.
+#[must_use]
+pub fn is_on() -> bool {
+    CONTEXT.read().is_some()
+}
+
+/// The scheme of the URLs that this process hands out: `http` or `https`.
+#[must_use]
+pub fn scheme() -> &'static str {
+    if is_on() { "https" } else { "http" }
+}
+
+/// The pin of the cluster's authority. `None` in an open process.
+#[must_use]
+pub fn pin() -> Option<Pin> {
+    context()?.pin()
+}
+
+/// Connects to an HTTP server of the cluster, with TLS unless this process is open.
+///
+/// # Errors
+/// As for [`connect_by`].
+pub async fn connect(address: &str, expect: &Expect) -> io::Result<Wire> {
+    connect_by(|| crate::dial(address), address, expect, Protocol::Http).await
+}
+
+/// Like [`connect`]. `dial` opens the TCP connection, and is called again for a plain one if the
+/// server has no TLS and the setup allows that.
+///
+/// # Errors
+/// If the server cannot be reached. The kind `PermissionDenied` means that another attempt will
+/// fail as well, and its text has the cure.
+pub async fn connect_by<F: Future<Output = io::Result<TcpStream>>>(
+    dial: impl Fn() -> F,
+    address: &str,
+    expect: &Expect,
+    protocol: Protocol,
+) -> io::Result<Wire> {
+    let requires_tls = TLS_ONLY.read().contains(address);
+    match context() {
+        Some(context) => context.open(dial, expect, protocol, requires_tls).await,
+        None if requires_tls => Err(denied(
+            "https:// needs a token or a host's identity, which tell the cluster's authority. Set \
+             TEPUI_TOKEN, or --security_dir on a host that has joined. For an open cluster, omit \
+             https://",
+        )),
+        None => Ok(dial().await?.into()),
+    }
+}
+
+/// The `Authorization` for the server of `wire`. A plain connection never has one.
+///
+/// # Errors
+/// If the [`Credentials`] fail.
+pub async fn authorization(wire: &Wire) -> io::Result<Option<String>> {
+    let credentials = CREDENTIALS.read().clone();
+    match (wire.server(), credentials) {
+        (Some(server), Some(credentials)) => {
+            credentials.authorization(server).await.map_err(denied)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Waits for the first byte of an accepted connection, and answers if it begins a TLS handshake.
+/// A process without an identity returns at once: its HTTP server rejects a handshake.
+///
+/// # Errors
+/// If the handshake fails or takes too long.
+pub async fn accept(wire: Wire) -> io::Result<Wire> {
+    match context() {
+        Some(context) => context.accept(wire).await,
+        None => Ok(wire),
+    }
+}
+
+fn denied(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, why.into())
+}

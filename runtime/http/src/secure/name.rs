@@ -1,0 +1,134 @@
+//! Who is at the other end of a connection.
+
+use percent_encoding::percent_decode_str;
+use std::fmt;
+use std::net::SocketAddr;
+
+/// The name in a certificate of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Name {
+    /// A host that runs a master, and perhaps an agent and schedulers.
+    Master {
+        /// The host's id in the registry.
+        host: u64,
+        /// The master's number.
+        id: u32,
+    },
+    /// A host that runs only an agent.
+    Agent {
+        /// The host's id in the registry.
+        host: u64,
+    },
+    /// An instance of a replicated scheduler that was started with a token.
+    Instance {
+        /// The token's id. The certificate is useless once that token is deleted.
+        token: u64,
+        /// The scheduler's name.
+        scheduler: String,
+    },
+}
+
+impl Name {
+    /// The name as a certificate has it, for example `tepui://master/7/1`.
+    #[must_use]
+    pub fn uri(&self) -> String {
+        match self {
+            Name::Master { host, id } => format!("tepui://master/{host}/{id}"),
+            Name::Agent { host } => format!("tepui://agent/{host}"),
+            Name::Instance { token, scheduler } => {
+                format!("tepui://instance/{token}/{}", crate::encoded(scheduler))
+            }
+        }
+    }
+
+    /// Reads exactly what [`Name::uri`] writes.
+    #[must_use]
+    pub fn from_uri(uri: &str) -> Option<Name> {
+        let mut parts = uri.strip_prefix("tepui://")?.split('/');
+        let (kind, number) = (parts.next()?, parts.next()?.parse().ok()?);
+        let name = match (kind, parts.next()) {
+            ("master", Some(id)) => Name::Master {
+                host: number,
+                id: id.parse().ok()?,
+            },
+            ("agent", None) => Name::Agent { host: number },
+            ("instance", Some(scheduler)) => Name::Instance {
+                token: number,
+                scheduler: percent_decode_str(scheduler).decode_utf8().ok()?.into(),
+            },
+            _ => return None,
+        };
+        (name.uri() == uri).then_some(name)
+    }
+}
+
+/// The kind of server that a client needs. A master's certificate passes for every kind but
+/// another [`Expect::Host`], because its host may run an agent and schedulers too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Expect {
+    /// A master.
+    Master,
+    /// The agent of any host.
+    Agent,
+    /// A server on the host with this id.
+    Host(u64),
+    /// An instance of any scheduler.
+    Scheduler,
+    /// An instance of the scheduler with this name.
+    Instance(String),
+}
+
+impl Expect {
+    /// Whether a server with this name is of the expected kind.
+    #[must_use]
+    pub fn admits(&self, name: &Name) -> bool {
+        match (self, name) {
+            (Expect::Host(id), Name::Master { host, .. } | Name::Agent { host }) => id == host,
+            (Expect::Instance(own), Name::Instance { scheduler, .. }) => own == scheduler,
+            (_, Name::Master { .. })
+            | (Expect::Agent, Name::Agent { .. })
+            | (Expect::Scheduler, Name::Instance { .. }) => true,
+            (_, Name::Agent { .. } | Name::Instance { .. }) => false,
+        }
+    }
+}
+
+impl fmt::Display for Expect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Expect::Master => f.write_str("a master"),
+            Expect::Agent => f.write_str("an agent"),
+            Expect::Host(host) => write!(f, "host {host}"),
+            Expect::Scheduler => f.write_str("a scheduler"),
+            Expect::Instance(scheduler) => write!(f, "an instance of {scheduler}"),
+        }
+    }
+}
+
+/// Why a certificate proves no name. The text names the cause and the cure.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unverified(pub String);
+
+/// A client that has proved that it has the key of its certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// SHA-256 of the public key, as the certificate encodes it (`SubjectPublicKeyInfo`).
+    pub key: [u8; 32],
+    /// The name, if a trusted authority has signed the certificate and it was valid at the
+    /// handshake.
+    pub name: Result<Name, Unverified>,
+}
+
+/// How a connection has arrived. Every HTTP request has this as an extension.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Arrival {
+    /// The client's address.
+    pub from: SocketAddr,
+    /// The address that the client connected to.
+    pub to: SocketAddr,
+    /// Whether the connection is encrypted.
+    pub is_tls: bool,
+    /// `None` if the client has sent no certificate.
+    pub peer: Option<Peer>,
+}

@@ -1,0 +1,263 @@
+//! Decides whether a chain of certificates proves a name.
+
+use super::{Name, Unverified};
+use crate::tls::provider;
+use ring::digest::{SHA256, digest};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert, spki_for_anchor};
+
+/// Further certificates of a chain are ignored.
+const CHAIN_MAX: usize = 8;
+
+/// Identifies an authority: the first half of the SHA-256 of its public key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Pin(pub [u8; 16]);
+
+impl Pin {
+    /// The pin of the key in a certificate. `None` if the certificate is invalid.
+    #[must_use]
+    pub fn of(certificate: &[u8]) -> Option<Pin> {
+        let certificate = certificate.into();
+        Some(Pin::of_anchor(
+            &anchor_from_trusted_cert(&certificate).ok()?,
+        ))
+    }
+
+    fn of_anchor(anchor: &TrustAnchor<'_>) -> Pin {
+        let digest = key_digest(&spki_for_anchor(anchor));
+        Pin(std::array::from_fn(|index| digest[index]))
+    }
+}
+
+/// 32 hexadecimal digits.
+impl fmt::Display for Pin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+impl FromStr for Pin {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Pin, String> {
+        let number = u128::from_str_radix(text, 16).ok();
+        let pin = number.map(|number| Pin(number.to_be_bytes()));
+        let pin = pin.filter(|pin| pin.to_string() == text);
+        pin.ok_or_else(|| String::from("the pin of an authority has 32 hexadecimal digits"))
+    }
+}
+
+/// The SHA-256 of a `SubjectPublicKeyInfo`.
+#[must_use]
+pub fn key_digest(public_key: &[u8]) -> [u8; 32] {
+    let digest = digest(&SHA256, public_key);
+    std::array::from_fn(|index| digest.as_ref()[index])
+}
+
+/// Seconds since 1970 as a date and a time in UTC, for messages.
+#[must_use]
+pub fn time(seconds: u64) -> String {
+    let time = jiff::Timestamp::from_second(seconds.try_into().unwrap_or(i64::MAX));
+    time.unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
+/// The authorities whose certificates prove names.
+#[derive(Debug)]
+pub struct Trust {
+    authorities: Vec<TrustAnchor<'static>>,
+    pin: Option<Pin>,
+    /// The names of the authorities. A browser that has none of their certificates does not ask its
+    /// user for one.
+    hints: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    /// Trusts these authorities, and the one with this pin if the peer sends it.
+    ///
+    /// # Errors
+    /// If a certificate is invalid.
+    pub fn new(authorities: &[Vec<u8>], pin: Option<Pin>) -> Result<Trust, String> {
+        let anchor = |der: &Vec<u8>| Ok(anchor_from_trusted_cert(&der[..].into())?.to_owned());
+        let authorities: Result<Vec<_>, webpki::Error> = authorities.iter().map(anchor).collect();
+        let authorities = authorities
+            .map_err(|error| format!("the certificate of an authority is invalid: {error}"))?;
+        let hint = |anchor: &TrustAnchor<'_>| DistinguishedName::in_sequence(&anchor.subject);
+        Ok(Trust {
+            hints: authorities.iter().map(hint).collect(),
+            authorities,
+            pin,
+            algorithms: provider().signature_verification_algorithms,
+        })
+    }
+
+    /// The name that a chain proves at `now`, in seconds since 1970. The peer's own certificate is
+    /// the first one.
+    ///
+    /// # Errors
+    /// The cause and the cure.
+    pub fn verify(&self, chain: &[impl AsRef<[u8]>], now: u64) -> Result<Name, Unverified> {
+        let chain = chain.iter().take(CHAIN_MAX);
+        let chain: Vec<CertificateDer<'_>> = chain.map(|der| der.as_ref().into()).collect();
+        let invalid = |error| explain(&error);
+        let (own, rest) = chain.split_first().ok_or(invalid(webpki::Error::BadDer))?;
+        let own = EndEntityCert::try_from(own).map_err(invalid)?;
+
+        let mut anchors = self.authorities.clone();
+        let (mut between, mut subjects) = (Vec::new(), Vec::new());
+        for certificate in rest {
+            let anchor = anchor_from_trusted_cert(certificate).map_err(invalid)?;
+            // Certificates with one subject could be tried in thousands of orders.
+            if !subjects.contains(&anchor.subject) {
+                subjects.push(anchor.subject.clone());
+                between.push(certificate.clone());
+            }
+            if self.pin == Some(Pin::of_anchor(&anchor)) {
+                anchors.push(anchor.to_owned());
+            }
+        }
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
+        // Every certificate of the cluster is for servers and for clients.
+        let (all, usage) = (self.algorithms.all, KeyUsage::server_auth());
+        let path = own.verify_for_usage(all, &anchors, &between, now, usage, None, None);
+        path.map_err(invalid)?;
+        own.valid_uri_names()
+            .find_map(Name::from_uri)
+            .ok_or_else(|| {
+                Unverified(String::from(
+                    "the certificate has no name of a host: only those that the masters issue are \
+                 valid here. Other clients use a token",
+                ))
+            })
+    }
+}
+
+fn explain(error: &webpki::Error) -> Unverified {
+    use webpki::Error::{
+        CertExpired, CertNotValidYet, InvalidSignatureForPublicKey, UnknownIssuer,
+    };
+    const CLOCK: &str = "for example with 'timedatectl set-ntp true'";
+    Unverified(match error {
+        CertNotValidYet {
+            time: now,
+            not_before,
+        } => format!(
+            "the certificate is valid only from {}, but the clock of the host that checks it shows \
+             {}. That clock is behind, or the leading master's is ahead: set it, {CLOCK}",
+            time(not_before.as_secs()),
+            time(now.as_secs()),
+        ),
+        CertExpired {
+            time: now,
+            not_after,
+        } => format!(
+            "the certificate expired at {}, and the clock of the host that checks it shows {}. If \
+             that time is right, the certificate is renewed as soon as its host reaches the \
+             leading master. If not, set the clock, {CLOCK}",
+            time(not_after.as_secs()),
+            time(now.as_secs()),
+        ),
+        UnknownIssuer | InvalidSignatureForPublicKey => String::from(
+            "the certificate is of another cluster: no trusted authority has signed it. Check the \
+             address, and use a token of the cluster that runs there. A host that is to change \
+             its cluster joins with an empty --work_dir",
+        ),
+        _ => format!(
+            "the certificate is invalid ({error}): only those that the masters issue are valid here"
+        ),
+    })
+}
+
+/// Ends the handshake with a server that proves no name. The error contains an [`Unverified`].
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let chain: Vec<&[u8]> = [&own[..]]
+            .into_iter()
+            .chain(rest.iter().map(|der| &der[..]))
+            .collect();
+        match self.verify(&chain, now.as_secs()) {
+            Ok(_) => Ok(ServerCertVerified::assertion()),
+            Err(why) => Err(Error::Other(OtherError(Arc::new(why)))),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Checks only that a client has the key of its certificate. [`Trust::verify`] follows after the
+/// handshake.
+impl ClientCertVerifier for Trust {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

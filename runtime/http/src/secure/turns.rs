@@ -1,0 +1,88 @@
+//! Bounds the handshakes that run at once. Each takes memory and CPU time before its client is
+//! identified.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+/// Lets handshakes begin in the order of their arrival. Others wait instead of failing, because all
+/// agents connect at once after a failover.
+pub(super) struct Turns {
+    all: Semaphore,
+    each_max: usize,
+    /// Has only the addresses with a [`Turn`].
+    each: Mutex<BTreeMap<IpAddr, Arc<Semaphore>>>,
+}
+
+/// A handshake that runs or waits.
+pub(super) struct Turn<'a> {
+    turns: &'a Turns,
+    from: IpAddr,
+    share: Option<Arc<Semaphore>>,
+    of_address: Option<OwnedSemaphorePermit>,
+    _of_all: Option<SemaphorePermit<'a>>,
+}
+
+impl Turns {
+    pub(super) const fn new(all_max: usize, each_max: usize) -> Turns {
+        Turns {
+            all: Semaphore::const_new(all_max),
+            each_max,
+            each: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    /// Waits until a handshake with `from` may begin.
+    pub(super) async fn take(&self, from: IpAddr) -> Turn<'_> {
+        let new = || Arc::new(Semaphore::new(self.each_max));
+        let share = Arc::clone(self.each.lock().entry(from).or_insert_with(new));
+        // It exists before the wait, so that a cancelled wait removes the address too.
+        let mut turn = Turn {
+            turns: self,
+            from,
+            share: Some(Arc::clone(&share)),
+            of_address: None,
+            _of_all: None,
+        };
+        // The address comes first, so that its backlog does not delay other addresses. Neither
+        // semaphore is ever closed.
+        turn.of_address = share.acquire_owned().await.ok();
+        turn._of_all = self.all.acquire().await.ok();
+        turn
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut each = self.turns.each.lock();
+        (self.share, self.of_address) = (None, None);
+        if each.get(&self.from).map(Arc::strong_count) == Some(1) {
+            each.remove(&self.from);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn one_address_cannot_take_all_turns_and_leaves_nothing_behind() {
+        let turns = Turns::new(3, 2);
+        let take = async |host: u8| {
+            let turn = turns.take([127, 0, 0, host].into());
+            tokio::time::timeout(Duration::ZERO, turn).await.ok()
+        };
+        let first = [take(1).await.unwrap(), take(1).await.unwrap()];
+        assert!(take(1).await.is_none());
+        let second = take(2).await.unwrap();
+        assert!(take(3).await.is_none());
+        drop(first);
+        assert!(take(1).await.is_some() && take(3).await.is_some());
+        drop(second);
+        assert!(turns.each.lock().is_empty());
+    }
+}

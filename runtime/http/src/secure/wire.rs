@@ -1,0 +1,179 @@
+//! A connection inside the cluster, with or without TLS.
+
+use super::{Arrival, Name, Peer, Protocol};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+
+/// A plain or an encrypted connection. TLS buffers what is written, so writers must flush.
+pub struct Wire {
+    pub(super) stream: Stream,
+    pub(super) arrival: Arrival,
+    server: Option<Name>,
+}
+
+pub(super) enum Stream {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl From<TcpStream> for Wire {
+    fn from(tcp: TcpStream) -> Wire {
+        // Only a connection that has ended has no addresses.
+        let unknown = SocketAddr::from(([0; 4], 0));
+        let arrival = Arrival {
+            from: tcp.peer_addr().unwrap_or(unknown),
+            to: tcp.local_addr().unwrap_or(unknown),
+            is_tls: false,
+            peer: None,
+        };
+        Wire {
+            stream: Stream::Plain(tcp),
+            arrival,
+            server: None,
+        }
+    }
+}
+
+impl Wire {
+    /// A connection whose handshake has ended. `plain` has its addresses.
+    pub(super) fn encrypted(
+        tls: TlsStream<TcpStream>,
+        plain: &Arrival,
+        client: Option<Peer>,
+        server: Option<Name>,
+    ) -> Wire {
+        let arrival = Arrival {
+            is_tls: true,
+            peer: client,
+            ..*plain
+        };
+        Wire {
+            stream: Stream::Tls(Box::new(tls)),
+            arrival,
+            server,
+        }
+    }
+
+    /// How an accepted connection has arrived.
+    #[must_use]
+    pub fn arrival(&self) -> &Arrival {
+        &self.arrival
+    }
+
+    /// The name that the server has proved, if this process is the client and uses TLS.
+    #[must_use]
+    pub fn server(&self) -> Option<&Name> {
+        self.server.as_ref()
+    }
+
+    /// What the client has chosen in the handshake. `None` for a plain connection.
+    #[must_use]
+    pub fn protocol(&self) -> Option<Protocol> {
+        let Stream::Tls(tls) = &self.stream else {
+            return None;
+        };
+        let is_native = tls.get_ref().1.alpn_protocol() == Some(Protocol::Native.name());
+        Some(if is_native {
+            Protocol::Native
+        } else {
+            Protocol::Http
+        })
+    }
+
+    /// The socket, for its options.
+    #[must_use]
+    pub fn tcp(&self) -> &TcpStream {
+        match &self.stream {
+            Stream::Plain(tcp) => tcp,
+            Stream::Tls(tls) => tls.get_ref().0,
+        }
+    }
+
+    /// Moves the socket to the runtime in which this is called.
+    ///
+    /// # Errors
+    /// When the host refuses.
+    pub fn moved_here(mut self) -> io::Result<Wire> {
+        self.stream = match self.stream {
+            Stream::Plain(tcp) => Stream::Plain(TcpStream::from_std(tcp.into_std()?)?),
+            // The socket cannot be taken out of a TLS stream, so a duplicate replaces it.
+            Stream::Tls(mut tls) => {
+                let tcp = tls.get_mut().0;
+                *tcp = TcpStream::from_std(tcp.as_fd().try_clone_to_owned()?.into())?;
+                Stream::Tls(tls)
+            }
+        };
+        Ok(self)
+    }
+
+    fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        Pin::new(match &mut self.stream {
+            Stream::Plain(tcp) => tcp as &mut (dyn AsyncWrite + Unpin),
+            Stream::Tls(tls) => &mut **tls,
+        })
+    }
+}
+
+/// Omits the buffers.
+impl std::fmt::Debug for Wire {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Wire").field(&self.arrival).finish()
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let tls = match &mut self.stream {
+            Stream::Plain(tcp) => return Pin::new(tcp).poll_read(context, into),
+            Stream::Tls(tls) => tls,
+        };
+        Poll::Ready(
+            match ready!(Pin::new(&mut **tls).poll_read(context, into)) {
+                // A killed process sends no closing alert. Frames and HTTP bodies have their own
+                // lengths, so a truncated one is still noticed.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+                result => result,
+            },
+        )
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        from: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write(context, from)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        from: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write_vectored(context, from)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_shutdown(context)
+    }
+}

@@ -1,0 +1,416 @@
+//! Keys, the cluster's authority, and the certificates that it issues.
+//!
+//! Certificates and keys are in DER unless a name says PEM. Times are seconds since 1970.
+
+mod key;
+
+pub use key::Key;
+pub use tepui_http::secure::{Pin, key_digest};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, SanType,
+    SubjectPublicKeyInfo,
+};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, DnsName, UnixTime};
+use std::net::IpAddr;
+use std::time::Duration;
+use tepui_http::secure::{Name, Trust, time};
+use x509_parser::asn1_rs::Tag;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
+
+const DAY: u64 = 24 * 60 * 60;
+
+/// The usual lifetime of a host's certificate.
+pub const LIFETIME: Duration = Duration::from_secs(30 * DAY);
+
+const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3_653 * DAY);
+
+/// A certificate is valid so many seconds before it is issued, because clocks differ.
+const BACKDATED: u64 = 60 * 60;
+
+/// The last second that a certificate can express, in the year 9999.
+const TIME_MAX: u64 = 253_402_300_799;
+
+/// A chain reaches back over so many authorities. TLS libraries limit the length of chains.
+pub const AUTHORITIES_MAX: usize = 6;
+
+/// The time of this host's clock.
+#[must_use]
+pub fn now() -> u64 {
+    UnixTime::now().as_secs()
+}
+
+/// What a certificate is issued for.
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'a> {
+    /// A `SubjectPublicKeyInfo`.
+    pub public_key: &'a [u8],
+    /// What Tepui's own programs check.
+    pub name: &'a Name,
+    /// The IP addresses and DNS names that other programs check. Other texts are left out, since a
+    /// host may have a name that DNS does not allow.
+    pub hosts: &'a [String],
+}
+
+/// When a certificate is valid, both ends included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// An hour before it was issued.
+    pub from: u64,
+    /// Its last second.
+    pub until: u64,
+}
+
+impl Validity {
+    /// The middle between its issue and its end. From then on it is renewed.
+    #[must_use]
+    pub fn half_life(&self) -> u64 {
+        u64::midpoint(self.from.saturating_add(BACKDATED), self.until)
+    }
+}
+
+/// A certificate authority with its key.
+#[derive(Clone, Debug)]
+pub struct Authority {
+    certificate: Vec<u8>,
+    key: Key,
+    pin: Pin,
+}
+
+impl Authority {
+    /// Makes an authority for ten years.
+    ///
+    /// # Errors
+    /// If the host has no random numbers.
+    pub fn new(now: u64) -> Result<Authority, String> {
+        let key = Key::generate()?;
+        // Clients find an issuer by its name, so each authority has another one.
+        let id = u64::from_be_bytes(random()?);
+        let title = format!("Tepui authority {id:016x}");
+        let params = for_authority(params(&title, starting(now, AUTHORITY_LIFETIME))?);
+        let certificate = params.self_signed(&key).map_err(cannot_sign)?;
+        Authority::of(certificate.der(), key)
+    }
+
+    /// An authority that was stored.
+    ///
+    /// # Errors
+    /// If either part is invalid, or the key is not that of the certificate.
+    pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Authority, String> {
+        Authority::of(certificate, Key::from_der(key)?)
+    }
+
+    /// The operator's own authority, a root or an intermediate one. `certificates` may also contain
+    /// those above it. They are not trusted, because they sign for others too.
+    ///
+    /// # Errors
+    /// Says why the authority cannot be used, and what to do.
+    pub fn from_pem(certificates: &str, key: &str, now: u64) -> Result<Authority, String> {
+        let key = Key::from_pem(key)?;
+        let mut all = from_pem(certificates)?.into_iter();
+        let own = all.find(|der| public_key(der).is_ok_and(|public| public == key.public()));
+        let authority = Authority::of(&own.ok_or(OTHER_KEY)?, key)?;
+        let parsed = parse(&authority.certificate)?;
+        let usage = parsed.key_usage().ok().flatten();
+        if !parsed.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
+            return Err(String::from(
+                "the certificate is not that of an authority: it needs the extensions \
+                 'basicConstraints=CA:TRUE' and 'keyUsage=keyCertSign'",
+            ));
+        }
+        let Validity { from, until } = validity(&authority.certificate)?;
+        if !(from..=until).contains(&now) {
+            let [from, until, now] = [from, until, now].map(time);
+            return Err(format!(
+                "the authority is valid from {from} to {until}, but this host's clock shows \
+                 {now}: set the clock, or use another authority"
+            ));
+        }
+        authority.try_out(now)?;
+        Ok(authority)
+    }
+
+    fn of(certificate: &[u8], key: Key) -> Result<Authority, String> {
+        if public_key(certificate)? != key.public() {
+            return Err(OTHER_KEY.into());
+        }
+        Ok(Authority {
+            pin: pin(certificate)?,
+            certificate: certificate.to_vec(),
+            key,
+        })
+    }
+
+    /// Fails now if hosts would reject the certificates later.
+    fn try_out(&self, now: u64) -> Result<(), String> {
+        let subject = Subject {
+            public_key: &Key::generate()?.public(),
+            name: &Name::Agent { host: 1 },
+            hosts: &[],
+        };
+        let issued = self.issue(&subject, now, LIFETIME)?;
+        let trust = Trust::new(std::slice::from_ref(&self.certificate), None)?;
+        let has_constraints = parse(&self.certificate)?.name_constraints() != Ok(None);
+        // Constraints may exclude only hosts that join later.
+        if has_constraints || trust.verify(&[issued], now).is_err() {
+            return Err(String::from(
+                "an authority with name constraints, or with an attribute twice in its subject, is \
+                 not supported: let it sign an intermediate authority without them, and use that",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The certificate that hosts trust.
+    #[must_use]
+    pub fn certificate(&self) -> &[u8] {
+        &self.certificate
+    }
+
+    /// The key that signs.
+    #[must_use]
+    pub fn key(&self) -> &Key {
+        &self.key
+    }
+
+    /// What identifies this authority in tokens.
+    #[must_use]
+    pub fn pin(&self) -> Pin {
+        self.pin
+    }
+
+    /// A certificate for a server and client, valid from an hour before `now`. It may outlast the
+    /// authority: hosts do not check the end of an authority, so that it can still be replaced.
+    ///
+    /// # Errors
+    /// If the public key is invalid.
+    pub fn issue(
+        &self,
+        subject: &Subject<'_>,
+        now: u64,
+        lifetime: Duration,
+    ) -> Result<Vec<u8>, String> {
+        let title = match subject.name {
+            Name::Master { id, .. } => format!("Tepui master {id}"),
+            Name::Agent { host } => format!("Tepui host {host}"),
+            Name::Instance { .. } => String::from("Tepui scheduler"),
+        };
+        let mut params = params(&title, starting(now, lifetime))?;
+        let uri = subject.name.uri().try_into().map_err(cannot_sign)?;
+        params.subject_alt_names = vec![SanType::URI(uri)];
+        for host in subject.hosts.iter().filter_map(|host| host_name(host)) {
+            if !params.subject_alt_names.contains(&host) {
+                params.subject_alt_names.push(host);
+            }
+        }
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        self.sign(params, subject.public_key)
+    }
+
+    /// A second certificate of `new`, which lets those who trust only this authority verify the
+    /// certificates that `new` issues.
+    ///
+    /// # Errors
+    /// If the subject of `new` has an encoding that is not supported.
+    pub fn cross_sign(&self, new: &Authority) -> Result<Vec<u8>, String> {
+        let parsed = parse(&new.certificate)?;
+        let mut params = for_authority(params("", validity(&new.certificate)?)?);
+        params.distinguished_name = subject_of(&parsed).ok_or(
+            "the subject of the new authority has an encoding that is not supported: use UTF-8",
+        )?;
+        for extension in parsed.iter_extensions() {
+            if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
+                params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec());
+            }
+        }
+        self.sign(params, &new.key.public())
+    }
+
+    fn sign(&self, mut params: CertificateParams, public_key: &[u8]) -> Result<Vec<u8>, String> {
+        let public_key = SubjectPublicKeyInfo::from_der(public_key);
+        let public_key = public_key.map_err(|_| "the public key is invalid")?;
+        let issuer = Issuer::from_ca_cert_der(&self.certificate[..].into(), &self.key);
+        params.use_authority_key_identifier_extension = true;
+        let signed = issuer.and_then(|issuer| params.signed_by(&public_key, &issuer));
+        Ok(signed.map_err(cannot_sign)?.der().to_vec())
+    }
+}
+
+const OTHER_KEY: &str = "the key is not that of the authority's certificate: check both files";
+
+fn cannot_sign(error: impl std::fmt::Display) -> String {
+    format!("cannot sign a certificate: {error}")
+}
+
+fn random<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    let filled = tepui_http::provider().secure_random.fill(&mut bytes);
+    filled.map_err(|_| "this host has no random numbers")?;
+    Ok(bytes)
+}
+
+fn starting(now: u64, lifetime: Duration) -> Validity {
+    Validity {
+        from: now.saturating_sub(BACKDATED),
+        until: now.saturating_add(lifetime.as_secs()),
+    }
+}
+
+fn params(title: &str, validity: Validity) -> Result<CertificateParams, String> {
+    let at = |time: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time.min(TIME_MAX));
+    let mut params = CertificateParams::default();
+    (params.not_before, params.not_after) = (at(validity.from), at(validity.until));
+    // The default depends only on the key, and browsers reject two certificates with one number.
+    params.serial_number = Some(random::<16>()?.to_vec().into());
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, title);
+    Ok(params)
+}
+
+fn for_authority(mut params: CertificateParams) -> CertificateParams {
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn host_name(host: &str) -> Option<SanType> {
+    if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Some(SanType::IpAddress(ip));
+    }
+    // This rejects wildcards too.
+    DnsName::try_from(host).ok()?;
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    host.try_into().ok().map(SanType::DnsName)
+}
+
+/// The subject in the same encoding, because clients compare names byte by byte.
+fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
+    let mut name = DistinguishedName::new();
+    for attribute in certificate.subject().iter_attributes() {
+        let kind: Vec<u64> = attribute.attr_type().iter()?.collect();
+        let text = attribute.as_str().ok()?;
+        let value = match attribute.attr_value().tag() {
+            Tag::PrintableString => DnValue::PrintableString(text.try_into().ok()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
+            Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
+            _ => return None,
+        };
+        name.push(DnType::from_oid(&kind), value);
+    }
+    Some(name)
+}
+
+/// What a host presents in handshakes: its certificate, and a path from it to each former
+/// authority. `authorities` has their certificates and cross-signatures, the oldest first, and ends
+/// with the issuer of `own`.
+#[must_use]
+pub fn chain<C: AsRef<[u8]>>(
+    own: Vec<u8>,
+    authorities: impl IntoIterator<Item = (C, Option<C>)>,
+) -> Vec<Vec<u8>> {
+    let authorities: Vec<_> = authorities.into_iter().collect();
+    let mut newest = authorities.iter().rev().take(AUTHORITIES_MAX).peekable();
+    let mut chain = vec![own];
+    while let Some((certificate, cross)) = newest.next() {
+        match cross {
+            // It has the authority's key too, so a pin finds it.
+            Some(cross) if newest.peek().is_some() => chain.push(cross.as_ref().to_vec()),
+            _ => {
+                chain.push(certificate.as_ref().to_vec());
+                break;
+            }
+        }
+    }
+    chain
+}
+
+fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, String> {
+    let parsed = x509_parser::parse_x509_certificate(certificate);
+    Ok(parsed
+        .map_err(|error| format!("the certificate is invalid: {error}"))?
+        .1)
+}
+
+/// When a certificate is valid.
+///
+/// # Errors
+/// If it is invalid.
+pub fn validity(certificate: &[u8]) -> Result<Validity, String> {
+    let parsed = parse(certificate)?;
+    let ends = [parsed.validity().not_before, parsed.validity().not_after];
+    let [from, until] = ends.map(|end| u64::try_from(end.timestamp()).unwrap_or(0));
+    Ok(Validity { from, until })
+}
+
+/// The `SubjectPublicKeyInfo` of a certificate.
+///
+/// # Errors
+/// If it is invalid.
+pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, String> {
+    Ok(parse(certificate)?.public_key().raw.to_vec())
+}
+
+/// The pin of an authority's certificate.
+///
+/// # Errors
+/// If it is invalid.
+pub fn pin(certificate: &[u8]) -> Result<Pin, String> {
+    Pin::of(certificate).ok_or_else(|| String::from("the authority's certificate is invalid"))
+}
+
+/// The name in a certificate. Its signature is not checked.
+///
+/// # Errors
+/// If it is invalid, or has no name.
+pub fn name(certificate: &[u8]) -> Result<Name, String> {
+    let parsed = parse(certificate)?;
+    let names = parsed.subject_alternative_name().ok().flatten();
+    let mut names = names.iter().flat_map(|names| &names.value.general_names);
+    let name = names.find_map(|name| match name {
+        GeneralName::URI(uri) => Name::from_uri(uri),
+        _ => None,
+    });
+    name.ok_or_else(|| String::from("the certificate has no name of a host"))
+}
+
+/// The text of a PEM file with these certificates.
+#[must_use]
+pub fn to_pem(certificates: &[impl AsRef<[u8]>]) -> String {
+    let each = certificates
+        .iter()
+        .map(|der| pem("CERTIFICATE", der.as_ref()));
+    each.collect()
+}
+
+/// The certificates in a PEM file.
+///
+/// # Errors
+/// If there is none, or one is damaged.
+pub fn from_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    // The parser's errors quote the text, which may also contain a key.
+    let all = all.ok().filter(|all| !all.is_empty());
+    let all = all.ok_or("no valid certificate was found: one begins with 'BEGIN CERTIFICATE'")?;
+    Ok(all.iter().map(|der| der.to_vec()).collect())
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let lines: String = der
+        .chunks(48)
+        .map(|line| STANDARD.encode(line) + "\n")
+        .collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+}
+
+#[cfg(test)]
+mod tests;

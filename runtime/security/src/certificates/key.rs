@@ -1,0 +1,143 @@
+//! Private keys. They are read by rustls, because rcgen reads only PKCS #8.
+
+use rcgen::{PublicKeyData, SignatureAlgorithm, SubjectPublicKeyInfo};
+use rustls::SignatureScheme;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::sign::Signer;
+use std::fmt;
+use std::sync::Arc;
+
+/// The signatures that all browsers accept in certificates.
+static ALGORITHMS: [(SignatureScheme, &SignatureAlgorithm); 3] = [
+    (
+        SignatureScheme::ECDSA_NISTP256_SHA256,
+        &rcgen::PKCS_ECDSA_P256_SHA256,
+    ),
+    (
+        SignatureScheme::ECDSA_NISTP384_SHA384,
+        &rcgen::PKCS_ECDSA_P384_SHA384,
+    ),
+    (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
+];
+
+/// The private key of a host or of an authority.
+#[derive(Clone)]
+pub struct Key(Arc<Parts>);
+
+struct Parts {
+    der: PrivateKeyDer<'static>,
+    public: SubjectPublicKeyInfo,
+    signer: Box<dyn Signer>,
+    algorithm: &'static SignatureAlgorithm,
+}
+
+impl Key {
+    /// A new P-256 key.
+    ///
+    /// # Errors
+    /// If the host has no random numbers.
+    pub fn generate() -> Result<Key, String> {
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+        let pair = pair.map_err(|error| format!("cannot make a key: {error}"))?;
+        Key::from_der(pair.serialized_der())
+    }
+
+    /// Reads a key in PKCS #8, SEC 1 or PKCS #1.
+    ///
+    /// # Errors
+    /// If the key is invalid, or of a kind that is not supported.
+    pub fn from_der(der: &[u8]) -> Result<Key, String> {
+        let key = PrivateKeyDer::try_from(der.to_vec())
+            .ok()
+            .and_then(Key::load);
+        key.ok_or_else(|| {
+            String::from(
+                "the key is invalid, or of a kind that is not supported: use EC with P-256 or \
+                 P-384, or RSA with 2048, 3072 or 4096 bits",
+            )
+        })
+    }
+
+    /// Reads the first key in a PEM file.
+    ///
+    /// # Errors
+    /// As for [`Key::from_der`], and if the key has a password.
+    pub fn from_pem(text: &str) -> Result<Key, String> {
+        if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
+            return Err(String::from(
+                "the key has a password: remove it with 'openssl pkey -in FILE -out NEW'",
+            ));
+        }
+        // The parser's errors quote the text.
+        let der = PrivateKeyDer::from_pem_slice(text.as_bytes())
+            .map_err(|_| "no valid key was found: one begins with 'BEGIN PRIVATE KEY'")?;
+        Key::from_der(der.secret_der())
+    }
+
+    fn load(der: PrivateKeyDer<'static>) -> Option<Key> {
+        let key = tepui_http::provider()
+            .key_provider
+            .load_private_key(der.clone_key())
+            .ok()?;
+        let usable =
+            |(scheme, algorithm): &(_, _)| Some((key.choose_scheme(&[*scheme])?, *algorithm));
+        let (signer, algorithm) = ALGORITHMS.iter().find_map(usable)?;
+        let public = SubjectPublicKeyInfo::from_der(&key.public_key()?).ok()?;
+        Some(Key(Arc::new(Parts {
+            der,
+            public,
+            signer,
+            algorithm,
+        })))
+    }
+
+    /// The private key.
+    #[must_use]
+    pub fn to_der(&self) -> Vec<u8> {
+        self.0.der.secret_der().to_vec()
+    }
+
+    /// The private key as the text of a file.
+    #[must_use]
+    pub fn to_pem(&self) -> String {
+        let label = match self.0.der {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        super::pem(label, self.0.der.secret_der())
+    }
+
+    /// The public key, as a `SubjectPublicKeyInfo`.
+    #[must_use]
+    pub fn public(&self) -> Vec<u8> {
+        self.0.public.subject_public_key_info()
+    }
+}
+
+/// Omits the key.
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Key").finish_non_exhaustive()
+    }
+}
+
+impl PublicKeyData for Key {
+    fn der_bytes(&self) -> &[u8] {
+        self.0.public.der_bytes()
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.0.algorithm
+    }
+}
+
+impl rcgen::SigningKey for Key {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        self.0
+            .signer
+            .sign(message)
+            .map_err(|_| rcgen::Error::RingUnspecified)
+    }
+}

@@ -1,0 +1,279 @@
+//! Certificates as the verifier of `tepui_http` and as OpenSSL see them.
+
+mod handshakes;
+
+use super::*;
+use std::path::Path;
+use std::process::Command;
+
+/// 2027-01-15T08:00:00Z
+const ISSUED: u64 = 1_800_000_000;
+const MASTER: Name = Name::Master { host: 7, id: 1 };
+
+fn issued(authority: &Authority, name: &Name, key: &Key, now: u64) -> Vec<u8> {
+    let subject = Subject {
+        public_key: &key.public(),
+        name,
+        hosts: &["127.0.0.1", "[::1]", "One.example.", "*.example", "no name"].map(String::from),
+    };
+    authority.issue(&subject, now, LIFETIME).unwrap()
+}
+
+fn of_master(authority: &Authority, now: u64) -> Vec<u8> {
+    issued(authority, &MASTER, &Key::generate().unwrap(), now)
+}
+
+fn trusting(authority: &Authority) -> Trust {
+    Trust::new(&[authority.certificate.clone()], None).unwrap()
+}
+
+fn pinning(authority: &Authority) -> Trust {
+    Trust::new(&[], Some(authority.pin())).unwrap()
+}
+
+#[track_caller]
+fn assert_fails<T: std::fmt::Debug>(result: Result<T, impl ToString>, parts: &[&str]) {
+    let why = result.map_err(|why| why.to_string()).unwrap_err();
+    assert!(parts.iter().all(|part| why.contains(part)), "{why}");
+}
+
+#[test]
+fn clocks_may_differ_by_minutes_and_errors_have_both_times() {
+    let authority = Authority::new(ISSUED).unwrap();
+    let chain = [of_master(&authority, ISSUED)];
+    let at = |now| trusting(&authority).verify(&chain, now);
+    assert_eq!(at(ISSUED - 600), Ok(MASTER));
+    assert_eq!(at(ISSUED + 600), Ok(MASTER));
+    let early = [
+        "only from 2027-01-15T07:00:00Z",
+        "shows 2026-01-15T08:00:00Z",
+        "timedatectl",
+    ];
+    assert_fails(at(ISSUED - 365 * DAY), &early);
+    let late = [
+        "expired at 2027-02-14T08:00:00Z",
+        "shows 2028-01-15T08:00:00Z",
+        "renewed",
+    ];
+    assert_fails(at(ISSUED + 365 * DAY), &late);
+    assert_eq!(validity(&chain[0]).unwrap().half_life(), ISSUED + 15 * DAY);
+}
+
+#[test]
+fn names_and_keys_are_read_as_they_were_written() {
+    let (authority, key) = (Authority::new(ISSUED).unwrap(), Key::generate().unwrap());
+    let key = Key::from_pem(&key.to_pem()).unwrap();
+    let scheduler = String::from("service/d\u{e9}v 100%");
+    for wanted in [
+        MASTER,
+        Name::Agent { host: u64::MAX },
+        Name::Instance {
+            token: 3,
+            scheduler,
+        },
+    ] {
+        let chain = [issued(&authority, &wanted, &key, ISSUED)];
+        assert_eq!(from_pem(&to_pem(&chain)).unwrap(), chain);
+        assert_eq!(public_key(&chain[0]).unwrap(), key.public());
+        assert_eq!(name(&chain[0]).as_ref(), Ok(&wanted));
+        assert_eq!(trusting(&authority).verify(&chain, ISSUED), Ok(wanted));
+    }
+    for odd in [
+        "master/1",
+        "master/1/2/3",
+        "master/01/2",
+        "agent/+1",
+        "agent/1/",
+        "user/1",
+    ] {
+        assert_eq!(Name::from_uri(&format!("tepui://{odd}")), None, "{odd}");
+    }
+    assert_eq!(authority.pin().to_string().parse(), Ok(authority.pin()));
+    assert!("abc".parse::<Pin>().is_err());
+    assert_eq!(format!("{key:?}"), "Key { .. }");
+}
+
+#[test]
+fn another_cluster_is_rejected_also_if_it_sends_the_pinned_authority() {
+    let [own, other] = [0, 1].map(|_| Authority::new(ISSUED).unwrap());
+    let sent = [
+        of_master(&other, ISSUED),
+        other.certificate.clone(),
+        own.certificate.clone(),
+    ];
+    for trust in [trusting(&own), pinning(&own)] {
+        assert_fails(trust.verify(&sent, ISSUED), &["another cluster", "token"]);
+        assert_fails(trust.verify(&sent[2..], ISSUED), &["invalid"]);
+        assert_fails(trust.verify(&sent[..0], ISSUED), &["invalid"]);
+    }
+}
+
+#[test]
+fn an_agent_cannot_issue_a_certificate_of_a_master() {
+    let (authority, key) = (Authority::new(ISSUED).unwrap(), Key::generate().unwrap());
+    let agent = issued(&authority, &Name::Agent { host: 9 }, &key, ISSUED);
+    let forged = of_master(&Authority::of(&agent, key).unwrap(), ISSUED);
+    let sent = [forged, agent, authority.certificate.clone()];
+    for trust in [trusting(&authority), pinning(&authority)] {
+        assert_fails(trust.verify(&sent, ISSUED), &["EndEntityUsedAsCa"]);
+    }
+}
+
+/// The chain of a master after each of `authorities` has replaced the one before it.
+fn after_rotations(authorities: &[Authority], now: u64) -> Vec<Vec<u8>> {
+    let stored = authorities.iter().enumerate().map(|(index, new)| {
+        let former = index.checked_sub(1).map(|index| &authorities[index]);
+        let cross = former.map(|former| former.cross_sign(new).unwrap());
+        (new.certificate.clone(), cross)
+    });
+    chain(of_master(authorities.last().unwrap(), now), stored)
+}
+
+#[test]
+fn former_authorities_and_their_pins_verify_the_newest_one() {
+    let all: Vec<_> = (0..=AUTHORITIES_MAX)
+        .map(|_| Authority::new(ISSUED).unwrap())
+        .collect();
+    let sent = after_rotations(&all, ISSUED);
+    for authority in &all[1..] {
+        assert_eq!(trusting(authority).verify(&sent, ISSUED), Ok(MASTER));
+        assert_eq!(pinning(authority).verify(&sent, ISSUED), Ok(MASTER));
+    }
+    assert_fails(
+        trusting(&all[0]).verify(&sent, ISSUED),
+        &["another cluster"],
+    );
+    // A replaced authority may be in other hands.
+    let former = after_rotations(&all[..2], ISSUED);
+    assert_fails(
+        trusting(&all[2]).verify(&former, ISSUED),
+        &["another cluster"],
+    );
+}
+
+fn openssl(folder: &Path, line: &str) {
+    let output = Command::new("openssl")
+        .args(line.split(' '))
+        .current_dir(folder)
+        .output();
+    let output = output.expect("openssl is installed");
+    assert!(
+        output.status.success(),
+        "{line}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+fn has_openssl() -> bool {
+    let has = Command::new("openssl").arg("version").output().is_ok();
+    if !has {
+        tepui_check::skip("openssl is not installed");
+    }
+    has
+}
+
+fn load(folder: &Path, certificates: &[&str], key: &str, now: u64) -> Result<Authority, String> {
+    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    let certificates: String = certificates.iter().map(|name| read(name)).collect();
+    Authority::from_pem(&certificates, &read(key), now)
+}
+
+const EC_KEY: &str = "ecparam -genkey -name secp384r1 -out ec.key";
+const AS_AUTHORITY: &str = "-addext keyUsage=critical,keyCertSign";
+
+#[test]
+fn own_authorities_issue_what_openssl_accepts_in_its_strict_mode() {
+    if !has_openssl() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    openssl(folder, "genrsa -traditional -out rsa.key 2048");
+    openssl(folder, EC_KEY);
+    let new = format!("req -x509 {AS_AUTHORITY} -subj /C=DE/O=Example/CN");
+    openssl(folder, &format!("{new}=Root -key rsa.key -out root.crt"));
+    openssl(
+        folder,
+        &format!("{new}=Below -key ec.key -CA root.crt -CAkey rsa.key -out below.crt"),
+    );
+    let root = load(folder, &["root.crt"], "rsa.key", now()).unwrap();
+    let below = load(folder, &["root.crt", "below.crt"], "ec.key", now()).unwrap();
+    let ours = Authority::new(now()).unwrap();
+    let stored = Authority::from_der(below.certificate(), &below.key().to_der()).unwrap();
+    assert_fails(
+        trusting(&below).verify(&[of_master(&root, now())], now()),
+        &["another cluster"],
+    );
+
+    // Each case has what the client trusts, and the cluster's authorities in their order.
+    for (trusted, history) in [
+        (&ours, vec![ours.clone()]),
+        (&root, vec![stored]),
+        (&ours, vec![ours.clone(), below.clone()]),
+        (&ours, vec![ours.clone(), root.clone()]),
+        (&root, vec![root.clone(), ours.clone()]),
+        (&ours, vec![root.clone(), ours.clone()]),
+    ] {
+        let sent = after_rotations(&history, now());
+        assert_eq!(trusting(trusted).verify(&sent, now()), Ok(MASTER));
+        std::fs::write(folder.join("trusted.crt"), to_pem(&[trusted.certificate()])).unwrap();
+        std::fs::write(folder.join("sent.crt"), to_pem(&sent)).unwrap();
+        let checks = "-x509_strict -purpose sslserver -verify_ip ::1 -verify_hostname one.example";
+        openssl(
+            folder,
+            &format!("verify {checks} -CAfile trusted.crt -untrusted sent.crt sent.crt"),
+        );
+    }
+}
+
+#[test]
+fn an_own_authority_that_cannot_be_used_is_rejected_with_the_cure() {
+    if !has_openssl() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    openssl(folder, EC_KEY);
+    openssl(
+        folder,
+        "pkey -in ec.key -aes128 -passout pass:test -out locked.key",
+    );
+    openssl(folder, "genpkey -algorithm ed25519 -out ed.key");
+    openssl(folder, "ecparam -genkey -name prime256v1 -out other.key");
+    for (more, key, time, why) in [
+        ("", "locked.key", 0, "has a password"),
+        ("", "ed.key", 0, "use EC with P-256"),
+        (
+            "",
+            "other.key",
+            0,
+            "not that of the authority's certificate",
+        ),
+        ("", "own.crt", 0, "no valid key"),
+        ("", "ec.key", 31 * DAY, "set the clock"),
+        (" -addext basicConstraints=CA:FALSE", "ec.key", 0, "CA:TRUE"),
+        (
+            " -addext keyUsage=digitalSignature",
+            "ec.key",
+            0,
+            "keyCertSign",
+        ),
+        (
+            " -addext nameConstraints=permitted;DNS:a.test",
+            "ec.key",
+            0,
+            "intermediate",
+        ),
+        ("/DC=example/DC=org", "ec.key", 0, "intermediate"),
+    ] {
+        openssl(
+            folder,
+            &format!("req -x509 -days 30 -key ec.key -out own.crt -subj /CN=Own{more}"),
+        );
+        assert_fails(load(folder, &["own.crt"], key, now() + time), &[why]);
+    }
+    assert_fails(
+        load(folder, &["ec.key"], "ec.key", now()),
+        &["no valid certificate"],
+    );
+}

@@ -1,0 +1,9 @@
+//! The cryptography of a secure cluster. What is allowed is decided in [`tepui_core::access`].
+
+pub mod api;
+pub mod bytes;
+pub mod certificates;
+pub mod folder;
+pub mod seal;
+pub mod secrets;
+pub mod token;
