@@ -43,7 +43,8 @@ pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
     ARGUMENT_BYTES_MAX, CheckPort, Container, ContainerKind, DefaultUser, Discovery, DiskKind,
     Fetch, HealthCheck, LinuxInfo, NamedNetwork, Network, PersistentVolume, Port, Probe, Protocol,
-    SERVICE_PORT_LABEL, TaskSpec, Volume, VolumeSource, command, port_variables, variable_name,
+    SERVICE_PORT_LABEL, SecretVersions, Secrets, TaskSpec, Volume, VolumeSource, command,
+    port_variables, variable_name,
 };
 pub use kills::Kills;
 pub use messages::ip_addresses;

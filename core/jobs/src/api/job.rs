@@ -13,7 +13,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 use tepui_core::resources::Scalar;
 use tepui_core::wire;
-use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator};
+use tepui_workload::{Constraint, Container, ContainerKind, Fetch, Network, Operator, Secrets};
 
 /// A name of this length leaves room for the other parts of a task's id.
 const NAME_BYTES_MAX: usize = 160;
@@ -232,6 +232,9 @@ pub struct Job {
     /// For display: the same for `retry_delay`.
     #[serde(default)]
     pub retry_delay_text: Option<String>,
+    /// The secrets that tasks receive. Runs start only while all of them exist.
+    #[serde(default)]
+    pub secrets: Secrets,
 }
 
 impl Job {
@@ -278,6 +281,7 @@ impl Job {
             description: String::new(),
             epsilon_text: None,
             retry_delay_text: None,
+            secrets: Secrets::default(),
         }
     }
 
@@ -291,6 +295,10 @@ impl Job {
         let problem = self.limits_problem();
         let problem = problem.or_else(|| self.command_problem());
         let problem = problem.or_else(|| self.launch_problem());
+        let problem = problem.or_else(|| {
+            let mut problems = self.secrets.problems(self.container.as_ref()).into_iter();
+            problems.next().map(|(_, why)| ("secret", why))
+        });
         match problem.or_else(|| self.container_problem()) {
             None => Ok(()),
             Some((field, why)) => Err(Error::Invalid {

@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_workload::SecretVersions;
 use thiserror::Error;
 
 /// A change that a user asks for. A rejected request changes nothing.
@@ -33,6 +34,8 @@ pub enum Request {
     Complete { task_id: TaskId, status: i32 },
     /// Adds to the number of elements that a data processing job's attempt has processed.
     Progress { task_id: TaskId, elements: u64 },
+    /// The masters' secrets. The driver sends them to each new leader, and after each change.
+    Secrets(SecretVersions),
 }
 
 impl Request {

@@ -304,6 +304,8 @@ pub enum Waiting {
     Agent { task_id: TaskId, hostname: String },
     /// The asynchronous job has not reported the result of this task.
     Report { task_id: TaskId },
+    /// A secret does not exist. The text names it.
+    Secret(String),
 }
 
 impl fmt::Display for Waiting {
@@ -317,7 +319,7 @@ impl fmt::Display for Waiting {
                 write!(f, "the next run comes after {}", listed(parents, ", "))
             }
             Waiting::Master => f.write_str("the scheduler is not connected to a master"),
-            Waiting::Offer(details) => f.write_str(details),
+            Waiting::Offer(details) | Waiting::Secret(details) => f.write_str(details),
             Waiting::Retry { at, failure } => {
                 write!(f, "the next attempt is due at {}", format_utc(*at))?;
                 let mut failure = failure.iter();

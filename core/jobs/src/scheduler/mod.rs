@@ -209,7 +209,7 @@ impl Jobs {
                 self.edit(&child, step, |edit| edit.mark(&result));
             }
         }
-        let wants_offers = !self.queue.is_empty();
+        let wants_offers = self.queue.wants_offers();
         self.pool.settle(self.now, wants_offers, &mut step.calls);
         self.kills.settle(self.now, &mut step.calls);
     }

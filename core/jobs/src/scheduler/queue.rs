@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Wall};
-use tepui_workload::{Census, Constraint, Demand, Needs, Pool, Waiting};
+use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
 
 /// How many agents an explanation examines.
 const EXPLAINED_AGENTS_MAX: usize = 200;
@@ -29,6 +29,7 @@ pub(super) struct Ticket {
 pub(super) struct ClassKey {
     amounts: [Scalar; 3],
     constraints: Vec<Constraint>,
+    secrets: Vec<String>,
     /// Set if the constraints count this job's tasks. No other job is in the class then.
     pub(super) owner: Option<JobName>,
 }
@@ -47,6 +48,8 @@ pub(super) struct Queue {
     classes: BTreeMap<Arc<ClassKey>, Class>,
     by_job: BTreeMap<JobName, (Arc<ClassKey>, Vec<Ticket>)>,
     len: usize,
+    /// A class is placed only while all its secrets exist.
+    pub(super) secrets: SecretVersions,
 }
 
 impl Queue {
@@ -71,6 +74,7 @@ impl Queue {
         let key = Arc::new(ClassKey {
             amounts: [job.cpus, job.mem, job.disk],
             constraints: job.constraints.clone(),
+            secrets: job.secrets.names().into_iter().map(String::from).collect(),
             owner: job.counts_agents().then(|| job.name.clone()),
         });
         let old = self.by_job.remove(&job.name);
@@ -113,8 +117,18 @@ impl Queue {
         self.len
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.len == 0
+    pub(super) fn wants_offers(&self) -> bool {
+        self.classes.keys().any(|key| self.has_secrets(key))
+    }
+
+    fn has_secrets(&self, key: &ClassKey) -> bool {
+        self.secrets.has_all(key.secrets.iter().map(String::as_str))
+    }
+
+    /// The sentence about the missing secrets of the job's waiting runs.
+    pub(super) fn why_no_secret(&self, name: &JobName) -> Option<String> {
+        let (key, _) = self.by_job.get(name)?;
+        (self.secrets).why_waiting(key.secrets.iter().map(String::as_str))
     }
 
     pub(super) fn contains(&self, name: &JobName, run: u64) -> bool {
@@ -122,9 +136,9 @@ impl Queue {
         entry.is_some_and(|(_, tickets)| tickets.iter().any(|ticket| ticket.run == run))
     }
 
-    /// The first ticket of each class.
+    /// The first ticket of each class that can be placed.
     pub(super) fn heads(&self) -> BTreeMap<Ticket, Arc<ClassKey>> {
-        let classes = self.classes.iter();
+        let classes = self.classes.iter().filter(|(key, _)| self.has_secrets(key));
         let head = |key: &Arc<ClassKey>, class: &Class| {
             Some((class.tickets.first()?.clone(), key.clone()))
         };
@@ -139,6 +153,9 @@ impl Queue {
 
     /// Why the job's waiting runs have found no offer, in one sentence.
     pub(super) fn explain(&self, name: &JobName, pool: &Pool, now: Now) -> String {
+        if let Some(why) = self.why_no_secret(name) {
+            return why;
+        }
         let entry = self.by_job.get(name);
         let class = entry.and_then(|(key, _)| self.classes.get(key));
         let Some((class, census)) = class.zip(class.and_then(|one| one.census.as_ref())) else {

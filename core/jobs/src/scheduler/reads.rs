@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
+use tepui_workload::SecretVersions;
 
 /// Figures about all jobs. The counts of events start at zero with each leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +66,12 @@ impl Jobs {
         self.table.get(&self.tasks.get(task_id)?.name)
     }
 
+    /// The masters' secrets, as of the last [`crate::Request::Secrets`].
+    #[must_use]
+    pub fn secrets(&self) -> &SecretVersions {
+        &self.queue.secrets
+    }
+
     /// Figures about all jobs. Takes constant time.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
@@ -106,9 +113,10 @@ impl Jobs {
                 Waiting::EarlierRun(run.due)
             }
             (Phase::Queued { .. }, _) if self.subscribed.is_none() => Waiting::Master,
-            (Phase::Queued { .. }, _) => {
-                Waiting::Offer(self.queue.explain(name, &self.pool, self.now))
-            }
+            (Phase::Queued { .. }, _) => match self.queue.why_no_secret(name) {
+                Some(why) => Waiting::Secret(why),
+                None => Waiting::Offer(self.queue.explain(name, &self.pool, self.now)),
+            },
             (Phase::Launched, Some((task_id, hostname))) => Waiting::Start { task_id, hostname },
             (Phase::Unreachable, Some((task_id, hostname))) => Waiting::Agent { task_id, hostname },
             (Phase::AwaitingReport, Some((task_id, _))) => Waiting::Report { task_id },

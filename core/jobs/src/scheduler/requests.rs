@@ -25,7 +25,7 @@ impl Jobs {
             Request::Delete { name, orphans } => self.check_delete(name, *orphans),
             Request::Run { name, arguments } => self.check_run(name, arguments),
             Request::MarkSuccess { name } | Request::Kill { name } => self.find(name).map(drop),
-            Request::KillAll => Ok(()),
+            Request::KillAll | Request::Secrets(_) => Ok(()),
             Request::Complete { task_id, .. } => {
                 let job = self.job_of(task_id)?;
                 // The job may have stopped being asynchronous after its task finished.
@@ -121,6 +121,13 @@ impl Jobs {
                 let busy = self.table.values().filter(|one| !one.runs().is_empty());
                 let names: Vec<_> = busy.map(|status| status.job.name.clone()).collect();
                 return self.kill(names, step);
+            }
+            Request::Secrets(versions) => {
+                self.queue.secrets = versions;
+                if self.queue.wants_offers() {
+                    self.pool.wake();
+                }
+                None
             }
             Request::MarkSuccess { name } => self.edit(&name, step, |edit| edit.mark_success()),
             Request::Complete { task_id, status } => {

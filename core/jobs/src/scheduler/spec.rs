@@ -3,7 +3,6 @@
 use crate::{Job, JobName, Run};
 use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use tepui_core::ids::{ExecutorId, ID_BYTES_MAX, TaskId};
 use tepui_core::model::CommandInfo;
 use tepui_workload::{ContainerKind, Fetch, TaskSpec};
@@ -23,16 +22,35 @@ pub(super) fn job_of(task_id: &TaskId) -> Option<JobName> {
     JobName::new(rest.split(':').nth(2)?).ok()
 }
 
-pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
+impl Job {
+    /// What all tasks of this job have in common, without their command. Rights are checked on it.
+    #[must_use]
+    pub fn outline(&self) -> TaskSpec {
+        let mut spec = bare(self);
+        spec.command.user.clone_from(&self.user);
+        spec.command.environment.clone_from(&self.environment);
+        spec.executor = ExecutorId::new(self.name.as_str())
+            .ok()
+            .filter(|_| !self.executor.is_empty());
+        spec
+    }
+}
+
+fn bare(job: &Job) -> TaskSpec {
     let uris = job.uris.iter().map(|uri| Fetch::of_uri(uri));
-    let mut spec = TaskSpec {
+    TaskSpec {
         name: format!("ChronosTask:{}", job.name),
         fetch: uris.chain(job.fetch.iter().cloned()).collect(),
         container: job.container.clone(),
         network: job.network.clone(),
         time_limit: job.time_limit,
+        secrets: job.secrets.clone(),
         ..TaskSpec::default()
-    };
+    }
+}
+
+pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> TaskSpec {
+    let mut spec = bare(job);
     spec.command = if !job.executor.is_empty() {
         // Each task has an executor of its own, because the variables differ.
         spec.executor = ExecutorId::new(task_id.as_str()).ok();
@@ -50,7 +68,12 @@ pub(super) fn of(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Task
         program(job, run)
     };
     spec.command.user.clone_from(&job.user);
-    spec.command.environment = environment(job, run, task_id, hostname);
+    let fixed = fixed_variables(job, run, task_id, hostname);
+    let is_free = |name: &str| fixed.iter().all(|(taken, _)| *taken != name);
+    spec.secrets.variables.retain(|name, _| is_free(name));
+    let own = job.environment.iter().filter(|(name, _)| is_free(name));
+    spec.command.environment = own.cloned().collect();
+    (spec.command.environment).extend(fixed.map(|(name, value)| (name.to_string(), value)));
     spec
 }
 
@@ -99,9 +122,14 @@ fn program(job: &Job, run: &Run) -> CommandInfo {
     }
 }
 
-fn environment(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Vec<(String, String)> {
+fn fixed_variables(
+    job: &Job,
+    run: &Run,
+    task_id: &TaskId,
+    hostname: &str,
+) -> [(&'static str, String); 9] {
     // Chronos prints amounts with at least one decimal, such as `128.0`.
-    let fixed = [
+    [
         ("mesos_task_id", task_id.to_string()),
         ("CHRONOS_JOB_OWNER", job.owner.replace('\0', "")),
         ("CHRONOS_JOB_NAME", job.name.to_string()),
@@ -111,10 +139,5 @@ fn environment(job: &Job, run: &Run, task_id: &TaskId, hostname: &str) -> Vec<(S
         ("CHRONOS_RESOURCE_DISK", format!("{:?}", job.disk.to_f64())),
         ("CHRONOS_JOB_RUN_TIME", run.due.0.to_string()),
         ("CHRONOS_JOB_RUN_ATTEMPT", run.failures.to_string()),
-    ];
-    let is_free = |name: &str| fixed.iter().all(|(taken, _)| *taken != name);
-    let own = job.environment.iter().filter(|(name, _)| is_free(name));
-    let mut variables: Vec<_> = own.cloned().collect();
-    variables.extend(fixed.map(|(name, value)| (name.to_string(), value)));
-    variables
+    ]
 }

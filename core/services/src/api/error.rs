@@ -78,6 +78,9 @@ pub enum Error {
          complete or cancel one using force=true parameter."
     )]
     TooManyDeployments(usize),
+    /// A [`Guard`](super::Guard) has refused the change.
+    #[error("{0}")]
+    Forbidden(String),
 }
 
 impl Error {

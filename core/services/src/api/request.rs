@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use tepui_core::ids::TaskId;
+use tepui_workload::{SecretVersions, TaskSpec};
 
 /// A request. One that is rejected changes nothing.
 #[derive(Clone, Debug)]
@@ -46,6 +47,19 @@ pub enum Request {
     },
     /// The result of a [`super::Probe`].
     Probed(ProbeResult),
+    /// The masters' secrets. The driver sends them to each new leader, and after each change.
+    Secrets(SecretVersions),
+    /// Like [`Request::Change`], for a caller with limited rights.
+    Guarded {
+        /// The change.
+        change: Change,
+        /// Whether to cancel the deployments that lock its apps.
+        force: bool,
+        /// Whether only to plan.
+        dry_run: bool,
+        /// Is asked in the step that makes the change, so that no other change comes in between.
+        guard: Guard,
+    },
 }
 
 /// A change of the wanted state. All of it is applied, or none.
@@ -184,4 +198,17 @@ pub struct Changed {
     /// Sentences about what is valid in the request, but probably not meant. Each begins with the
     /// id of an app or a group, and a colon.
     pub hints: Vec<String>,
+}
+
+type GuardFunction = dyn Fn(&PathId, Option<(&App, TaskSpec)>) -> Result<(), String> + Send + Sync;
+
+/// Decides whether a caller may change an app. It receives each app that a change affects, and, if
+/// more than the number of instances changes, the new definition with the outline of its tasks.
+#[derive(Clone)]
+pub struct Guard(pub Arc<GuardFunction>);
+
+impl fmt::Debug for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Guard")
+    }
 }

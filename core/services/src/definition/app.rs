@@ -12,17 +12,20 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
-    Constraint, Container, Fetch, LinuxInfo, Network, Port, Protocol, VolumeSource,
+    Constraint, Container, Fetch, LinuxInfo, Network, Port, Protocol, Secrets, VolumeSource,
 };
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
 pub const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 
+/// With the value `true`, the app is restarted when one of its secrets gets a new value.
+pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
+
 /// Longer names and values of labels are left out of the environment, as in Marathon.
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
-/// An app. A change of a field up to `every_agent` replaces the tasks, and so does one of `linux`
-/// or `tty`.
+/// An app. A change of a field up to `every_agent` replaces the tasks, and so does one of `linux`,
+/// `tty` or `secrets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -91,6 +94,9 @@ pub struct App {
     /// Whether the command has a terminal. Not with a container of Docker Engine.
     #[serde(default)]
     pub tty: bool,
+    /// The secrets that tasks receive. Tasks are launched only while all of them exist.
+    #[serde(default)]
+    pub secrets: Secrets,
 }
 
 impl App {
@@ -112,6 +118,7 @@ impl App {
     #[must_use]
     pub fn newest_setting(&self) -> Option<&'static str> {
         let settings = [
+            ("secrets", !self.secrets.is_empty()),
             ("tty", self.tty),
             ("linuxInfo", self.linux != LinuxInfo::default()),
             (
@@ -159,6 +166,7 @@ impl App {
             kill_grace: None,
             linux: LinuxInfo::default(),
             tty: false,
+            secrets: Secrets::default(),
         }
     }
 
@@ -255,12 +263,13 @@ impl App {
             kill_grace: _,
             linux,
             tty,
+            secrets,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
             && (container, network, fetch) == (&self.container, &self.network, &self.fetch)
             && (accepted_roles, *every_agent) == (&self.accepted_roles, self.every_agent)
-            && (linux, *tty) == (&self.linux, self.tty)
+            && (linux, *tty, secrets) == (&self.linux, self.tty, &self.secrets)
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

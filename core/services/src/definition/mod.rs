@@ -9,7 +9,7 @@ mod validate;
 mod version;
 
 pub(crate) use app::LABEL_BYTES_MAX;
-pub use app::{App, SINGLE_INSTANCE_LABEL};
+pub use app::{App, SECRET_RESTART_LABEL, SINGLE_INSTANCE_LABEL};
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};
 pub use path::{PATH_BYTES_MAX, PathError, PathId};
 pub use policies::{Backoff, KillSelection, UnreachableStrategy, UpgradeStrategy};

@@ -5,9 +5,11 @@
 
 mod deploy;
 mod events;
+mod guard;
 mod invariants;
 mod read;
 mod requests;
+mod secrets;
 
 use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
@@ -106,6 +108,7 @@ impl Services {
             self.use_offers(offers, turn);
             self.steer(turn);
         }
+        self.restart_for_secrets(turn);
         let (shared, calls) = (&mut self.shared, &mut turn.step.calls);
         let wants_offers = !shared.queue.is_empty() || shared.is_sweeping;
         shared.pool.settle(turn.now, wants_offers, calls);

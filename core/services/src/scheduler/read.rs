@@ -126,7 +126,7 @@ impl Services {
     pub fn queue(&self, now: Now) -> Vec<QueueEntry> {
         let agents_max = EXAMINED_MAX / self.shared.queue.len().max(1);
         let entry = |(id, service): (&PathId, &Service)| {
-            let launching = service.queue_entry(now, &self.shared.pool, agents_max.max(10));
+            let launching = service.queue_entry(now, &self.shared, agents_max.max(10));
             launching.or_else(|| self.held_entry(id, service))
         };
         self.services.iter().filter_map(entry).collect()
@@ -136,7 +136,7 @@ impl Services {
     #[must_use]
     pub fn queue_entry(&self, now: Now, id: &PathId) -> Option<QueueEntry> {
         let service = self.services.get(id)?;
-        let launching = service.queue_entry(now, &self.shared.pool, EXAMINED_MAX);
+        let launching = service.queue_entry(now, &self.shared, EXAMINED_MAX);
         launching.or_else(|| self.held_entry(id, service))
     }
 
@@ -181,9 +181,11 @@ impl Services {
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
-        let entry = || service.queue_entry(now, &self.shared.pool, EXAMINED_MAX);
+        let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
         (self.why_held(id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
+            // An upgrade that must kill first has no entry in the queue.
+            .or_else(|| service.action().and(service.why_no_secret(&self.shared)))
             .or_else(|| service.why_unsettled(&self.shared.balancers))
     }
 

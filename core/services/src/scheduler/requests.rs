@@ -34,6 +34,17 @@ impl Services {
                     .change(&change, force, dry_run, turn)
                     .map(Reply::Changed);
             }
+            Request::Guarded {
+                change,
+                force,
+                dry_run,
+                guard,
+            } => {
+                self.ask_guard(&guard, &change, force, turn.now)?;
+                return self
+                    .change(&change, force, dry_run, turn)
+                    .map(Reply::Changed);
+            }
             Request::Kill { tasks, wipe } => return self.kill(&tasks, wipe, turn),
             Request::Cancel(id) => {
                 if self.deployments.get(&id).is_none() {
@@ -65,6 +76,7 @@ impl Services {
             Request::Balancer { name, removed } => {
                 (self.shared).on_balancer(&name, &removed, turn.now, turn.step)?;
             }
+            Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {
                 if let Some(id) = PathId::of_task(&result.id.task_id) {
                     self.touch(&id, turn, |service, cx| service.on_probed(result, cx));
@@ -111,7 +123,7 @@ impl Services {
         Ok(Reply::Killed(killed))
     }
 
-    fn change(
+    pub(super) fn change(
         &mut self,
         change: &Change,
         force: bool,
@@ -119,7 +131,8 @@ impl Services {
         turn: &mut Turn<'_>,
     ) -> Result<Changed, Error> {
         let mut proposal = self.propose(change, turn.now)?;
-        let hints = core::mem::take(&mut proposal.hints);
+        let mut hints = core::mem::take(&mut proposal.hints);
+        hints.extend(self.missing_secrets(&proposal));
         let locks = proposal.apps.iter().map(|app| &app.id);
         let locks = locks.filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
@@ -157,7 +170,7 @@ impl Services {
         })
     }
 
-    fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
+    pub(super) fn propose(&self, change: &Change, now: Now) -> Result<Proposal, Error> {
         let version = self.catalog.next_version(now.wall);
         let mut draft = Draft::new(&self.catalog, &self.shared.config, version);
         match change {

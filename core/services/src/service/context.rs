@@ -13,7 +13,7 @@ use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
 use tepui_core::timers::Timers;
-use tepui_workload::{Kills, Pool};
+use tepui_workload::{Kills, Pool, SecretVersions};
 
 /// For how long offers are requested in order to find reservations that no instance owns.
 const SWEEP: Duration = Duration::from_secs(30);
@@ -62,6 +62,9 @@ pub struct Shared {
     pub is_informed: bool,
     pub is_sweeping: bool,
     pub launched: u64,
+    pub secrets: SecretVersions,
+    /// The apps that are restarted for a changed secret as soon as no deployment locks them.
+    pub with_old_secrets: BTreeSet<PathId>,
 }
 
 impl Shared {
@@ -83,6 +86,8 @@ impl Shared {
             is_informed: false,
             is_sweeping: false,
             launched: 0,
+            secrets: SecretVersions::default(),
+            with_old_secrets: BTreeSet::new(),
         }
     }
 

@@ -39,6 +39,7 @@ impl Service {
         }
         self.census();
         let is_delayed = !self.delay_left(cx.now).is_zero();
+        let can_start = self.has_its_secrets(&cx.shared.secrets);
         let is_new = self.queued.is_none();
         let queued = self.queued.get_or_insert_with(|| {
             Box::new(Queued {
@@ -51,7 +52,7 @@ impl Service {
         let place = (queued.since, self.id.clone());
         let has_grown = core::mem::replace(&mut queued.requested, self.missing) < self.missing;
         // During a back-off the offers are left to others, unless vacant agents need them.
-        if is_delayed && self.vacancies.is_empty() {
+        if !can_start || (is_delayed && self.vacancies.is_empty()) {
             cx.shared.queue.remove(&place);
         } else if cx.shared.queue.insert(place) || is_new || is_woken || has_grown {
             cx.shared.pool.wake();
@@ -72,7 +73,9 @@ impl Service {
                 self.renew_vacancy(&offer.agent_id, cx);
             }
         }
+        // The app may not have been steered since its secret was deleted.
         let active = self.active.clone();
+        let active = active.filter(|_| self.has_its_secrets(&cx.shared.secrets));
         let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
             return false;
         };

@@ -10,6 +10,7 @@ mod every_agent;
 mod launch;
 mod lifecycle;
 mod record;
+mod secrets;
 mod served;
 mod spec;
 mod steer;
@@ -21,11 +22,13 @@ pub use context::{Context, Shared, Timer};
 pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
+pub use spec::outline;
 
 use crate::api::{ActionKind, Event, Failure, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use backoff::Delay;
@@ -60,6 +63,8 @@ pub struct Service {
     /// For an app on every agent: the agents whose task has ended during an upgrade and has no
     /// successor yet, with the time at which they are given up.
     vacancies: BTreeMap<AgentId, Time>,
+    /// For each secret, the oldest version that counts as received by a task.
+    secrets: BTreeMap<String, u64>,
 }
 
 impl Service {
@@ -77,6 +82,7 @@ impl Service {
             last_failure: None,
             reservations: Reservations::default(),
             vacancies: BTreeMap::new(),
+            secrets: BTreeMap::new(),
         }
     }
 

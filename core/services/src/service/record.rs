@@ -27,6 +27,8 @@ struct ServiceRecord {
     last_failure: Option<Arc<Failure>>,
     #[serde(default)]
     unserved: Vec<Version>,
+    #[serde(default)]
+    secrets: BTreeMap<String, u64>,
 }
 
 /// See [`Task`].
@@ -122,6 +124,7 @@ impl Service {
             delay: self.delay,
             last_failure: self.last_failure.clone(),
             unserved: self.unserved.clone(),
+            secrets: self.secrets.clone(),
         };
         cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -145,6 +148,7 @@ pub fn restore(
         }
         service.last_failure = record.last_failure;
         service.unserved = record.unserved;
+        service.secrets = record.secrets;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }

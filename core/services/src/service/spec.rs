@@ -47,8 +47,27 @@ pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
 
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
+    let mut spec = bare(app);
+    spec.command.environment = environment(task, config).into_iter().collect();
     let executor = app.custom_executor();
-    let command = match executor {
+    spec.executor = executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok());
+    config.user.apply(&mut spec);
+    spec
+}
+
+/// What all tasks of an app have in common. Rights are checked on it.
+pub fn outline(app: &App, config: &Config) -> TaskSpec {
+    let mut spec = bare(app);
+    spec.command.environment = app.env.clone().into_iter().collect();
+    spec.executor = app
+        .custom_executor()
+        .and_then(|_| ExecutorId::new("marathon").ok());
+    config.user.apply(&mut spec);
+    spec
+}
+
+fn bare(app: &App) -> TaskSpec {
+    let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
         None => workload::command(app.cmd.as_deref(), &app.args, app.image().is_some()),
     };
@@ -56,10 +75,9 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         key: key.clone(),
         value: Some(value.clone()),
     };
-    let mut spec = TaskSpec {
+    TaskSpec {
         name: app.id.reversed(),
         command: CommandInfo {
-            environment: environment(task, config).into_iter().collect(),
             user: app.user.clone(),
             ..command
         },
@@ -67,6 +85,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         container: app.container.clone(),
         linux: app.linux.clone(),
         tty: app.tty,
+        secrets: app.secrets.clone(),
         network: app.network.clone(),
         ports: app.ports.clone(),
         health_check: app.health_checks.iter().find_map(agent_check),
@@ -75,11 +94,8 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
         }),
         labels: app.labels.iter().map(label).collect(),
         kill_grace: app.kill_grace,
-        executor: executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok()),
         ..TaskSpec::default()
-    };
-    config.user.apply(&mut spec);
-    spec
+    }
 }
 
 /// As in Marathon, the app's command becomes the executor's arguments.

@@ -31,6 +31,10 @@ impl Service {
             self.dequeue(cx.shared);
             return self.action.is_some() && self.tasks.all().is_empty();
         };
+        self.note_secrets(false, cx);
+        if self.has_old_secret(&cx.shared.secrets) {
+            cx.shared.with_old_secrets.insert(self.id.clone());
+        }
         let app = &*active.app;
         let is_finished = if app.every_agent && app.instances > 0 {
             self.steer_every_agent(app, cx)
@@ -88,6 +92,10 @@ impl Service {
         order: KillSelection,
         cx: &mut Context<'_>,
     ) {
+        // No new task could take their place.
+        if !self.has_its_secrets(&cx.shared.secrets) {
+            return;
+        }
         let (is_old, how) = (self.old(), (order, KillCause::Replaced));
         let is_idle =
             |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;

@@ -1,9 +1,9 @@
 //! Explains in one sentence why an app is not as it is defined.
 
-use super::Service;
 use super::checks::describe;
 use super::drain::Balancers;
 use super::tasks::{Class, Condition};
+use super::{Service, Shared};
 use crate::api::{Failure, QueueEntry, Task};
 use alloc::format;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::time::Now;
-use tepui_workload::{Demand, Pool};
+use tepui_workload::Demand;
 
 /// A launch counts as a retry until the longest back-off plus this time after a failure.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
@@ -25,7 +25,8 @@ fn tasks(count: usize) -> String {
 
 impl Service {
     /// `None` if no task waits for its launch.
-    pub fn queue_entry(&self, now: Now, pool: &Pool, agents_max: usize) -> Option<QueueEntry> {
+    pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
+        let pool = &shared.pool;
         let (queued, census) = (self.queued.as_ref()?, self.tasks.census()?);
         let definition = Arc::clone(self.active.as_ref()?);
         let mut count = self.missing;
@@ -40,7 +41,9 @@ impl Service {
         let demand = Demand::new(&queued.needs, count);
         let mut explanation = pool.explain(now, &demand, census, &queued.waiting, agents_max);
         let delay_left = self.delay_left(now);
-        if !delay_left.is_zero() {
+        if let Some(why) = self.why_no_secret(shared) {
+            explanation.sentence = why;
+        } else if !delay_left.is_zero() {
             explanation.sentence = self.why_delayed(delay_left);
         } else if let Some((_, agent)) = self.reservations.idle().next() {
             let host = &agent.hostname;
@@ -58,6 +61,10 @@ impl Service {
             delay_left,
             explanation,
         })
+    }
+
+    pub fn why_no_secret(&self, shared: &Shared) -> Option<String> {
+        shared.secrets.why_waiting(self.secret_names())
     }
 
     fn why_delayed(&self, left: Duration) -> String {

@@ -6,6 +6,7 @@ mod drain;
 mod groups;
 mod health;
 mod ports;
+mod secrets;
 mod served;
 mod stored;
 mod tasks;

@@ -4,6 +4,7 @@ mod check;
 mod container;
 mod fetch;
 mod ports;
+mod secrets;
 mod task;
 mod user;
 
@@ -14,6 +15,7 @@ pub use container::{
 };
 pub use fetch::Fetch;
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
+pub use secrets::{SecretVersions, Secrets};
 pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};
 pub use user::DefaultUser;
 

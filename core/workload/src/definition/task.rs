@@ -1,6 +1,6 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
-use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port};
+use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port, Secrets};
 use crate::{Placement, messages};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -49,6 +49,8 @@ pub struct TaskSpec {
     pub executor: Option<ExecutorId>,
     /// Opaque data for a custom executor.
     pub data: Vec<u8>,
+    /// Its variables replace those of the command. Files need a container.
+    pub secrets: Secrets,
 }
 
 /// How a task is found.
@@ -76,7 +78,9 @@ pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> Com
 impl TaskSpec {
     /// The task as it is sent to the master.
     #[must_use]
-    pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
+    pub fn into_task(mut self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
+        let secret = &self.secrets.variables;
+        (self.command.environment).retain(|(name, _)| !secret.contains_key(name));
         let message = messages::task(&self, &task_id, placement);
         let executor = self.executor.as_ref().zip(message.executor.as_deref());
         let executor = executor.map(|(executor_id, message)| {

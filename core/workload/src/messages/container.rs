@@ -1,6 +1,6 @@
 //! The container of a task, with its networks.
 
-use super::{labels, pairs, text, volume};
+use super::{labels, pairs, secrets, text, volume};
 use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -61,6 +61,7 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
             });
         }
     }
+    secrets::add_files_and_login(&spec.secrets, &mut out);
     Some(out)
 }
 

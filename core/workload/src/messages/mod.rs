@@ -5,6 +5,7 @@
 
 mod container;
 mod resources;
+mod secrets;
 mod task;
 
 pub(crate) use task::task;

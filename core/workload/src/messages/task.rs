@@ -2,7 +2,7 @@
 
 use super::container::{container, protocols};
 use super::resources::resource;
-use super::{label, labels, pairs, text};
+use super::{label, labels, pairs, secrets, text};
 use crate::{
     CheckPort, Fetch, HealthCheck, Network, Placement, Port, Probe, SERVICE_PORT_LABEL, TaskSpec,
 };
@@ -14,10 +14,20 @@ use tepui_core::ids::TaskId;
 use tepui_core::model::CommandInfo;
 use tepui_mesos_v1::v1::{self, health_check};
 
+impl TaskSpec {
+    /// The command and the container, as an agent receives them.
+    #[must_use]
+    pub fn parts(&self, host_ports: &[u16]) -> (v1::CommandInfo, Option<Box<v1::ContainerInfo>>) {
+        let mut command = command(&self.command, &self.fetch);
+        secrets::add_variables(&self.secrets, &mut command);
+        (command, container(self, host_ports))
+    }
+}
+
 pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> v1::TaskInfo {
     let host_ports = &placement.host_ports;
-    let mut command = Some(command(&spec.command, &spec.fetch));
-    let mut container = container(spec, host_ports);
+    let (command, mut container) = spec.parts(host_ports);
+    let mut command = Some(command);
     let executor = spec.executor.as_ref().map(|id| v1::ExecutorInfo {
         executor_id: Some(v1::ExecutorId {
             value: text(id.as_str()),

@@ -2,7 +2,7 @@
 
 use super::*;
 use tepui_core::resources::Scalar;
-use tepui_workload::{Constraint, Container};
+use tepui_workload::{Constraint, Container, SecretVersions};
 
 const ONE_SLOT: &str = "cpus:0.1;mem:1000;disk:1000";
 
@@ -142,4 +142,21 @@ fn commands_are_lines_programs_downloads_or_entry_points() {
         let arguments = sent.arguments.join(" ");
         assert_eq!((sent.shell, &*sent.value, &*arguments), expected);
     }
+}
+
+#[test]
+fn a_run_waits_for_its_secret_and_blocks_no_other() {
+    let mut bench = Bench::new();
+    let mut job = scheduled("a", "R1//P1D");
+    job.secrets.sources.insert("s".into(), "db".into());
+    job.secrets.variables.insert("PASSWORD".into(), "s".into());
+    bench.post(job);
+    bench.post(scheduled("b", "R1//P1D"));
+    let stored = |name: &str| Request::Secrets(SecretVersions::new([(name.into(), 1)].into()));
+    bench.request(stored("other")).unwrap();
+    assert_eq!(bench.offer(), [id(0, 0, "b")]);
+    let why = bench.jobs.why_waiting("a")[0].to_string();
+    assert!(why.ends_with("tepui secret set db"), "{why}");
+    bench.request(stored("db")).unwrap();
+    assert_eq!(bench.offer(), [id(0, 0, "a")]);
 }

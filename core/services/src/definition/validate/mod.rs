@@ -50,6 +50,7 @@ impl App {
         rules.networks();
         rules.ports();
         rules.container();
+        rules.secrets();
         rules.residency(before);
         rules.health_checks();
         rules.readiness_checks();
@@ -138,6 +139,12 @@ impl Rules<'_> {
             let path = format!("/fetch({index})/destPath");
             let message = "must be a relative path within the sandbox";
             self.require(!file.output_file.iter().any(leaves), &path, message);
+        }
+    }
+
+    fn secrets(&mut self) {
+        for (path, message) in self.app.secrets.problems(self.app.container.as_ref()) {
+            self.problems.push(Problem::new(path, message));
         }
     }
 

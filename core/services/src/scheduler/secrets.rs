@@ -1,0 +1,60 @@
+//! Starts the apps that wait for a secret, and restarts those whose secret has changed.
+
+use super::{Services, Turn};
+use crate::api::Change;
+use crate::catalog::Proposal;
+use crate::definition::PathId;
+use crate::service::Service;
+use alloc::string::String;
+use alloc::vec::Vec;
+use tepui_workload::SecretVersions;
+
+/// How many restarts one step begins. Their launches cause further steps.
+const RESTARTS_PER_STEP_MAX: usize = 100;
+const HINTS_MAX: usize = 100;
+
+impl Services {
+    pub(super) fn on_secrets(&mut self, versions: SecretVersions, turn: &mut Turn<'_>) {
+        self.shared.secrets = versions;
+        let users = self.services.iter().filter(|(_, one)| one.uses_secrets());
+        for id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            // The former value may have been the cause of the failures.
+            if self.has_old_secret(&id) {
+                self.with(&id, turn, Service::reset_delay);
+            }
+            self.touched.insert(id);
+        }
+    }
+
+    fn has_old_secret(&self, id: &PathId) -> bool {
+        let service = self.services.get(id);
+        service.is_some_and(|service| service.has_old_secret(&self.shared.secrets))
+    }
+
+    /// A running deployment is awaited and not cancelled, because it may include other apps.
+    pub(super) fn restart_for_secrets(&mut self, turn: &mut Turn<'_>) {
+        let room = (self.shared.config.deployments_max).saturating_sub(self.deployments.len());
+        let due = self.shared.with_old_secrets.iter();
+        let due = due.filter(|id| self.deployments.locking(id).is_none());
+        let due: Vec<PathId> = (due.take(room.min(RESTARTS_PER_STEP_MAX)).cloned()).collect();
+        for id in &due {
+            self.shared.with_old_secrets.remove(id);
+            // If the restart is rejected, it is tried again when the app is next steered.
+            if self.has_old_secret(id)
+                && (self.change(&Change::Restart(id.clone()), false, false, turn)).is_ok()
+            {
+                self.with(id, turn, |service, cx| service.note_secrets(true, cx));
+            }
+        }
+        if !due.is_empty() {
+            self.steer(turn);
+        }
+    }
+
+    pub(super) fn missing_secrets(&self, proposal: &Proposal) -> impl Iterator<Item = String> {
+        let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+        let known = &self.shared.secrets;
+        let hints = apps.filter_map(|one| known.hint(one.app.id.as_str(), &one.app.secrets));
+        hints.take(HINTS_MAX)
+    }
+}

@@ -1,0 +1,59 @@
+//! Whether an app's secrets exist, and whether its tasks have their current values.
+
+use super::{Context, Service};
+use crate::definition::SECRET_RESTART_LABEL;
+use alloc::collections::{BTreeMap, BTreeSet};
+use tepui_workload::SecretVersions;
+
+impl Service {
+    pub(super) fn secret_names(&self) -> BTreeSet<&str> {
+        let active = self.active.as_ref();
+        active.map_or_else(BTreeSet::new, |active| active.app.secrets.names())
+    }
+
+    pub fn uses_secrets(&self) -> bool {
+        (self.active.as_ref()).is_some_and(|active| !active.app.secrets.sources.is_empty())
+    }
+
+    pub(super) fn has_its_secrets(&self, known: &SecretVersions) -> bool {
+        !self.uses_secrets() || known.has_all(self.secret_names())
+    }
+
+    /// Whether tasks may have an earlier value of a secret, and can be replaced now.
+    pub fn has_old_secret(&self, known: &SecretVersions) -> bool {
+        let mut received = self.secrets.iter();
+        received.any(|(name, version)| known.get(name) > Some(*version))
+            && self.has_its_secrets(known)
+    }
+
+    /// Records the versions that the next tasks receive. An earlier version stays while tasks may
+    /// have it, unless they `are_replaced`. So the stored record tells a new leader which restarts
+    /// are still due.
+    pub fn note_secrets(&mut self, are_replaced: bool, cx: &mut Context<'_>) {
+        if !self.uses_secrets() && self.secrets.is_empty() {
+            return;
+        }
+        let label = (self.active.as_ref()).and_then(|one| one.app.labels.get(SECRET_RESTART_LABEL));
+        let keeps = label.is_some_and(|value| value == "true")
+            && !are_replaced
+            && !self.tasks.all().is_empty();
+        let version = |name: &str| {
+            let (before, now) = (self.secrets.get(name).copied(), cx.shared.secrets.get(name));
+            let version = if keeps {
+                before.or(now)
+            } else {
+                before.max(now)
+            };
+            Some((name.into(), version?))
+        };
+        let noted: BTreeMap<_, _> = self
+            .secret_names()
+            .into_iter()
+            .filter_map(version)
+            .collect();
+        if noted != self.secrets {
+            self.secrets = noted;
+            self.store(cx);
+        }
+    }
+}

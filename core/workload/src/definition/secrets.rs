@@ -1,0 +1,148 @@
+//! The secrets that a definition names. Schedulers never have their values.
+
+use super::{Container, ContainerKind};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::access::check_secret_name;
+
+/// The most secrets of one definition.
+const SOURCES_MAX: usize = 100;
+
+/// How an app or a job uses secrets. As in Marathon, the definition gives each secret an alias, by
+/// which its other fields refer to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secrets {
+    /// For each alias, the secret's name in the cluster. A leading `/` has no meaning.
+    pub sources: BTreeMap<String, String>,
+    /// The alias for each variable.
+    pub variables: BTreeMap<String, String>,
+    /// The path in the container and the alias of each file.
+    pub files: Vec<(String, String)>,
+    /// The alias of a Docker `config.json` with the login for the image.
+    pub pull_config: Option<String>,
+}
+
+impl Secrets {
+    /// Whether the definition has no secrets.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Secrets::default()
+    }
+
+    /// The name in the cluster, without a leading `/`.
+    #[must_use]
+    pub fn name_of(&self, alias: &str) -> Option<&str> {
+        let source = self.sources.get(alias)?;
+        Some(source.strip_prefix('/').unwrap_or(source))
+    }
+
+    /// The names of the secrets that tasks receive.
+    #[must_use]
+    pub fn names(&self) -> BTreeSet<&str> {
+        let files = self.files.iter().map(|(_, alias)| alias);
+        let aliases = (self.variables.values().chain(files)).chain(&self.pull_config);
+        aliases.filter_map(|alias| self.name_of(alias)).collect()
+    }
+
+    /// Each rule that is broken, with its path in an app's JSON. The texts that Marathon also has
+    /// are Marathon's.
+    #[must_use]
+    pub fn problems(&self, container: Option<&Container>) -> Vec<(String, String)> {
+        let mut problems = Vec::new();
+        let mut require = |holds: bool, path: &str, message: &str| {
+            if !holds {
+                problems.push((path.into(), message.into()));
+            }
+        };
+        let counts = [self.sources.len(), self.variables.len(), self.files.len()];
+        if counts.iter().any(|count| *count > SOURCES_MAX) {
+            let message = format!("at most {SOURCES_MAX} secrets, variables and files each");
+            return alloc::vec![("/secrets".into(), message)];
+        }
+        for alias in self.sources.keys() {
+            require(!alias.is_empty(), "/secrets", "keys must not be empty");
+            if let Some(Err(why)) = self.name_of(alias).map(check_secret_name) {
+                require(false, &format!("/secrets/{alias}/source"), &why.0);
+            }
+        }
+        let exists = |alias: &String| self.sources.contains_key(alias);
+        for (name, alias) in &self.variables {
+            let is_name = !name.is_empty() && !name.contains(['=', '\0']);
+            let message = "names of variables must not be empty or contain '='";
+            require(is_name, "/env", message);
+            let message = format!("references an undefined secret: add '{alias}' to secrets");
+            require(exists(alias), &format!("/env/{name}/secret"), &message);
+        }
+        let volumes = container.iter().flat_map(|own| &own.volumes);
+        let mut paths: BTreeSet<_> = volumes.map(|volume| &volume.container_path).collect();
+        for (path, alias) in &self.files {
+            let message = "volume.secret must refer to an existing secret";
+            require(exists(alias), "/container/volumes", message);
+            let is_free = container.is_some() && !path.is_empty() && paths.insert(path);
+            let message = "each secret needs a containerPath that no other volume has";
+            require(is_free, "/container/volumes", message);
+        }
+        if let Some(alias) = &self.pull_config {
+            let path = "/container/docker/pullConfig";
+            let message = "pullConfig.secret must refer to an existing secret";
+            require(exists(alias), path, message);
+            let is_own = |own: &Container| own.kind == ContainerKind::Mesos && own.image.is_some();
+            let message = "pullConfig is not supported with Docker containerizer: use an image \
+                           with the type MESOS";
+            require(container.is_some_and(is_own), path, message);
+        }
+        problems
+    }
+}
+
+/// The secrets that the masters have, with their versions. A new leader begins without this list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecretVersions(Option<Arc<BTreeMap<String, u64>>>);
+
+impl SecretVersions {
+    /// Each value of a secret must have a higher version than all values before it.
+    #[must_use]
+    pub fn new(versions: BTreeMap<String, u64>) -> SecretVersions {
+        SecretVersions(Some(Arc::new(versions)))
+    }
+
+    /// `None` if the secret is missing, or the list has not arrived.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<u64> {
+        self.0.as_ref()?.get(name).copied()
+    }
+
+    /// Whether a task with these secrets can start.
+    #[must_use]
+    pub fn has_all<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> bool {
+        names.into_iter().all(|name| self.get(name).is_some())
+    }
+
+    /// Why a task with these secrets cannot start, in one sentence.
+    #[must_use]
+    pub fn why_waiting<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
+        let missing = names.into_iter().filter(|name| self.get(name).is_none());
+        Some(match &missing.collect::<Vec<_>>()[..] {
+            [] => return None,
+            _ if self.0.is_none() => "It waits for the masters' list of secrets.".into(),
+            [name] => format!(
+                "It waits for the secret {name}, which does not exist: tepui secret set {name}"
+            ),
+            names => format!(
+                "It waits for the secrets {}, which do not exist: tepui secret set NAME",
+                names.join(", ")
+            ),
+        })
+    }
+
+    /// The warning for a definition that is accepted with a missing secret.
+    #[must_use]
+    pub fn hint(&self, owner: &str, secrets: &Secrets) -> Option<String> {
+        let why = self.0.as_ref().and(self.why_waiting(secrets.names()))?;
+        Some(format!("{owner}: i{}", &why[1..]))
+    }
+}
