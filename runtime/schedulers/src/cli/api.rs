@@ -1,16 +1,20 @@
 //! The port of an instance's REST API, and the paths that both schedulers have.
 
+use super::SERVICE;
 use super::flags::{InstanceFlags, Kind};
 use crate::instance::{Hosted, Instance, Refuse};
-use axum::Router;
+use crate::{chronos, marathon};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::time::Duration;
+use tepui_base::access::{Gate, Need};
 use tepui_base::cli::{Failure, exposure};
 use tepui_base::http::browser::{Guard, Names};
 use tepui_base::http::connections::Connections;
@@ -18,6 +22,7 @@ use tepui_base::http::{self, Served};
 use tepui_base::net::listener::{self, EXHAUSTED_PAUSE};
 use tepui_base::net::socket::Patience;
 use tepui_core::invariant::{self, Cost};
+use tepui_http::secure::Expect;
 
 /// The largest number of HTTP connections. One more replaces the one that was idle for longest.
 const CONNECTIONS_MAX: u64 = 16_384;
@@ -31,7 +36,10 @@ const PLACE_PAUSE: Duration = Duration::from_millis(5);
 /// Opens the API's port.
 pub(super) fn listen(flags: &InstanceFlags, kind: Kind) -> Result<TcpListener, Failure> {
     if flags.http_credentials.is_none() {
-        exposure::warn(flags.ip(), "Set --http_credentials, or use a firewall");
+        exposure::warn(
+            flags.ip(),
+            "Set --http_credentials, use a firewall, or make a secure cluster with `tepui init`",
+        );
     }
     if flags.listen_on_stdin {
         let socket = io::stdin().as_fd().try_clone_to_owned();
@@ -51,7 +59,7 @@ pub(super) fn served<L: Hosted>(
     flags: &InstanceFlags,
     kind: Kind,
     instance: &Instance<L>,
-    api: Router,
+    (api, gate): (Router, Gate),
     refuse: Refuse,
 ) -> Served {
     let (reading, first) = (instance.clone(), flags.master.addresses()[0].clone());
@@ -76,6 +84,17 @@ pub(super) fn served<L: Hosted>(
     if let Some(credentials) = flags.http_credentials.clone() {
         router = credentials.require(router, refuse);
     }
+    let name = flags.stored_name(kind);
+    let gate = gate
+        .of_scheduler(&name, refuse)
+        .with_routes(chronos::paths());
+    let router = router.layer(Extension(Expect::Instance(name)));
+    let router = match kind.command == SERVICE.command {
+        true => gate
+            .with_routes(marathon::PATHS.map(String::from))
+            .guard(router, need_of_service),
+        false => gate.guard(router, need_of_cron),
+    };
     let mut names = Names::of_host();
     names.add(&flags.host());
     names.allow(&flags.allowed_hosts);
@@ -88,18 +107,35 @@ pub(super) fn served<L: Hosted>(
     }
 }
 
+fn need_of_cron(head: &Parts) -> Option<Need> {
+    match head.uri.path() {
+        // These only lead to the masters' page, which has the login.
+        "/" | "/ui" => Some(Need::Anybody),
+        _ => chronos::need(head),
+    }
+}
+
+/// It passes Chronos' paths on to `tepui cron`.
+fn need_of_service(head: &Parts) -> Option<Need> {
+    match marathon::is_route(head.uri.path()) {
+        true => marathon::need(head),
+        false => need_of_cron(head),
+    }
+}
+
 /// Sends a browser to the page of `master`.
 fn to_page(master: &str, page: &str, headers: &HeaderMap) -> Response {
     let asked = headers
         .get(header::HOST)
         .and_then(|host| host.to_str().ok());
     let asked = asked.and_then(|host| host.rsplit_once(':'));
+    let scheme = tepui_http::secure::scheme();
     let location = match (master.parse::<SocketAddr>(), asked) {
         // The master runs on this host, but the browser may not.
         (Ok(master), Some((host, _))) if master.ip().is_loopback() => {
-            format!("http://{host}:{}{page}", master.port())
+            format!("{scheme}://{host}:{}{page}", master.port())
         }
-        _ => format!("http://{master}{page}"),
+        _ => format!("{scheme}://{master}{page}"),
     };
     (StatusCode::FOUND, [(header::LOCATION, location)]).into_response()
 }

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::str::FromStr;
+use tepui_base::access::Caller;
 
 /// The value of `--http_credentials`. Only its hash is kept.
 #[derive(Clone)]
@@ -38,7 +39,10 @@ impl Credentials {
     /// Answers 401 to all requests for `router` that lack these credentials.
     pub fn require(self, router: Router, refuse: Refuse) -> Router {
         router.layer(from_fn(move |request: Request, next: Next| {
-            let is_known = self.are_in(request.headers());
+            // In a secure cluster, principals replace this password.
+            let caller = request.extensions().get::<Caller>();
+            let is_known =
+                caller.is_some_and(|caller| !caller.is_open()) || self.are_in(request.headers());
             async move {
                 if is_known {
                     return next.run(request).await;

@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tepui_http::secure::Expect;
 use tepui_http::server::body::Bodies;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -141,8 +142,10 @@ impl Forwarder {
         let mut change = Box::pin(self.change_from(Leader::Other {
             address: address.to_owned(),
         }));
+        // The server adds the name of this scheduler, which the leader must prove.
+        let expect = head.extensions.get().unwrap_or(&Expect::Scheduler);
         let link = tokio::select! {
-            link = proxy::open(address) => link?,
+            link = proxy::open(expect, address) => link?,
             () = &mut change => return Err(changed()),
         };
         let mut head = head.clone();

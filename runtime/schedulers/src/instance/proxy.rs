@@ -11,7 +11,9 @@ use axum::response::Response;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_http::Link;
+use tepui_http::secure::Expect;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -42,8 +44,8 @@ const CONSUMED: [&str; 6] = [
 ];
 
 /// If this fails, the other server has received nothing.
-pub(crate) async fn open(address: &str) -> Result<Link, String> {
-    let link = tokio::time::timeout(CONNECT_TIMEOUT, Link::open(None, address)).await;
+pub(crate) async fn open(expect: &Expect, address: &str) -> Result<Link, String> {
+    let link = tokio::time::timeout(CONNECT_TIMEOUT, Link::open(expect, address)).await;
     let link = link.map_err(|_| "no connection in time")?;
     link.map_err(|error| error.to_string())
 }
@@ -62,6 +64,7 @@ pub(crate) async fn send(
     headers.clone_from(&head.headers);
     remove(headers, &OF_CONNECTION);
     remove(headers, &CONSUMED);
+    Caller::in_head(head).pass_on(headers);
     if let Some(host) = head.headers.get(header::HOST) {
         headers.entry("x-forwarded-host").or_insert(host.clone());
     }
@@ -93,7 +96,9 @@ pub fn proxy(address: String, remedy: &'static str, refuse: Refuse) -> Router {
         let mark = HeaderValue::from_static("1");
         let answer = match head.headers.insert(PROXIED, mark) {
             Some(_) => Err(String::from("the request came back")),
-            None => async { send(open(&address).await?, &head, body).await }.await,
+            None => {
+                async { send(open(&Expect::Scheduler, &address).await?, &head, body).await }.await
+            }
         };
         match answer {
             Ok(answer) => answer.map(Body::new),

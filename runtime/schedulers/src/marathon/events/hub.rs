@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tepui_core::access::{self, Action, Rights};
 use tepui_http::Http;
+use tepui_services::PathId;
 use tokio::task::AbortHandle;
 
 /// The most streams that may be open at once.
@@ -21,6 +23,20 @@ pub struct Filter {
     /// All types if it is empty.
     pub types: BTreeSet<String>,
     pub plans: PlanFormat,
+    /// The rights of a client that may not see all apps.
+    pub limited: Option<Arc<Rights>>,
+}
+
+impl Filter {
+    fn passes(&self, kind: &str, apps: &[&PathId]) -> bool {
+        let sees_them = |rights: &Arc<Rights>| {
+            let sees =
+                |id: &&PathId| rights.allows(Action::ViewApps, &access::Object::app(id.as_str()));
+            !apps.is_empty() && apps.iter().all(sees)
+        };
+        (self.types.is_empty() || self.types.contains(kind))
+            && self.limited.as_ref().is_none_or(sees_them)
+    }
 }
 
 /// Whether the plans of deployments contain the definitions before and after.
@@ -99,8 +115,19 @@ impl Hub {
     }
 
     /// Sends an event of the type `kind`. `keys` writes its other keys, and is called only if a
-    /// subscriber needs them.
+    /// subscriber needs them. Clients that may not see all apps do not receive it.
     pub fn publish(&self, kind: &str, at: Timestamp, keys: &dyn Fn(&mut Object<'_>, PlanFormat)) {
+        self.publish_about(&[], kind, at, keys);
+    }
+
+    /// Like [`Hub::publish`], but also to the clients that may see all of `apps`.
+    pub fn publish_about(
+        &self,
+        apps: &[&PathId],
+        kind: &str,
+        at: Timestamp,
+        keys: &dyn Fn(&mut Object<'_>, PlanFormat),
+    ) {
         let [full, light, full_frame, light_frame]: [OnceCell<Bytes>; 4] = Default::default();
         let render = |format| {
             Bytes::from(write::object(|json| {
@@ -126,7 +153,7 @@ impl Hub {
             ..
         } = &mut *self.state.lock();
         streams.retain(|_, (filter, mailbox, hangup)| {
-            if !filter.types.is_empty() && !filter.types.contains(kind) {
+            if !filter.passes(kind, apps) {
                 return true;
             }
             let (json, framed) = match filter.plans {
@@ -189,6 +216,7 @@ mod tests {
         let filter = Filter {
             types: BTreeSet::from([String::from("wanted")]),
             plans: PlanFormat::Light,
+            limited: None,
         };
         let (_, mailbox) = hub.attach(filter, Hangup::default()).unwrap();
         hub.publish("other", Timestamp::now(), &|_, _| {

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::Caller;
 
 /// An empty line is sent after this much silence. Proxies and clients close silent connections.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -31,10 +32,11 @@ struct Reader {
 pub fn open(
     hub: &Arc<Hub>,
     query: &Query,
-    client: &str,
+    (caller, client): (&Caller, &str),
     hangup: Hangup,
 ) -> Result<Response, Error> {
     let filter = Filter {
+        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.known().rights)),
         types: query.all("event_type").map(str::to_owned).collect(),
         plans: match query.text("plan-format") {
             Some("light") => PlanFormat::Light,

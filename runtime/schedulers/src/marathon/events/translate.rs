@@ -12,11 +12,31 @@ use tepui_services::{Definition, Deployment, Event, PathId, Task};
 struct Publisher<'a> {
     hub: &'a Hub,
     at: Timestamp,
+    apps: Vec<&'a PathId>,
+}
+
+/// The apps that an event tells about. Empty if it is about the scheduler or a group.
+fn apps_of(event: &Event) -> Vec<&PathId> {
+    match event {
+        Event::Status { task, .. }
+        | Event::HealthChanged { task, .. }
+        | Event::HealthCheckFailed { task, .. }
+        | Event::UnhealthyKill { task, .. } => vec![task.app_id()],
+        Event::HealthChecksAdded(one) | Event::HealthChecksRemoved(one) => vec![&one.app.id],
+        Event::StepStarted(plan, _)
+        | Event::StepSucceeded(plan, _)
+        | Event::StepFailed(plan, _)
+        | Event::DeploymentSucceeded(plan)
+        | Event::DeploymentFailed(plan, _) => plan.apps.iter().map(|app| &app.id).collect(),
+        Event::AppTerminated(id) => vec![id],
+        _ => Vec::new(),
+    }
 }
 
 pub fn publish(hub: &Hub, at: Wall, event: &Event) {
     let at = Timestamp(at);
-    let to = Publisher { hub, at };
+    let apps = apps_of(event);
+    let to = Publisher { hub, at, apps };
     match event {
         Event::Status { task, message } => to.status(task, message),
         Event::HealthChanged { task, alive } => to.health(task, *alive),
@@ -84,7 +104,8 @@ pub fn publish(hub: &Hub, at: Wall, event: &Event) {
 
 impl Publisher<'_> {
     fn send(&self, kind: &str, keys: impl Fn(&mut Object<'_>)) {
-        self.hub.publish(kind, self.at, &|json, _| keys(json));
+        self.hub
+            .publish_about(&self.apps, kind, self.at, &|json, _| keys(json));
     }
 
     fn status(&self, task: &Task, message: &str) {
@@ -148,12 +169,13 @@ impl Publisher<'_> {
     }
 
     fn with_plan(&self, kind: &str, plan: &Deployment, keys: impl Fn(&mut Object<'_>)) {
-        self.hub.publish(kind, self.at, &|json, format| {
-            keys(json);
-            json.object("plan", |json| {
-                deployment::plan(json, plan, format == PlanFormat::Full);
+        self.hub
+            .publish_about(&self.apps, kind, self.at, &|json, format| {
+                keys(json);
+                json.object("plan", |json| {
+                    deployment::plan(json, plan, format == PlanFormat::Full);
+                });
             });
-        });
     }
 }
 

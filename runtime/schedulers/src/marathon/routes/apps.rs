@@ -1,6 +1,7 @@
 //! `/v2/apps`.
 
 use super::call::{Answer, Call, aside, existing, json, set_header, valid};
+use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
@@ -8,6 +9,7 @@ use crate::marathon::write::hints::Advice;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
+use tepui_core::access::Action;
 use tepui_services::{App, Change, Mode, Version};
 
 /// The parameters that choose apps from a list.
@@ -49,10 +51,12 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let offset = call.query.number("offset", 0)?;
     let limit = call.query.number("limit", usize::MAX)?;
     // A list by status is read by those who look for what needs an operator.
-    let advises = status.is_some() && group.is_root();
+    let (caller, sees_all) = (call.caller.clone(), call.caller.sees_all());
+    let advises = status.is_some() && group.is_root() && sees_all;
     let read = call.read(move |services, now| {
         let root = advises.then(|| services.group(&group)).flatten();
-        let apps = services.apps(&group);
+        let mut apps = services.apps(&group);
+        apps.retain(|view| sees_all || sees(&caller, &view.definition.app.id));
         if apps.is_empty() && services.group(&group).is_none() {
             return Err(Error::unknown("Group", &group));
         }
@@ -93,6 +97,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
 
 pub async fn show(call: &Call, id: &str) -> Answer {
     let (id, embed) = (existing("App", id)?, Embed::of_one().with(&call.query));
+    call.require(Action::ViewApps, &id)?;
     let read = call.read(move |services, now| {
         let apps = [services
             .app(&id)
@@ -178,6 +183,7 @@ pub async fn restart(call: &Call, id: &str) -> Answer {
 
 pub async fn versions(call: &Call, id: &str) -> Answer {
     let id = existing("App", id)?;
+    call.require(Action::ViewApps, &id)?;
     let with_tepui = Embed::default().with(&call.query).tepui;
     let read = call.read(move |services, now| {
         let history = with_tepui.then(|| services.app_history(now, &id)).flatten();
@@ -199,6 +205,7 @@ pub async fn versions(call: &Call, id: &str) -> Answer {
 
 pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
     let id = existing("App", id)?;
+    call.require(Action::ViewApps, &id)?;
     let version = Version::parse(version).ok_or_else(|| Error::no_version("App", &id, version))?;
     let definition = call
         .read(move |services, _| services.app_at(&id, version))

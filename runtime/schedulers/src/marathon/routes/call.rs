@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tepui_base::access::Caller;
 use tepui_core::time::Now;
 use tepui_services::{Change, Changed, Definition, PathId, Reply, Request, Services};
 
@@ -23,6 +24,7 @@ pub struct Call {
     pub query: Query,
     pub head: Parts,
     pub hints: Hints,
+    pub caller: Caller,
     body: Bytes,
 }
 
@@ -31,6 +33,7 @@ impl Call {
         Call {
             api,
             query: Query::of(head.uri.query()),
+            caller: Caller::in_head(&head),
             head,
             hints: Hints::default(),
             body,
@@ -102,17 +105,24 @@ impl Call {
             .query
             .flag("force", matches!(change, Change::DeleteApp(_)))?;
         let dry_run = self.is_dry_run()?;
+        self.check(&change).await?;
         if self.api.instance.status().has_older_nodes {
             self.refuse_newest_settings(change.clone(), force).await?;
         }
-        let Reply::Changed(changed) = self
-            .ask(Request::Change {
+        let request = match self.guard() {
+            None => Request::Change {
                 change,
                 force,
                 dry_run,
-            })
-            .await?
-        else {
+            },
+            Some(guard) => Request::Guarded {
+                change,
+                force,
+                dry_run,
+                guard,
+            },
+        };
+        let Reply::Changed(changed) = self.ask(request).await? else {
             unreachable!("the answer to a change is Reply::Changed");
         };
         changed.hints.iter().for_each(|hint| self.hints.add(hint));
@@ -128,16 +138,18 @@ impl Call {
             .filter(|_| changed.apps.is_empty());
         let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
         for definition in definitions.filter(|_| !dry_run) {
-            self.api
-                .events
-                .hub()
-                .publish("api_post_event", Timestamp::now(), &|json, _| {
+            self.api.events.hub().publish_about(
+                &[&definition.app.id],
+                "api_post_event",
+                Timestamp::now(),
+                &|json, _| {
                     json.put("clientIp", self.client());
                     json.put("uri", self.head.uri.path());
                     json.object("appDefinition", |json| {
                         write::app::definition(json, definition);
                     });
-                });
+                },
+            );
         }
         Ok(changed)
     }
@@ -202,7 +214,8 @@ impl Call {
         if let Some(path) = created {
             *response.status_mut() = StatusCode::CREATED;
             let host = self.header("host").unwrap_or(self.api.instance.address());
-            set_header(&mut response, "location", &format!("http://{host}{path}"));
+            let url = format!("{}://{host}{path}", tepui_http::secure::scheme());
+            set_header(&mut response, "location", &url);
         }
         Ok(response)
     }

@@ -1,11 +1,13 @@
 //! `/v2/deployments` and `/v2/queue`.
 
 use super::call::{Answer, Call, aside, existing, json};
+use super::rights::sees;
 use crate::marathon::request::Embed;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use tepui_core::access::Action;
 use tepui_services::{AppView, Change, DeploymentId, DeploymentView, Request, Services};
 
 /// All deployments that have not ended, or the one with this id.
@@ -14,10 +16,16 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         Embed::default().with(&call.query),
         id.map(DeploymentId::new),
     );
-    let only = id.clone();
+    let (only, caller) = (id.clone(), call.caller.clone());
     let read = call.read(move |services, now| {
         let mut views = services.deployments();
         views.retain(|view| only.as_ref().is_none_or(|id| *id == view.deployment.id));
+        views.retain(|view| {
+            view.deployment
+                .apps
+                .iter()
+                .all(|app| sees(&caller, &app.id))
+        });
         let current = |view: &DeploymentView| -> Vec<AppView> {
             let step = view.deployment.steps.get(view.step).filter(|_| embed.tepui);
             step.into_iter()
@@ -68,13 +76,15 @@ pub async fn cancel(call: &Call, id: &str) -> Answer {
         return call.deploy(Change::Rollback(id)).await;
     }
     call.refuse_dry_run()?;
+    call.check_deployment(&id).await?;
     call.ask(Request::Cancel(id)).await?;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
 pub async fn queue(call: &Call) -> Answer {
     let (with_offers, with_tepui) = (call.embeds("lastUnusedOffers"), call.embeds("tepui"));
-    let entries = call.read(Services::queue).await?;
+    let mut entries = call.read(Services::queue).await?;
+    entries.retain(|entry| sees(&call.caller, &entry.definition.app.id));
     aside(entries.len() * 4000, move || {
         json(write::object(|json| {
             json.objects("queue", &entries, |json, entry| {
@@ -87,6 +97,8 @@ pub async fn queue(call: &Call) -> Answer {
 
 pub async fn reset_delay(call: &Call, id: &str) -> Answer {
     call.refuse_dry_run()?;
-    call.ask(Request::ResetDelay(existing("App", id)?)).await?;
+    let id = existing("App", id)?;
+    call.require(Action::KillTasks, &id)?;
+    call.ask(Request::ResetDelay(id)).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

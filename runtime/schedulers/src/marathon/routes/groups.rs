@@ -1,12 +1,14 @@
 //! `/v2/groups`.
 
 use super::call::{Answer, Call, aside, existing, json, valid};
+use super::rights::prune;
 use crate::marathon::error::Error;
 use crate::marathon::read;
 use crate::marathon::request::GroupEmbed;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Object, Timestamp};
 use axum::response::IntoResponse;
+use tepui_core::access::Action;
 use tepui_services::{Change, Definition, Mode, PathId, Version};
 
 pub async fn show(call: &Call, id: &str) -> Answer {
@@ -22,7 +24,8 @@ pub async fn show(call: &Call, id: &str) -> Answer {
             apps,
         ))
     });
-    let (group, context, apps) = read.await??;
+    let (mut group, context, apps) = read.await??;
+    prune(&call.caller, &mut group);
     aside(context.size(&apps), move || {
         let app = |json: &mut Object<'_>, definition: &Definition| match apps
             .binary_search_by_key(&&definition.app.id, |view| &view.definition.app.id)
@@ -58,6 +61,7 @@ pub async fn delete(call: &Call, id: &str) -> Answer {
 
 pub async fn versions(call: &Call, id: &str) -> Answer {
     let id = existing("Group", id)?;
+    call.require_group(Action::ViewApps, &id)?;
     let read = call.read(move |services, _| services.group_versions(&id).ok_or(id));
     let versions = read.await?.map_err(|id| Error::unknown("Group", id))?;
     let versions: Vec<Timestamp> = versions.into_iter().map(Timestamp::from).collect();
@@ -66,9 +70,10 @@ pub async fn versions(call: &Call, id: &str) -> Answer {
 
 pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
     let ((id, version), embed) = (versioned(id, version)?, GroupEmbed::of(&call.query));
-    let group = call
+    let mut group = call
         .read(move |services, _| services.group_at(&id, version))
         .await??;
+    prune(&call.caller, &mut group);
     aside(usize::MAX, move || {
         json(write::object(|json| {
             write::group::group(json, &group, embed, &write::app::definition);

@@ -97,7 +97,7 @@ fn config(json: &mut Object<'_>, api: &Api, host: &str) {
     let master = api.instance.status().master;
     json.put(
         "mesos_leader_ui_url",
-        master.map(|master| format!("http://{master}/")),
+        master.map(|master| format!("{}://{master}/", tepui_http::secure::scheme())),
     );
     json.put("features", ["gpu_resources", "task_killing"]);
 }

@@ -9,8 +9,11 @@ mod deployments;
 mod groups;
 mod instance;
 mod metrics;
+mod rights;
 mod subscriptions;
 mod tasks;
+
+pub use rights::{PATHS, need};
 
 use crate::instance::Instance;
 use crate::marathon::Settings;
@@ -79,7 +82,7 @@ async fn on_any_instance(State(api): State<Arc<Api>>, request: Request, next: Ne
     let leader = api
         .instance
         .leader()
-        .map(|leader| format!("http://{leader}"));
+        .map(|leader| format!("{}://{leader}", tepui_http::secure::scheme()));
     if let Some(leader) = leader.and_then(|leader| HeaderValue::try_from(leader).ok()) {
         headers.insert("x-marathon-leader", leader);
     }
@@ -131,7 +134,10 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("GET", Route::Balancers) => balancers::list(call).await,
         ("POST", Route::Balancers) => balancers::report(call).await,
         ("GET", Route::Info) => instance::info(call).await,
-        ("DELETE", Route::Leader) => instance::abdicate(call).await,
+        ("DELETE", Route::Leader) => {
+            call.require_admin()?;
+            instance::abdicate(call).await
+        }
         ("GET", Route::Plugins) => Ok(json(br#"{"plugins":[]}"#.to_vec())),
         ("GET", Route::Pods) => Ok(json(b"[]".to_vec())),
         ("GET" | "DELETE", Route::Pod(id)) => Err(Error::unknown("Pod", id)),

@@ -11,7 +11,12 @@ use tepui_services::Request;
 pub fn stream(call: &Call) -> Answer {
     let hangup = call.head.extensions.get::<Hangup>().cloned();
     let hub = call.api.events.hub();
-    let stream = events::open(hub, &call.query, &call.client(), hangup.unwrap_or_default())?;
+    let stream = events::open(
+        hub,
+        &call.query,
+        (&call.caller, &call.client()),
+        hangup.unwrap_or_default(),
+    )?;
     // Streams are closed when the term ends. One that was opened later would stay silent for ever.
     match call.api.instance.leads() {
         true => Ok(stream),
@@ -27,6 +32,7 @@ pub async fn list(call: &Call) -> Answer {
 /// Adds or removes a callback.
 pub async fn change(call: &Call, adds: bool) -> Answer {
     call.refuse_dry_run()?;
+    call.require_admin()?;
     let url = call.query.text("callbackUrl");
     let url = url.ok_or_else(|| Error::bad_request("The parameter 'callbackUrl' is missing."))?;
     let (kind, request) = match adds {

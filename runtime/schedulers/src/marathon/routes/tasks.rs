@@ -1,11 +1,13 @@
 //! Lists and kills tasks.
 
 use super::call::{Answer, Call, aside, existing, json};
+use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::read;
 use crate::marathon::request::Embed;
 use crate::marathon::write::{self, task};
 use axum::response::IntoResponse;
+use tepui_core::access::Action;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
@@ -29,13 +31,15 @@ pub async fn of_app(call: &Call, id: &str) -> Answer {
         .await;
     }
     let id = existing("App", id)?;
+    call.require(Action::ViewApps, &id)?;
     let view = call
         .read(move |services, _| services.app(&id).ok_or(id))
         .await?;
     list(call, vec![view.map_err(|id| Error::unknown("App", id))?]).await
 }
 
-async fn list(call: &Call, apps: Vec<AppView>) -> Answer {
+async fn list(call: &Call, mut apps: Vec<AppView>) -> Answer {
+    apps.retain(|view| sees(&call.caller, &view.definition.app.id));
     let size = apps.iter().map(|view| 50 + view.tasks.len() * 400).sum();
     let accepted = call.header("accept").unwrap_or_default();
     if accepted.contains("text/plain") && !accepted.contains("application/json") {
@@ -97,6 +101,13 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
         return call.deploy(Change::KillAndScale(tasks)).await;
     }
     call.refuse_dry_run()?;
+    // Wiping destroys the data of an app.
+    let action = if wipe {
+        Action::UpdateApps
+    } else {
+        Action::KillTasks
+    };
+    call.require_tasks(action, &tasks)?;
     let is_one = matches!(tasks, Selection::Task(..));
     let Reply::Killed(killed) = call.ask(Request::Kill { tasks, wipe }).await? else {
         unreachable!("the answer to a kill is Reply::Killed");

@@ -1,0 +1,137 @@
+//! Who may call which route, and see and change which jobs.
+
+use super::error::Refusal;
+use super::route::{Change, Query, Route};
+use super::{Api, PREFIXES};
+use crate::rights::may_launch;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use tepui_base::access::{Caller, Need};
+use tepui_core::access::{Action, Object};
+use tepui_jobs::{Error, Job, JobName, Jobs, Request, Trigger};
+
+/// A path for each request, below each of the prefixes.
+const BELOW: [&str; 25] = [
+    "iso8601",
+    "dependency",
+    "check",
+    "job/{name}",
+    "job/{name}/runs",
+    "job/success/{name}",
+    "job/{name}/task/{id}/progress",
+    "task/kill/{name}",
+    "task/all",
+    "task/{id}",
+    "jobs",
+    "jobs/search",
+    "jobs/summary",
+    "job/stat/{name}",
+    "stats/median",
+    "graph/dot",
+    "graph/csv",
+    "metrics",
+    "metrics/prometheus",
+    "status",
+    "status/{name}",
+    "calendar",
+    "preview",
+    "ping",
+    "leader",
+];
+
+/// The paths, for the list of a server's routes.
+pub fn paths() -> impl Iterator<Item = String> {
+    let all = PREFIXES
+        .into_iter()
+        .flat_map(|prefix| BELOW.map(|path| format!("{prefix}/{path}")));
+    all.chain(["/metrics", "/metrics/prometheus", "/ping", "/leader"].map(String::from))
+}
+
+/// What the gate demands. [`Api::check`] and the handlers decide on the jobs.
+pub fn need(head: &Parts) -> Option<Need> {
+    let path = head.uri.path();
+    let below = PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
+    match below.unwrap_or(path) {
+        "/ping" if head.method.is_safe() => return Some(Need::Public),
+        "/leader" => return Some(Need::Partly(Action::ViewCluster)),
+        _ => {}
+    }
+    Some(match Route::of(&head.method, path).ok()? {
+        Route::Query(Query::Metrics | Query::Prometheus) => Need::Whole(Action::GetEndpoints),
+        Route::Query(_) | Route::Change(Change::Check) => Need::Partly(Action::ViewJobs),
+        // Each verb that changes jobs may run them.
+        Route::Change(_) => Need::Partly(Action::RunJobs),
+    })
+}
+
+/// Whether the caller may see this job.
+pub fn sees(caller: &Caller, name: &JobName) -> bool {
+    caller.may(Action::ViewJobs, &Object::job(name.as_str()))
+}
+
+fn forbidden(why: String) -> Refusal {
+    Refusal(StatusCode::FORBIDDEN, why)
+}
+
+impl Api {
+    pub(super) fn require(&self, action: Action, name: &JobName) -> Result<(), Refusal> {
+        self.caller
+            .decide(action, &Object::job(name.as_str()))
+            .map_err(forbidden)
+    }
+
+    /// Checks that the caller may define what this job runs.
+    fn check_job(&self, job: &Job) -> Result<(), Refusal> {
+        self.require(Action::UpdateJobs, &job.name)?;
+        if self.caller.rights().is_admin() {
+            return Ok(());
+        }
+        // The runs of a child show when its parents have succeeded.
+        if let Trigger::Parents(parents) = &job.trigger {
+            parents
+                .iter()
+                .try_for_each(|parent| self.require(Action::ViewJobs, parent))?;
+        }
+        let (object, default) = (Object::job(job.name.as_str()), &self.settings.default_user);
+        may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)
+    }
+
+    /// Checks that the caller may make this request.
+    pub(super) async fn check(&self, request: &Request) -> Result<(), Refusal> {
+        if self.caller.is_open() {
+            return Ok(());
+        }
+        let whole = |action| {
+            self.caller
+                .decide(action, &Object::CLUSTER)
+                .map_err(forbidden)
+        };
+        match request {
+            Request::Post(posts) => posts.iter().try_for_each(|post| self.check_job(&post.job)),
+            Request::Delete { name, .. } => self.require(Action::UpdateJobs, name),
+            // Arguments become a part of the line for the shell.
+            Request::Run { name, arguments } if !arguments.is_empty() => {
+                self.require(Action::RunJobs, name)?;
+                let name = name.clone();
+                let find = move |jobs: &Jobs, _| jobs.job(name.as_str()).cloned().ok_or(name);
+                let status = self.instance.read(find).await?.map_err(Error::UnknownJob)?;
+                self.check_job(status.job())
+            }
+            Request::Run { name, .. } | Request::MarkSuccess { name } | Request::Kill { name } => {
+                self.require(Action::RunJobs, name)
+            }
+            Request::Complete { task_id, .. } | Request::Progress { task_id, .. } => {
+                let id = task_id.clone();
+                let find = move |jobs: &Jobs, _| jobs.job_of_task(&id).cloned().ok_or(id);
+                let status = self
+                    .instance
+                    .read(find)
+                    .await?
+                    .map_err(Error::UnknownTask)?;
+                self.require(Action::RunJobs, &status.job().name)
+            }
+            Request::KillAll => whole(Action::RunJobs),
+            Request::Secrets(_) => whole(Action::Administer),
+        }
+    }
+}

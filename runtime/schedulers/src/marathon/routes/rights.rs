@@ -1,0 +1,198 @@
+//! Who may call which route, and see and change which apps.
+
+use super::call::Call;
+use crate::marathon::error::Error;
+use crate::marathon::request::Route;
+use crate::rights::may_launch;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use std::sync::Arc;
+use tepui_base::access::{Caller, Need};
+use tepui_core::access::{Action, Object};
+use tepui_services::{Change, Group, Guard, PathId, Selection};
+
+/// A path for each [`Route`], for the list of a server's routes.
+pub const PATHS: [&str; 30] = [
+    "/v2/apps",
+    "/v2/apps/{id}",
+    "/v2/apps/{id}/*",
+    "/v2/apps/{id}/restart",
+    "/v2/apps/{id}/tasks",
+    "/v2/apps/{id}/tasks/{task}",
+    "/v2/apps/{id}/versions",
+    "/v2/apps/{id}/versions/{version}",
+    "/v2/groups/{id}",
+    "/v2/groups/{id}/apps",
+    "/v2/groups/{id}/versions",
+    "/v2/groups/{id}/versions/{version}",
+    "/v2/tasks",
+    "/v2/tasks/delete",
+    "/v2/deployments",
+    "/v2/deployments/{id}",
+    "/v2/queue",
+    "/v2/queue/{id}/delay",
+    "/v2/events",
+    "/v2/eventSubscriptions",
+    "/v2/balancers",
+    "/v2/info",
+    "/v2/leader",
+    "/v2/leader/self",
+    "/v2/plugins",
+    "/v2/pods",
+    "/v2/pods/{id}",
+    "/ping",
+    "/metrics",
+    "/metrics/prometheus",
+];
+
+/// What the gate demands. [`Call::check`] and the handlers decide on the apps.
+pub fn need(head: &Parts) -> Option<Need> {
+    let reads = matches!(head.method, Method::GET | Method::HEAD);
+    Some(match Route::of(head.uri.path())? {
+        Route::Ping | Route::Leads if reads => Need::Public,
+        Route::Metrics | Route::Prometheus if reads => Need::Whole(Action::GetEndpoints),
+        Route::Leader | Route::Info | Route::Plugins if reads => Need::Partly(Action::ViewCluster),
+        // A callback receives the events of all apps, and makes the scheduler send requests.
+        Route::Subscriptions
+        | Route::Ping
+        | Route::Leads
+        | Route::Metrics
+        | Route::Prometheus
+        | Route::Leader
+        | Route::Info
+        | Route::Plugins => return None,
+        // A balancer needs all apps, and can do no more than delay kills.
+        Route::Balancers => Need::Whole(Action::ViewApps),
+        Route::Apps
+        | Route::App(_)
+        | Route::AppsBelow(_)
+        | Route::Restart(_)
+        | Route::AppTasks(_)
+        | Route::AppTask(..)
+        | Route::AppVersions(_)
+        | Route::AppVersion(..)
+        | Route::Group(_)
+        | Route::GroupApps(_)
+        | Route::GroupVersions(_)
+        | Route::GroupVersion(..)
+        | Route::Tasks
+        | Route::DeleteTasks
+        | Route::Deployments
+        | Route::Deployment(_)
+        | Route::Queue
+        | Route::Delay(_)
+        | Route::Events
+        | Route::Pods
+        | Route::Pod(_) => match reads {
+            true => Need::Partly(Action::ViewApps),
+            // Each verb that changes apps may kill tasks.
+            false => Need::Partly(Action::KillTasks),
+        },
+    })
+}
+
+/// The name that a pattern covers if it covers everything in the group.
+fn all_in(group: &PathId) -> String {
+    format!("{}/%", group.as_str().trim_end_matches('/'))
+}
+
+fn forbidden(why: String) -> Error {
+    Error::new(StatusCode::FORBIDDEN, why)
+}
+
+/// Whether the caller may see this app.
+pub fn sees(caller: &Caller, id: &PathId) -> bool {
+    caller.may(Action::ViewApps, &Object::app(id.as_str()))
+}
+
+/// Removes the apps that the caller may not see, and the groups that then show nothing. Returns
+/// whether anything is left.
+pub fn prune(caller: &Caller, group: &mut Group) -> bool {
+    if caller.may(Action::ViewApps, &Object::app(&all_in(&group.id))) {
+        return true;
+    }
+    group.apps.retain(|one| sees(caller, &one.app.id));
+    group.groups.retain_mut(|one| prune(caller, one));
+    !(group.apps.is_empty() && group.groups.is_empty())
+}
+
+impl Call {
+    pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
+        let decided = self.caller.decide(action, &Object::app(id.as_str()));
+        decided.map_err(forbidden)
+    }
+
+    pub fn require_group(&self, action: Action, id: &PathId) -> Result<(), Error> {
+        let decided = self.caller.decide(action, &Object::app(&all_in(id)));
+        decided.map_err(forbidden)
+    }
+
+    /// Audits a request that the gate has let through for administrators only.
+    pub fn require_admin(&self) -> Result<(), Error> {
+        let decided = self.caller.decide(Action::Administer, &Object::CLUSTER);
+        decided.map_err(forbidden)
+    }
+
+    pub fn require_tasks(&self, action: Action, tasks: &Selection) -> Result<(), Error> {
+        match tasks {
+            Selection::Task(id, _) | Selection::App { id, .. } => self.require(action, id),
+            Selection::Tasks(ids) => ids.iter().try_for_each(|task| {
+                // An id of another form names no task.
+                PathId::of_task(task).map_or(Ok(()), |id| self.require(action, &id))
+            }),
+        }
+    }
+
+    /// Checks the ids that a change names. This comes first, so that no error of the scheduler
+    /// tells anything about the apps of others.
+    pub async fn check(&self, change: &Change) -> Result<(), Error> {
+        let action = Action::UpdateApps;
+        match change {
+            Change::Apps { apps, .. } => {
+                apps.iter().try_for_each(|(id, _)| self.require(action, id))
+            }
+            Change::DeleteApp(id) | Change::Restart(id) => self.require(action, id),
+            Change::KillAndScale(tasks) => self.require_tasks(action, tasks),
+            Change::Group { group, .. } => self.require_group(action, &group.id),
+            Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
+                self.require_group(action, id)
+            }
+            Change::Rollback(id) => self.check_deployment(id).await,
+        }
+    }
+
+    /// Checks that the caller may change all apps of a deployment. These never change.
+    pub async fn check_deployment(&self, id: &tepui_services::DeploymentId) -> Result<(), Error> {
+        if self.caller.is_open() {
+            return Ok(());
+        }
+        let all = self.read(|services, _| services.deployments()).await?;
+        let found = all.into_iter().find(|view| view.deployment.id == *id);
+        let found = found.ok_or_else(|| tepui_services::Error::NoDeployment(id.clone()))?;
+        let mut apps = found.deployment.apps.iter();
+        apps.try_for_each(|app| self.require(Action::UpdateApps, &app.id))
+    }
+
+    /// The guard for the result of a change; `None` if the caller may do everything.
+    pub fn guard(&self) -> Option<Guard> {
+        if self.caller.rights().is_admin() {
+            return None;
+        }
+        let (caller, api) = (self.caller.clone(), Arc::clone(&self.api));
+        Some(Guard(Arc::new(move |id, new| {
+            let (object, config) = (Object::app(id.as_str()), &api.settings.config);
+            // `check` has audited the change, so only a refusal gets a line here.
+            if !caller.may(Action::UpdateApps, &object) {
+                return caller.decide(Action::UpdateApps, &object);
+            }
+            let Some((app, outline)) = new else {
+                return Ok(());
+            };
+            // Another role has other quotas and reservations.
+            if let Some(role) = app.role.as_ref().filter(|role| **role != config.role) {
+                caller.decide(Action::RegisterFrameworks, &Object::role(role.as_str()))?;
+            }
+            may_launch(&caller, &object, &outline, &config.user)
+        })))
+    }
+}

@@ -1,0 +1,148 @@
+//! A caller with rights to one group.
+
+use super::Api;
+use crate::marathon::{PATHS, Settings, request::Route};
+use axum::Extension;
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tepui_base::access::{Caller, How, Known};
+use tepui_core::access::{Rights, Verb};
+
+/// The same scheduler for an administrator, and for the team of `/shop`.
+fn both(verb: Verb) -> (Api, Api) {
+    let router = crate::marathon::start(Api::instance(), Settings::default());
+    let rights = Rights {
+        may: vec![verb],
+        apps: vec!["/shop/%".into()],
+        users: vec!["www".into()],
+        secrets: vec!["shop/%".into()],
+        ..Rights::default()
+    };
+    let team = Known {
+        name: "shop".into(),
+        how: How::Token,
+        rights: Arc::new(rights),
+        token: None,
+    };
+    let of = |known| Api(router.clone().layer(Extension(Caller::of(known))));
+    (of(Known::open()), of(team))
+}
+
+fn app(id: &str) -> Value {
+    json!({ "id": id, "cmd": "sleep 9", "user": "www" })
+}
+
+#[tokio::test]
+async fn a_team_sees_only_its_own_apps() {
+    let (admin, team) = both(Verb::View);
+    let mut events = team.open("GET /v2/events", String::new()).await.into_body();
+    for id in ["/bank/vault", "/shop/web"] {
+        admin.expect(201, "POST /v2/apps", app(id)).await;
+    }
+    for path in [
+        "apps",
+        "groups",
+        "deployments",
+        "queue",
+        "apps?embed=tepui&status=deploying",
+    ] {
+        let text = team.get(&format!("/v2/{path}")).await.to_string();
+        assert!(!text.contains("bank"), "{path}: {text}");
+        assert!(
+            text.contains("/shop/web") || path.contains("status"),
+            "{path}: {text}"
+        );
+    }
+    for path in [
+        "apps/bank/vault",
+        "apps/bank/vault/tasks",
+        "apps/bank/vault/versions",
+        "groups/bank/versions",
+    ] {
+        team.expect(403, &format!("GET /v2/{path}"), "").await;
+    }
+    let mut seen = String::new();
+    while !seen.contains("deployment_info") {
+        let frame = events.frame().await.unwrap().unwrap().into_data().unwrap();
+        seen.push_str(str::from_utf8(&frame).unwrap());
+    }
+    assert!(
+        seen.contains("/shop/web") && !seen.contains("bank"),
+        "{seen}"
+    );
+    team.expect(403, "DELETE /v2/apps/shop/web", "").await;
+}
+
+#[tokio::test]
+async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
+    let (admin, team) = both(Verb::Run);
+    let both = json!([app("/bank/vault"), app("/shop/shared")]);
+    let shared = admin.expect(200, "PUT /v2/apps", both).await["deploymentId"].take();
+    team.expect(201, "POST /v2/apps", app("/shop/web")).await;
+    let shared = format!("DELETE /v2/deployments/{}", shared.as_str().unwrap());
+    for (line, body) in [
+        ("POST /v2/apps", app("/bank/other")),
+        ("PUT /v2/apps", json!([app("/shop/a"), app("/bank/a")])),
+        ("PUT /v2/groups", json!({ "id": "/", "apps": [] })),
+        ("DELETE /v2/groups/bank", json!({})),
+        ("DELETE /v2/apps/bank/vault/tasks", json!({})),
+        (
+            "POST /v2/tasks/delete",
+            json!({ "ids": ["bank_vault.00000000-0000-0000-0000-000000000000"] }),
+        ),
+        ("DELETE /v2/queue/bank/vault/delay", json!({})),
+        (
+            "POST /v2/eventSubscriptions?callbackUrl=http://127.0.0.1:1/",
+            json!({}),
+        ),
+        ("DELETE /v2/leader", json!({})),
+        // These would end a deployment that has an app of another team.
+        (&shared, json!({})),
+        (&format!("{shared}?force=true"), json!({})),
+        (
+            "PUT /v2/apps/shop/shared?force=true",
+            json!({ "instances": 2 }),
+        ),
+    ] {
+        team.expect(403, line, body).await;
+    }
+    let volume = json!({ "containerPath": "/host", "hostPath": "/etc", "mode": "RO" });
+    for (change, word) in [
+        (json!({ "user": "root" }), "root"),
+        (json!({ "role": "bank" }), "role bank"),
+        (
+            json!({ "fetch": [{ "uri": "file:///etc/shadow" }] }),
+            "/etc/shadow",
+        ),
+        (
+            json!({ "container": { "type": "MESOS", "volumes": [volume] } }),
+            "/etc",
+        ),
+        (
+            json!({ "container": { "docker": { "image": "a", "privileged": true } } }),
+            "privileged",
+        ),
+        (
+            json!({ "env": { "A": { "secret": "a" } }, "secrets": { "a": { "source": "bank/key" } } }),
+            "bank/key",
+        ),
+    ] {
+        let answer = team
+            .expect(403, "PUT /v2/apps/shop/web?force=true", change)
+            .await;
+        assert!(answer.to_string().contains(word), "{answer}");
+    }
+    // What an administrator has allowed an app, the team can scale but not use for other commands.
+    let line = "PUT /v2/apps/shop/web?force=true";
+    admin.expect(200, line, json!({ "user": "root" })).await;
+    team.expect(200, line, json!({ "instances": 3 })).await;
+    team.expect(403, line, json!({ "cmd": "id" })).await;
+}
+
+#[test]
+fn each_listed_path_is_a_route_of_its_own() {
+    let kind = |path: &str| std::mem::discriminant(&Route::of(path).unwrap());
+    let kinds: std::collections::HashSet<_> = PATHS.into_iter().map(kind).collect();
+    assert_eq!(kinds.len(), PATHS.len());
+}

@@ -1,0 +1,43 @@
+//! What both APIs check before they store a definition.
+
+use tepui_base::access::Caller;
+use tepui_core::access::{Action, Object};
+use tepui_mesos::launch;
+use tepui_workload::{DefaultUser, TaskSpec};
+
+/// Checks the users, privileges, host paths and secrets of the tasks of an app or a job.
+///
+/// # Errors
+/// The sentence for the caller.
+pub fn may_launch(
+    caller: &Caller,
+    object: &Object<'_>,
+    outline: &TaskSpec,
+    default: &DefaultUser,
+) -> Result<(), String> {
+    let (command, container) = outline.parts(&[]);
+    // Without a named default, a task runs as root wherever the agent allows that.
+    let mut launch = launch::of_parts(
+        default.name().unwrap_or("root"),
+        Some(&command),
+        container.as_deref(),
+    );
+    // The operator has chosen this user for everybody.
+    launch
+        .users
+        .retain(|user| user == "root" || Some(user.as_str()) != default.name());
+    // An image chooses its own user, who reaches the host only through the host's paths.
+    let has_image = outline
+        .container
+        .as_ref()
+        .is_some_and(|own| own.image.is_some());
+    if has_image && command.user.is_none() {
+        let reaches_host = !launch.host_paths.is_empty();
+        launch.users = reaches_host
+            .then(|| String::from("root"))
+            .into_iter()
+            .collect();
+    }
+    let allowed = caller.rights().may_launch(&launch);
+    allowed.map_err(|what| caller.forbid(Action::RunTasks, object, &format!("{what} in {object}")))
+}
