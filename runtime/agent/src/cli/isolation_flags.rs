@@ -40,12 +40,16 @@ pub(crate) struct IsolationFlags {
     #[arg(long, env = "TEPUI_TASK_USERS", default_value = "ordinary")]
     pub(super) task_users: TaskUsers,
     /// Protections of containers to switch off: memory, cpu, processes, devices, pid_namespace,
-    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace. All are on where the host
-    /// allows it. Without user_namespace, root in an image is root of the host, with fewer
-    /// capabilities. Hosts that lack it run images only if it is named here, or with
+    /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files. All are on
+    /// where the host allows it. Without user_namespace, root in an image is root of the host, with
+    /// fewer capabilities. Hosts that lack it run images only if it is named here, or with
     /// --task_users=root.
     #[arg(long, env = "TEPUI_NO_ISOLATION", value_delimiter = ',')]
     pub(super) no_isolation: Vec<Isolator>,
+    /// Further folders and files that tasks of a secure cluster cannot reach, for example a
+    /// master's --work_dir. The agent's own folders and --security_dir are always hidden.
+    #[arg(long, env = "TEPUI_HIDDEN_PATHS", value_delimiter = ',')]
+    pub(super) hidden_paths: Vec<PathBuf>,
     /// Devices that all containers may use, for example /dev/fuse,/dev/kvm. Mesos' JSON format is
     /// accepted too. Harmless devices such as /dev/null are always allowed.
     #[arg(long, env = "TEPUI_ALLOWED_DEVICES", default_value = "")]
@@ -106,6 +110,7 @@ impl IsolationFlags {
         containers: &ContainerFlags,
         work_dir: &WorkDir,
         run_dir: &RunDir,
+        hidden: Vec<PathBuf>,
     ) -> Isolation {
         let isolation = Isolation::find(Options {
             off: self.no_isolation.iter().copied().collect(),
@@ -117,6 +122,7 @@ impl IsolationFlags {
             seccomp_folder: containers.seccomp_config_dir.clone(),
             images: containers.image_places(work_dir.root()),
             favordynmods: self.cgroups_favordynmods,
+            hidden,
         });
         if !isolation.missing().is_empty() {
             tracing::warn!(
@@ -136,6 +142,7 @@ impl IsolationFlags {
                  agent may create no control group outside of it: run the agent as root"
             );
         }
+        isolation.warn_of_exposure();
         isolation
     }
 }

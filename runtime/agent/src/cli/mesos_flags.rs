@@ -110,13 +110,13 @@ const RULES: &[(Rule, &str, &str)] = &[
     (
         Only(false),
         "authenticate_http_executors authenticate_http_readonly authenticate_http_readwrite",
-        "there is no authentication: restrict access by --ip and a firewall",
+        "a secure cluster authenticates all callers and executors: see `tepui security --help`",
     ),
     (
         Refused,
         "acls authorizer credential firewall_rules http_authenticators http_credentials \
          jwt_secret_key",
-        "there is no authentication: restrict access by --ip and a firewall",
+        "a secure cluster authenticates all callers and executors: see `tepui security --help`",
     ),
     (
         Refused,

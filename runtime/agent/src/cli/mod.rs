@@ -11,59 +11,53 @@ mod mesos_flags;
 mod oversubscription_flags;
 mod recovery_flags;
 mod running;
+mod serve;
 mod texts;
 mod variables;
 
-use crate::container::disk::{self, Figures, quota};
+use crate::container::disk::{Figures, quota};
 use crate::container::fetcher::Fetcher;
 use crate::container::isolation::Isolator;
 use crate::container::nested::Nested;
 use crate::container::run_dir::RunDir;
 use crate::container::sandbox::WorkDir;
-use crate::container::secrets;
 use crate::container::settings::Settings;
-use crate::container::{
-    Containers, Reaper, environment, keeper, oversubscription, proc_fs, volumes,
-};
+use crate::container::token::ExecutorKey;
+use crate::container::{Containers, Reaper, environment, keeper, oversubscription};
 use crate::http;
 use crate::http::executor::{ExecutorApi, Streams};
-use crate::node::agent::{AgentPorts, Host, forward_reports};
-use crate::node::executor::{Resumed, resume_all};
-use crate::node::history::{AgentHistory, SharedHistory};
+use crate::node::agent::{AgentPorts, Host};
+use crate::node::history::SharedHistory;
 use clap::Args;
 use container_flags::ContainerFlags;
 use disk_flags::DiskFlags;
 use fetcher_flags::FetcherFlags;
 use isolation_flags::IsolationFlags;
-use journal::open_journal;
 use mesos_flags::MesosFlags;
 use oversubscription_flags::OversubscriptionFlags;
 use recovery_flags::RecoveryFlags;
-use running::{accept_all, run_until_told};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
-use tepui_base::cli::exposure;
 use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_base::cli::limits::Limits;
-use tepui_base::cli::process::{self, Signals, WorkDirLock};
+use tepui_base::cli::process;
+use tepui_base::cli::security::SecurityFlags;
 use tepui_base::cli::{Failure, logging};
 use tepui_base::disk::Wal;
-use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_base::driver::Handle;
 use tepui_base::http::browser::Guard;
 use tepui_base::net::find::Masters;
-use tepui_base::net::listener::{InboundNames, listen};
+use tepui_base::net::listener::InboundNames;
 use tepui_base::net::{FrameRoom, Links};
-use tepui_base::node::fresh_rng;
 use tepui_base::verbosity::Verbosity;
-use tepui_core::agent::{AgentNode, Config, Recovered};
+use tepui_core::agent::{AgentNode, Config};
 use tepui_core::durable::WriteSequence;
 use tepui_core::model::{AgentInfo, Domain};
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_mesos::duration;
-use tokio::sync::Notify;
 use variables::Variables;
 
 /// Flags of `tepui agent`.
@@ -167,9 +161,14 @@ pub struct Flags {
     pub(crate) containers: ContainerFlags,
     #[command(flatten)]
     pub(crate) of_mesos: MesosFlags,
+    /// Keep the leader's list of all masters in this file, in the format of --masters.
+    #[arg(long = "masters_file", hide = true)]
+    pub(crate) masters_file: Option<PathBuf>,
     /// On SIGTERM kill all containers as well, instead of leaving them to the next agent process.
     #[arg(long = "kill_on_exit", hide = true)]
     pub(crate) kill_on_exit: bool,
+    #[command(flatten)]
+    pub(crate) security: SecurityFlags,
     #[command(flatten)]
     pub(crate) logging: Logging,
     #[command(flatten)]
@@ -195,7 +194,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    process::block_on(2, serve(flags, info))
+    process::block_on(2, serve::serve(flags, info))
 }
 
 impl Flags {
@@ -211,6 +210,7 @@ impl Flags {
             resources: self.detect_resources()?,
             attributes,
             domain: self.domain.clone(),
+            host: None,
         })
     }
 
@@ -283,10 +283,11 @@ impl Flags {
         (run_dir, reaper): (RunDir, Reaper),
         history: &SharedHistory,
         ended: mpsc::Sender<PathBuf>,
+        (hidden, executor_key): (Vec<PathBuf>, ExecutorKey),
     ) -> Result<Settings, Failure> {
         let config = self.config();
         let flags = &self.isolation;
-        let isolation = flags.isolation(&self.containers, work_dir, &run_dir);
+        let isolation = flags.isolation(&self.containers, work_dir, &run_dir, hidden);
         let roots = self.containers.roots(&isolation, work_dir, &self.disk);
         let (roots, missing) = roots.map_err(Failure::usage)?;
         let docker = self.containers.docker(work_dir);
@@ -297,7 +298,9 @@ impl Flags {
             work_dir: work_dir.clone(),
             run_dir,
             endpoint: self.endpoint(),
+            masters: self.master.clone(),
             variables: environment::of_all(&self.executor_environment_variables.0),
+            executor_key,
             isolation: Arc::new(isolation),
             missing,
             fetcher: Arc::new(fetcher),
@@ -408,80 +411,4 @@ impl Flags {
         };
         SocketAddr::new(ip, self.port).to_string()
     }
-}
-
-async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
-    let clock = Clock::start();
-    let mut signals = Signals::listen(&flags.parent)?;
-    let _lock = WorkDirLock::take(&flags.work_dir)?;
-    let listener = listen(flags.listen.ip, flags.port);
-    let listener = listener.map_err(Failure::run)?;
-    exposure::warn(flags.listen.ip, exposure::FIREWALL);
-    let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
-    let given = flags.isolation.runtime_dir.as_deref();
-    let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;
-    let secrets_dir = flags.containers.secrets_dir.clone();
-    secrets::start(&run_dir.key_file(), secrets_dir).map_err(failed)?;
-    let reaper = Reaper::start().map_err(failed)?;
-    volumes::finish_wiping(work_dir.root(), &info.resources);
-    let history = SharedHistory::default();
-    let began = Instant::now();
-    let (released, ended) = mpsc::channel();
-    let settings = flags.settings(&work_dir, (run_dir, reaper.clone()), &history, released)?;
-    let (containers, reports) = Containers::new(settings, reaper);
-    let progress = Arc::new(Notify::new());
-    let (journal, writes) = open_journal(&work_dir, flags.recovery.resources(&info), &progress)?;
-    *history.lock() = AgentHistory::replay(&writes);
-    let Some(info) = flags.recovery.describe(info, &writes) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    let recovered = Recovered {
-        writes,
-        live_containers: Vec::new(),
-        boot_id: proc_fs::boot_id().map_err(failed)?,
-    };
-    let (node, inputs) = Handle::queue();
-    let executors = flags.executors(&node, &history);
-    let frames = flags.limits.frames();
-    let ports = flags.ports(journal, &containers, &executors, &frames);
-    let rng = fresh_rng("agent").map_err(failed)?;
-    let mut machine = AgentNode::recover(flags.config(), rng, info, clock.now(), recovered);
-    let mut former = containers.find_former().await.map_err(failed)?;
-    let resumed = Resumed::all(&mut machine, &mut former, &containers, &executors);
-    for container_id in containers.adopt(former).await {
-        machine.add_live_container(container_id);
-    }
-    tokio::spawn(resume_all(resumed, node.clone()));
-    tokio::spawn(flags.recovery.clone().clean_up(node.clone()));
-    let mut node_loop = NodeLoop::new(machine, ports);
-    tokio::spawn(forward_reports(reports, node.clone()));
-    flags.watch(&containers, &node);
-    let policy = flags.disk.policy();
-    let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
-    let pages = flags.pages(&containers, &executors, began, disk);
-    let router = http::router(&pages, &executors);
-    let served = flags.limits.serve(router, flags.guard());
-    let accepting = tokio::spawn(accept_all(listener, frames, served));
-    tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
-    let ended = run_until_told(&mut signals, &node, node_loop.run(clock, inputs, progress)).await;
-    accepting.abort();
-    if flags.kill_on_exit {
-        containers.destroy_all().await;
-    }
-    containers.finish_docker_removals().await;
-    if containers.count() == 0 {
-        containers.settings().run_dir.remove();
-    }
-    match ended {
-        Ended::Stopped | Ended::Done => {
-            tracing::info!(containers = containers.count(), "agent stopped");
-            Ok(ExitCode::SUCCESS)
-        }
-        Ended::Failed(message) => Err(Failure::run(message)),
-    }
-}
-
-#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
-fn failed(error: std::io::Error) -> Failure {
-    Failure::run(format!("cannot start: {error}"))
 }

@@ -108,6 +108,8 @@ impl Containers {
             let mut groups = parts.group.iter().chain(order.outer.group);
             spec.mounts
                 .extend(groups.find_map(Group::view).unwrap_or_default());
+        } else {
+            self.hide_files(&mut spec, order)?;
         }
         self.add_network_files(&mut spec, order, parts)?;
         spec.oom_score_adj = order.share.and_then(|share| isolation.oom_score_adj(share));
@@ -150,6 +152,7 @@ impl Containers {
             has_root,
             user: order.user,
             host_paths: &self.settings().host_paths,
+            isolation: &self.settings().isolation,
         }
     }
 

@@ -8,7 +8,7 @@ mod substitute;
 mod visit;
 
 use super::end::Ended;
-use super::host_paths::{HostPath, allow};
+use super::host_paths::allow;
 use super::kind::Kind;
 use super::launch::{Containers, Report};
 use super::networks::address;
@@ -19,6 +19,7 @@ use super::prepare::Prepared;
 use super::proc_fs::{self, Process};
 use super::registry::fetched_logins;
 use super::sandbox::{open_output, seclude};
+use super::settings::Settings;
 use super::share::Share;
 use super::stop::Stop;
 use super::volumes;
@@ -219,7 +220,7 @@ impl Containers {
         let mut info = kind.container.clone().unwrap_or_default();
         check(&info)?;
         settings.name_servers.add_to(&mut info);
-        let mut host_paths = allowed_folders(&info, &settings.host_paths)?;
+        let mut host_paths = allowed_folders(&info, settings)?;
         let prepared = self.make(launch, kind, stop)?;
         seclude(&prepared.sandbox)
             .map_err(|error| format!("cannot close the sandbox to other users: {error}"))?;
@@ -377,14 +378,19 @@ fn check(info: &v1::ContainerInfo) -> Result<(), String> {
 }
 
 /// The allowed folders around the host paths of a container's volumes.
-fn allowed_folders(info: &v1::ContainerInfo, rules: &[HostPath]) -> Result<Vec<PathBuf>, String> {
+fn allowed_folders(info: &v1::ContainerInfo, settings: &Settings) -> Result<Vec<PathBuf>, String> {
     let folders = info.volumes.iter().filter_map(|volume| {
         let source = volume.source.as_ref();
         let of_source = source.and_then(|source| source.host_path.as_ref()?.path.as_deref());
         let path = volume.host_path.as_deref().or(of_source);
         let path = path.filter(|path| path.starts_with('/'))?;
-        let allowed = allow(rules, path, volume.mode != Some(volume::Mode::Ro));
-        Some(allowed.map(|allowed| allowed.within))
+        let is_written = volume.mode != Some(volume::Mode::Ro);
+        Some(
+            allow(&settings.host_paths, path, is_written).and_then(|allowed| {
+                settings.isolation.allow_path(&allowed.real())?;
+                Ok(allowed.within)
+            }),
+        )
     });
     folders.collect()
 }

@@ -1,6 +1,7 @@
 //! The environment of executors and tasks, as in Mesos.
 
 use super::settings::Settings;
+use super::token::Claims;
 use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_core::agent::ContainerLaunch;
@@ -77,4 +78,18 @@ pub(super) fn of_executor(
         variables.push(("MESOS_ALLOCATION_ROLE", role.to_string()));
     }
     variables
+}
+
+/// The variable with the token of a framework's own executor. `None` in an open cluster.
+pub(super) fn token_of(
+    launch: &ContainerLaunch,
+    settings: &Settings,
+) -> Option<(&'static str, String)> {
+    tepui_http::secure::is_on().then_some(())?;
+    let token = settings.executor_key.sign(&Claims {
+        cid: launch.container_id.to_string(),
+        eid: launch.executor_id.to_string(),
+        fid: launch.framework_id.to_string(),
+    });
+    Some(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", token))
 }

@@ -43,6 +43,15 @@ pub(super) struct Allowed {
     pub(super) path: PathBuf,
 }
 
+impl Allowed {
+    /// The whole path, without the operator's links.
+    pub(super) fn real(&self) -> PathBuf {
+        let within = self.within.canonicalize();
+        let within = within.unwrap_or_else(|_| self.within.clone());
+        within.join(self.path.strip_prefix("/").unwrap_or(&self.path))
+    }
+}
+
 /// Finds the rule that allows `path`: the one for the innermost folder.
 ///
 /// # Errors When no rule allows the path, or when a writable volume is requested for a read-only

@@ -1,6 +1,7 @@
 //! What separates containers from the host and from each other, as far as the host and the operator
 //! allow it.
 
+mod hidden;
 mod images;
 
 use super::devices::AllowedDevices;
@@ -40,10 +41,12 @@ pub enum Isolator {
     Disk,
     /// Root in an image is an ordinary user of the host.
     UserNamespace,
+    /// In a secure cluster, a container sees no keys, work directories or other sandboxes.
+    PrivateFiles,
 }
 
 /// All isolators, with their names in `--no_isolation`, and Mesos' names for them in `--isolation`.
-const ISOLATORS: [(Isolator, &str, &str); 10] = [
+const ISOLATORS: [(Isolator, &str, &str); 11] = [
     (Isolator::Memory, "memory", "cgroups/mem"),
     (Isolator::Cpu, "cpu", "cgroups/cpu"),
     (Isolator::Processes, "processes", "cgroups/pids"),
@@ -54,6 +57,7 @@ const ISOLATORS: [(Isolator, &str, &str); 10] = [
     (Isolator::Seccomp, "seccomp", "linux/seccomp"),
     (Isolator::Disk, "disk", "disk/du"),
     (Isolator::UserNamespace, "user_namespace", ""),
+    (Isolator::PrivateFiles, "private_files", ""),
 ];
 
 impl Isolator {
@@ -102,6 +106,8 @@ pub struct Options {
     pub images: ImagePlaces,
     /// Whether the agent may set an option of the whole host, to start containers faster.
     pub favordynmods: bool,
+    /// The absolute paths that tasks must not reach, once the agent has an identity.
+    pub hidden: Vec<PathBuf>,
 }
 
 /// The isolation of an agent's containers.
@@ -184,7 +190,7 @@ impl Isolation {
             .iter()
             .filter(|(isolator, _, _)| self.has(*isolator));
         let names = on.map(|(_, _, of_mesos)| *of_mesos);
-        // Mesos has no user namespaces.
+        // Mesos lacks some of them.
         let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
         match names.is_empty() {
             // What Mesos calls an agent that only starts processes.

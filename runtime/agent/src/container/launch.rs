@@ -2,6 +2,7 @@
 
 use super::disk::usage::DiskUsage;
 use super::end::{Ended, Watched, kill, remove_for_certain};
+use super::environment::token_of;
 use super::kind::{Kind, Program};
 use super::nested::NestedTable;
 use super::output::Registry;
@@ -120,7 +121,10 @@ impl Containers {
         self.table().open(&id, sandbox, run, granted);
         let containers = self.clone();
         tokio::spawn(async move {
-            let kind = Kind::of(&launch);
+            let kind = match containers.kind_with_secrets(&launch, &stop).await {
+                Ok(kind) => kind,
+                Err(message) => return containers.failed(&id, &message).await,
+            };
             let (fetches, starting) = (containers.must_fetch(&kind), containers.clone());
             let own_stop = stop.clone();
             let start = move || starting.start_executor(&launch, &kind, &own_stop);
@@ -159,7 +163,7 @@ impl Containers {
             as_docker: false,
             user: &prepared.user,
             variables: self.variables(launch, sandbox),
-            fixed: Vec::new(),
+            fixed: Vec::from_iter(token_of(launch, self.settings())),
             sandbox,
             inside: sandbox,
             visits: None,

@@ -9,12 +9,15 @@
 //!   image, and from [`networks`] its networks.
 //! - [`claims`] refuses what this agent cannot do; [`disk`] deletes old sandboxes and images.
 //!   [`oversubscription`] lends what containers do not use.
+//! - In a secure cluster, `privacy` hides the files of others from a container, and executors are
+//!   identified by a [`token`] or by `recognize`. [`ownership`] decides whom containers belong to.
 //! - [`output`] rotates what containers write.
 //! - [`run_dir`] and [`pid_file`] store what a restarted agent needs, and `recover` reads it.
 //! - [`tree`] and [`sweeper`] end all processes of a container, [`keeper`] those of an agent that
 //!   is gone.
 
 pub mod claims;
+mod cluster_secrets;
 pub mod common;
 pub mod describe;
 pub mod devices;
@@ -37,14 +40,17 @@ pub mod networks;
 pub mod output;
 pub mod oversubscription;
 pub mod own;
+pub mod ownership;
 pub mod pid_file;
 pub(crate) mod plain_folder;
 mod prepare;
 mod pressure;
+mod privacy;
 mod privileges;
 pub mod proc_fs;
 pub mod reaper;
 mod recipe;
+mod recognize;
 mod record;
 pub mod recover;
 pub mod registry;
@@ -61,6 +67,7 @@ pub mod stop;
 pub mod sweeper;
 mod table;
 mod terminals;
+pub mod token;
 pub mod tree;
 pub mod update;
 pub mod usage;

@@ -3,6 +3,7 @@
 use super::describe::OWN_SANDBOX;
 use super::folder::open_around;
 use super::host_paths::{HostPath, allow};
+use super::isolation::Isolation;
 use super::user::User;
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
 use rustix::io::Errno;
@@ -29,6 +30,8 @@ pub(super) struct Place<'a> {
     pub(super) user: &'a User,
     /// Which folders of the host it may mount.
     pub(super) host_paths: &'a [HostPath],
+    /// Decides which of them are hidden nevertheless.
+    pub(super) isolation: &'a Isolation,
 }
 
 impl Place<'_> {
@@ -99,6 +102,7 @@ impl Place<'_> {
 
     fn of_host(&self, from: &str, (path, volume): (&str, &v1::Volume)) -> Result<Mount, String> {
         let allowed = allow(self.host_paths, from, volume.mode != Some(VolumeMode::Ro))?;
+        self.isolation.allow_path(&allowed.real())?;
         let found = std::fs::metadata(from)
             .map_err(|_| format!("Path '{from}' in HOST_PATH volume does not exist"))?;
         Ok(Mount::Bind(Bind {
@@ -164,7 +168,7 @@ fn missing(reference: Option<&v1::secret::Reference>) -> String {
         .key
         .as_deref()
         .map_or_else(String::new, |key| format!("/{key}"));
-    format!("the folder in the agent's --secrets_dir has no secret '{name}{key}'")
+    format!("the cluster and the agent's --secrets_dir have no secret '{name}{key}'")
 }
 
 /// Creates a file or folder in a sandbox, unless there is one.

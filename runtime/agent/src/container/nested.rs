@@ -13,7 +13,9 @@ use super::tree::Tree;
 use rustix::process::Signal;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
+use tepui_core::access::Launch;
 use tepui_isolation::cgroup::Group;
 use tepui_mesos::v1;
 use tokio::sync::watch;
@@ -46,6 +48,8 @@ pub struct Wanted {
     pub share: Option<Share>,
     /// Cancels the start.
     pub stop: Stop,
+    /// The rights that its start needs. Those who enter it later need them too.
+    pub needs: Arc<Launch>,
 }
 
 /// Why a request failed.
@@ -105,6 +109,12 @@ impl Nested {
         self.entry(name).ok().map(|entry| entry.sandbox)
     }
 
+    /// The [`Wanted::needs`] of the container of this name, if there is one.
+    #[must_use]
+    pub fn needs(&self, name: &[String]) -> Option<Arc<Launch>> {
+        self.entry(name).ok().map(|entry| entry.needs)
+    }
+
     /// The running containers that clients of the API have started, each with its first process.
     #[must_use]
     pub fn running(&self) -> Vec<(Name, u32)> {
@@ -116,7 +126,8 @@ impl Nested {
     /// # Errors
     /// When the name is in use, or the container cannot be started.
     pub fn launch(&self, wanted: &Wanted) -> Result<(), NestedError> {
-        let entered = self.enter(&wanted.name, &wanted.stop, || self.start(wanted));
+        let asked = (&wanted.stop, Arc::clone(&wanted.needs));
+        let entered = self.enter(&wanted.name, asked, || self.start(wanted));
         entered.map(drop).map_err(|error| match error {
             NestedError::Failed(why) => {
                 NestedError::Failed(format!("Failed to launch container: {why}"))
@@ -129,7 +140,7 @@ impl Nested {
     pub(super) fn enter(
         &self,
         name: &Name,
-        stop: &Stop,
+        (stop, needs): (&Stop, Arc<Launch>),
         start: impl FnOnce() -> Result<Started, String>,
     ) -> Result<Entry, NestedError> {
         self.table().reserve(name, stop)?;
@@ -153,6 +164,7 @@ impl Nested {
             share: started.share.clone(),
             is_task: started.is_task,
             id: started.id.clone(),
+            needs,
         };
         let is_wanted = self.table().fill(name, &entry);
         let (nested, own) = (self.clone(), name.clone());

@@ -139,7 +139,7 @@ impl Containers {
     /// Says why it cannot be created.
     pub async fn prepare_own(&self, launch: &Arc<ContainerLaunch>) -> Result<(), String> {
         let (containers, launch) = (self.clone(), Arc::clone(launch));
-        let kind = Kind::of(&launch);
+        let kind = self.kind_with_secrets(&launch, &Stop::default()).await?;
         let make = move || containers.make(&launch, &kind, &Stop::default()).map(drop);
         self.in_turn(false, &Stop::default(), make).await
     }
@@ -222,7 +222,7 @@ impl Containers {
         let name = name_of(launch, &task.task_id, true);
         let nested = Nested::new(self.clone());
         nested.forget_ended(&name);
-        let entered = nested.enter(&name, stop, || {
+        let entered = nested.enter(&name, (stop, Arc::default()), || {
             let prepared = self.make_inner(launch, (task, kind), stop)?;
             let (outer, network) = self.surroundings(launch)?;
             let around = self.settings().work_dir.sandbox(launch);
@@ -310,7 +310,9 @@ impl Containers {
             watched,
         };
         let nested = Nested::new(self.clone());
-        let entered = nested.enter(&fields.name, &Stop::default(), || Ok(started));
+        let entered = nested.enter(&fields.name, (&Stop::default(), Arc::default()), || {
+            Ok(started)
+        });
         let entered = entered.map(TaskContainer::from);
         entered.map_err(|error| format!("{error:?}"))
     }

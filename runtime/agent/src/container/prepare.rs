@@ -65,6 +65,7 @@ impl Containers {
             .work_dir
             .create_sandbox(launch)
             .map_err(|error| format!("cannot create the sandbox: {error}"))?;
+        self.store_owners(launch.container_id.as_str(), &sandbox);
         let resources = match kind.program {
             // This sandbox contains the sandboxes of the executor's tasks, with their volumes.
             // Tasks may have different users.

@@ -120,6 +120,12 @@ impl WorkDir {
         (name.len() > 1 || outside == self.standalone()).then_some(name)
     }
 
+    /// The outermost sandbox around a sandbox, or that sandbox itself.
+    pub(super) fn outermost(&self, sandbox: &Path) -> Option<PathBuf> {
+        let (outside, below) = self.split(sandbox)?;
+        Some(outside.join(below.components().next()?))
+    }
+
     /// Splits a path in the work directory. The first part leads to the folder with the outermost
     /// sandbox, and only the agent or an administrator can have created it. Tasks may have created
     /// the rest.

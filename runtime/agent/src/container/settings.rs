@@ -11,10 +11,12 @@ use super::output::Rotation;
 use super::roots::Roots;
 use super::run_dir::RunDir;
 use super::sandbox::WorkDir;
+use super::token::ExecutorKey;
 use crate::node::history::SharedHistory;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use tepui_base::net::find::Masters;
 use tepui_isolation::network::Networks;
 
 /// The settings that all containers of an agent share.
@@ -26,8 +28,12 @@ pub struct Settings {
     pub run_dir: RunDir,
     /// `host:port` where the agent listens for executors.
     pub endpoint: String,
+    /// Where the values of secrets are fetched.
+    pub masters: Masters,
     /// The environment in which every executor starts.
     pub variables: Vec<(String, String)>,
+    /// Signs the tokens of executors.
+    pub executor_key: ExecutorKey,
     /// What separates containers from the host.
     pub isolation: Arc<Isolation>,
     /// What the agent cannot do for containers.

@@ -95,8 +95,10 @@ impl Containers {
         let root = settings.work_dir.root();
         let needed = running.needed.iter().map(|share| share.requested.clone());
         let needed: Vec<Resources> = needed.collect();
-        with_volumes
-            .try_for_each(|task| volumes::add(root, &sandbox, &task.resources, &needed, &user))
+        with_volumes.try_for_each(|task| {
+            volumes::add(root, &sandbox, &task.resources, &needed, &user)?;
+            self.show_volumes(&running.container_id, &task.resources)
+        })
     }
 
     fn raise_limits(&self, running: &RunningExecutor) -> Result<(), String> {

@@ -62,12 +62,17 @@ fn required_folder(root: &Path, item: &Resource, volume: &Volume) -> Result<Path
 /// The folders with volumes on disks other than that of the agent's work directory. `resources` are
 /// the agent's: they name its disks.
 pub(super) fn folders(resources: &Resources) -> Vec<PathBuf> {
+    let folders = on_other_disks(resources).filter_map(|folder| folder.canonicalize().ok());
+    // Several resources may be on the same disk.
+    folders.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// As [`folders`], but also those that do not exist yet, and with the links in their paths.
+pub fn on_other_disks(resources: &Resources) -> impl Iterator<Item = PathBuf> {
     let disks = resources.iter().filter_map(|item| item.kind.disk.as_ref());
     let disks = disks.filter(|disk| disk.source.is_some());
     let roots = disks.filter_map(|disk| disk_root(Path::new("/"), Some(disk)));
-    let folders = roots.filter_map(|root| root.join("volumes").canonicalize().ok());
-    // Several resources may be on the same disk.
-    folders.collect::<BTreeSet<_>>().into_iter().collect()
+    roots.map(|root| root.join("volumes"))
 }
 
 /// Whether there are volumes among `resources`.

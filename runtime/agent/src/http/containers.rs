@@ -3,6 +3,7 @@
 mod call;
 mod input;
 mod output;
+mod rights;
 
 use super::answer::{encoded, refused};
 use super::{AgentHttp, model};
@@ -25,6 +26,7 @@ use call::{Part, part};
 use output::output;
 
 pub(super) use input::attach_input;
+pub(super) use rights::Sender;
 
 fn shown(name: &[String]) -> String {
     name.join(".")
@@ -49,8 +51,8 @@ fn refusal(error: NestedError, name: &[String]) -> Refusal {
 /// Serves one call. `hangup` closes its connection.
 pub(super) async fn serve(
     agent: &AgentHttp,
-    kind: Type,
-    call: Call,
+    sender: &Sender,
+    (kind, call): (Type, Call),
     media: Media,
     hangup: Hangup,
 ) -> Result<Response, Refusal> {
@@ -61,6 +63,7 @@ pub(super) async fn serve(
     }
     let part = part(kind, call)?;
     let name = part.name.clone();
+    sender.check(agent, (kind, &name), part.needs.as_deref())?;
     match kind {
         Type::LaunchNestedContainer | Type::LaunchContainer => {
             launch(agent, &name, part, None).await?;
@@ -147,6 +150,7 @@ async fn launch(
         session: stop.is_some(),
         share: part.share,
         stop: stop.unwrap_or_default(),
+        needs: part.needs.unwrap_or_default(),
     };
     let nested = agent.nested.clone();
     let launched = aside(move || nested.launch(&wanted)).await;

@@ -1,8 +1,9 @@
 //! `/files/{browse,read,download,debug}` of an agent.
 
-use super::paths::{self, Entry, PathError, mode_text};
+use super::needs::{CallNeed, FILES};
+use super::paths::{Entry, Located, PathError, mode_text};
 use super::{AgentHttp, output};
-use crate::container::output::Piece;
+use crate::container::output::{Kept, Piece};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
@@ -10,10 +11,12 @@ use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
+use tepui_base::access::Caller;
 use tepui_base::http::file_query::{self, Portion};
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, json};
 use tepui_base::http::{download, ending};
+use tepui_core::access::{Action, Object};
 
 /// The virtual path under which Mesos' tools read the agent's log.
 const LOG: &str = "/slave/log";
@@ -26,6 +29,12 @@ pub(super) struct Excerpt {
     missed: u64,
 }
 
+enum Opened {
+    /// `stdout` or `stderr`, with its rotated files.
+    Output(Kept),
+    File(File),
+}
+
 /// Whether the client handles the gaps in rotated output, so that it needs no notices.
 fn is_exact(asked: &Parameters) -> bool {
     asked.get("exact") == Some("true")
@@ -36,12 +45,12 @@ fn refusal(error: &PathError) -> Response {
 }
 
 /// `/files/browse`: lists a folder.
-pub async fn browse(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
+pub async fn browse(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let path = match file_query::path(&asked) {
         Ok(path) => path.to_owned(),
         Err(refused) => return refused.into_answer(),
     };
-    match agent.list(path).await {
+    match agent.list(&caller, path).await {
         Err(error) => refusal(&error),
         Ok(entries) => {
             let entries: Vec<Value> = entries.iter().map(shown).collect();
@@ -64,13 +73,16 @@ fn shown(entry: &Entry) -> Value {
 
 /// `/files/read`: a portion of a file as text, or only the file's size if the query has no
 /// `offset`.
-pub async fn read(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
+pub async fn read(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let asked_for = file_query::path(&asked).and_then(|path| Ok((path, Portion::asked(&asked)?)));
     let (path, portion) = match asked_for {
         Ok((path, portion)) => (path.to_owned(), portion),
         Err(refused) => return refused.into_answer(),
     };
-    let read = match agent.portion(path, portion, is_exact(&asked)).await {
+    let read = match agent
+        .portion(&caller, path, portion, is_exact(&asked))
+        .await
+    {
         Ok(read) => read,
         Err(error) => return refusal(&error),
     };
@@ -87,6 +99,7 @@ pub async fn read(State(agent): State<AgentHttp>, asked: Parameters) -> Response
 /// on.
 pub async fn download(
     State(agent): State<AgentHttp>,
+    caller: Caller,
     headers: HeaderMap,
     asked: Parameters,
 ) -> Response {
@@ -102,17 +115,20 @@ pub async fn download(
     let name = path.rsplit('/').next().unwrap_or_default().to_owned();
     let is_exact = is_exact(&asked);
     let opening = tokio::task::spawn_blocking(move || {
-        if let Some(kept) = paths::open_output(&agent.work_dir, &agent.agent_id(), &path) {
-            let size = kept.size();
-            return Ok(match (from, offset) {
-                (Some(from), _) => {
-                    download::as_range(output::download_from(kept, from, false, &name), from, size)
-                }
-                (None, Some(from)) => output::download_from(kept, from, is_exact, &name),
-                (None, None) => output::download_all(kept, &name),
-            });
-        }
-        let file = agent.open(&path)?;
+        let file = match agent.open(&caller, &path)? {
+            Opened::File(file) => file,
+            Opened::Output(kept) => {
+                let size = kept.size();
+                return Ok(match (from, offset) {
+                    (Some(from), _) => {
+                        let all = output::download_from(kept, from, false, &name);
+                        download::as_range(all, from, size)
+                    }
+                    (None, Some(from)) => output::download_from(kept, from, is_exact, &name),
+                    (None, None) => output::download_all(kept, &name),
+                });
+            }
+        };
         let answer = match from {
             Some(from) => download::partial(file, from, &name),
             None => download::answer(file, offset.unwrap_or(0), &name),
@@ -127,8 +143,11 @@ pub async fn download(
 }
 
 /// `/files/debug`: maps the virtual paths that can be read to the real ones.
-pub async fn debug(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
-    match tokio::task::spawn_blocking(move || agent.readable()).await {
+pub async fn debug(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
+    if let Err(refusal) = CallNeed::Endpoint(FILES).check(&caller) {
+        return refusal.into_answer();
+    }
+    match tokio::task::spawn_blocking(move || agent.readable(&caller)).await {
         Err(_) => ending(),
         Ok(names) => json(&names, asked.jsonp()),
     }
@@ -136,9 +155,9 @@ pub async fn debug(State(agent): State<AgentHttp>, asked: Parameters) -> Respons
 
 impl AgentHttp {
     /// The virtual paths that can be read, each with the real one. Looks for them on the disk.
-    fn readable(&self) -> BTreeMap<String, String> {
+    fn readable(&self, caller: &Caller) -> BTreeMap<String, String> {
         let mut names = BTreeMap::new();
-        let history = self.history.lock().clone();
+        let history = self.visible(caller.rights(), &[Action::AccessSandboxes]);
         let agent_id = history.agent_id.as_ref().map_or("", |id| id.as_str());
         for (framework_id, framework) in history.frameworks.iter().chain(history.completed()) {
             let over = framework.completed_executors.iter();
@@ -158,7 +177,9 @@ impl AgentHttp {
                 names.insert(sandbox.clone(), sandbox);
             }
         }
-        if let Some(log) = &self.log_file {
+        if let Some(log) = &self.log_file
+            && caller.may(Action::AccessMesosLogs, &Object::CLUSTER)
+        {
             names.insert(LOG.to_owned(), log.display().to_string());
         }
         names
@@ -172,18 +193,44 @@ impl AgentHttp {
             .unwrap_or_default()
     }
 
+    /// Finds a path in a sandbox, if the caller has the right to that sandbox.
+    fn locate(&self, caller: &Caller, path: &str) -> Result<Located, PathError> {
+        let located = Located::new(&self.work_dir, &self.agent_id(), path)?;
+        if caller.sees_all() {
+            return Ok(located);
+        }
+        located.confine(|sandbox| {
+            let owners = self.executors.owners_of_sandbox(sandbox);
+            let decided = owners.iter().try_for_each(|owner| {
+                caller.decide(Action::AccessSandboxes, &owner.work().object())
+            });
+            decided.map_err(PathError::Forbidden)
+        })
+    }
+
     /// Opens a file of a sandbox, or the log.
-    fn open(&self, path: &str) -> Result<File, PathError> {
-        match &self.log_file {
-            Some(log) if path.trim_end_matches('/') == LOG => Ok(File::open(log)?),
-            _ => paths::open_file(&self.work_dir, &self.agent_id(), path),
+    fn open(&self, caller: &Caller, path: &str) -> Result<Opened, PathError> {
+        if path.trim_end_matches('/') == LOG {
+            let decided = caller.decide(Action::AccessMesosLogs, &Object::CLUSTER);
+            decided.map_err(PathError::Forbidden)?;
+            let log = self.log_file.as_ref().ok_or(PathError::NotFound)?;
+            return Ok(Opened::File(File::open(log)?));
+        }
+        let located = self.locate(caller, path)?;
+        match located.open_output() {
+            Some(kept) => Ok(Opened::Output(kept)),
+            None => located.open_file().map(Opened::File),
         }
     }
 
     /// Lists a folder.
-    pub(super) async fn list(&self, path: String) -> Result<Vec<Entry>, PathError> {
-        let (work_dir, agent_id) = (self.work_dir.clone(), self.agent_id());
-        let listing = tokio::task::spawn_blocking(move || paths::list(&work_dir, &agent_id, &path));
+    pub(super) async fn list(
+        &self,
+        caller: &Caller,
+        path: String,
+    ) -> Result<Vec<Entry>, PathError> {
+        let (agent, caller) = (self.clone(), caller.clone());
+        let listing = tokio::task::spawn_blocking(move || agent.locate(&caller, &path)?.list());
         let listed = listing.await;
         listed.unwrap_or_else(|panic| Err(PathError::Failed(std::io::Error::other(panic))))
     }
@@ -191,22 +238,22 @@ impl AgentHttp {
     /// A portion of a file. [`output::read`] explains `is_exact`.
     pub(super) async fn portion(
         &self,
+        caller: &Caller,
         path: String,
         portion: Portion,
         is_exact: bool,
     ) -> Result<Excerpt, PathError> {
-        let agent = self.clone();
+        let (agent, caller) = (self.clone(), caller.clone());
         let reading = tokio::task::spawn_blocking(move || {
             // Nothing is read at this offset, which is behind the end of any file.
             let offset = portion.offset.unwrap_or(u64::MAX);
-            let kept = paths::open_output(&agent.work_dir, &agent.agent_id(), &path);
-            let ((piece, missed), size) = match kept {
-                Some(mut kept) => {
+            let ((piece, missed), size) = match agent.open(&caller, &path)? {
+                Opened::Output(mut kept) => {
                     let read = output::read(&mut kept, (offset, portion.length), is_exact)?;
                     (read, kept.size())
                 }
-                None => {
-                    let (bytes, size) = portion.read(agent.open(&path)?)?;
+                Opened::File(file) => {
+                    let (bytes, size) = portion.read(file)?;
                     ((Piece { offset, bytes }, 0), size)
                 }
             };

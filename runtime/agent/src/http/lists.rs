@@ -5,7 +5,9 @@ use super::model;
 use crate::container::kind::nested_id;
 use crate::container::nested::Name;
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, TaskEntry};
+use tepui_base::access::Caller;
 use tepui_base::http::tasks::task_to_v1;
+use tepui_core::access::{Action, Object};
 use tepui_core::ids::FrameworkId;
 use tepui_core::model::TaskState;
 use tepui_mesos::convert::resources::{self, Form};
@@ -162,6 +164,7 @@ fn of_executor(framework_id: &FrameworkId, executor: &ExecutorEntry, nested: boo
 /// `GET_CONTAINERS`: the executors' containers and, if requested, nested and standalone ones.
 pub(super) fn containers(
     agent: &AgentHttp,
+    caller: &Caller,
     history: &AgentHistory,
     asked: &call::GetContainers,
 ) -> response::GetContainers {
@@ -174,6 +177,13 @@ pub(super) fn containers(
     });
     let others = agent.nested.running().into_iter();
     let others = others.filter(|(name, _)| if name.len() > 1 { nested } else { standalone });
+    let others = others.filter(|(name, _)| {
+        history
+            .executors()
+            .any(|own| own.container_id.as_str() == name[0] && name.len() > 1)
+            || caller.may(Action::ViewStandaloneContainers, &Object::CLUSTER)
+                && (caller.sees_all() || !agent.executors.is_in_use(&name[0]))
+    });
     let others = others.map(|(name, pid)| {
         let status = v1::ContainerStatus {
             executor_pid: Some(pid),

@@ -9,27 +9,32 @@ mod files;
 mod lists;
 mod metrics;
 mod model;
+mod needs;
 mod operator;
 mod output;
 pub mod paths;
 mod providers;
 mod sandboxes;
 mod state;
+mod visible;
 
 use crate::container::Containers;
 use crate::container::disk::Figures;
 use crate::container::nested::Nested;
 use crate::container::sandbox::WorkDir;
 use crate::http::executor::ExecutorApi;
+use crate::http::executor::proof::{Recognizer, intercept};
 use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry, SharedHistory};
 use axum::Router;
 use axum::extract::State;
+use axum::middleware::from_fn_with_state;
 use axum::response::Response;
 use axum::routing::{any, get};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::Gate;
 use tepui_base::driver::Handle;
 use tepui_base::http::body::Bodies;
 use tepui_base::net::find::Masters;
@@ -100,8 +105,20 @@ impl AgentHistory {
 /// Mesos' prefix for an agent's endpoints.
 const PREFIX: &str = "/slave(1)";
 
-/// All that an agent serves.
-pub fn router(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
+/// All that an agent serves, behind its gate. `of_security` are the routes that keep its identity.
+pub fn router(
+    agent: &AgentHttp,
+    executors: &ExecutorApi,
+    gate: Gate,
+    of_security: Router,
+) -> Router {
+    let recognizer = Arc::new(Recognizer::new(agent, executors, gate.clone()));
+    let all = routes(agent, executors).merge(of_security);
+    let guarded = gate.guard(all, needs::of_route);
+    guarded.layer(from_fn_with_state(recognizer, intercept))
+}
+
+fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
     let apis = |prefix: &str| {
         let at = |path: &str| format!("{prefix}{path}");
         let executors = Router::new()

@@ -2,18 +2,24 @@
 
 use super::AgentHttp;
 use super::answer::{encoded, inner, invalid, refused};
-use super::containers;
+use super::containers::{self, Sender};
+use super::needs::{CallNeed, forbidden, of_call};
 use super::paths::PathError;
+use super::visible::OF_STATE;
 use super::{convert, lists, metrics, providers};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::file_query::Portion;
 use tepui_base::http::hangup::Hangup;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::empty;
 use tepui_base::http::{body, ending, process};
+use tepui_core::access::{Action, Object};
+use tepui_core::model::ResourceOperation;
+use tepui_core::resources::Role;
 use tepui_mesos::convert::{ids, operation, time};
 use tepui_mesos::media::{Media, Refusal, negotiate_streaming};
 use tepui_mesos::v1;
@@ -25,6 +31,14 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Serves one call.
 pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response {
     let (head, body) = request.into_parts();
+    let sender = Sender::in_head(&head);
+    // The certificate of another agent proves a name, but has no right to any call.
+    if sender.caller.rights().may.is_empty()
+        && sender.caller.rights().acls.is_none()
+        && let Err(refused) = sender.caller.require(Action::ViewCluster, &Object::CLUSTER)
+    {
+        return refused;
+    }
     if head.method != Method::POST {
         return Refusal::method("POST", head.method.as_str()).into_answer();
     }
@@ -33,7 +47,7 @@ pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response
         Err(refusal) => return refusal.into_answer(),
     };
     if media.request_streams {
-        return containers::attach_input(&agent, media, body).await;
+        return containers::attach_input(&agent, &sender, media, body).await;
     }
     let body = match agent.bodies.read(body, BODY_TIMEOUT).await {
         Ok(body) => body,
@@ -43,7 +57,7 @@ pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response
     let answered = match decoding.await {
         Ok(Ok(call)) => {
             let hangup = head.extensions.get::<Hangup>().cloned();
-            answer(&agent, call, media, hangup.unwrap_or_default()).await
+            answer(&agent, &sender, call, media, hangup.unwrap_or_default()).await
         }
         Ok(Err(refusal)) => Err(refusal),
         Err(ending) => return ending,
@@ -53,6 +67,7 @@ pub async fn serve(State(agent): State<AgentHttp>, request: Request) -> Response
 
 async fn answer(
     agent: &AgentHttp,
+    sender: &Sender,
     call: Call,
     media: Media,
     hangup: Hangup,
@@ -60,6 +75,16 @@ async fn answer(
     let kind = call
         .r#type
         .ok_or_else(|| invalid("Expecting 'type' to be present"))?;
+    let (caller, need) = (&sender.caller, of_call(kind));
+    if sender.executor.is_some() && !matches!(need, CallNeed::Container(..)) {
+        let what = format!(
+            "send {}, only calls about its nested containers",
+            kind.name()
+        );
+        let why = caller.forbid(Action::ViewCluster, &Object::CLUSTER, &what);
+        return Err(forbidden(why));
+    }
+    need.check(caller)?;
     if media.answer_streams
         && !matches!(
             kind,
@@ -87,19 +112,29 @@ async fn answer(
         | Type::LaunchContainer
         | Type::WaitContainer
         | Type::KillContainer
-        | Type::RemoveContainer => containers::serve(agent, kind, call, media, hangup).await,
+        | Type::RemoveContainer => {
+            containers::serve(agent, sender, (kind, call), media, hangup).await
+        }
         Type::AddResourceProviderConfig
         | Type::UpdateResourceProviderConfig
         | Type::RemoveResourceProviderConfig
         | Type::MarkResourceProviderGone => providers::serve(kind, call),
         Type::PruneImages => prune_images(agent, call).await,
         Type::Unknown => Err(refused(StatusCode::NOT_IMPLEMENTED, "")),
-        _ => Ok(encoded(media.answer, &read(agent, kind, call).await?)),
+        _ => Ok(encoded(
+            media.answer,
+            &read(agent, caller, kind, call).await?,
+        )),
     }
 }
 
 /// Calls that change nothing.
-async fn read(agent: &AgentHttp, kind: Type, call: Call) -> Result<Answer, Refusal> {
+async fn read(
+    agent: &AgentHttp,
+    caller: &Caller,
+    kind: Type,
+    call: Call,
+) -> Result<Answer, Refusal> {
     let mut answer = Answer::default();
     let answered = match kind {
         Type::GetHealth => {
@@ -124,15 +159,15 @@ async fn read(agent: &AgentHttp, kind: Type, call: Call) -> Result<Answer, Refus
             response::Type::GetLoggingLevel
         }
         Type::ListFiles => {
-            answer.list_files = Some(list_files(agent, call).await?);
+            answer.list_files = Some(list_files(agent, caller, call).await?);
             response::Type::ListFiles
         }
         Type::ReadFile => {
-            answer.read_file = Some(read_file(agent, call).await?);
+            answer.read_file = Some(read_file(agent, caller, call).await?);
             response::Type::ReadFile
         }
         Type::GetOperations => {
-            answer.get_operations = Some(get_operations(agent).await);
+            answer.get_operations = Some(get_operations(agent, caller).await);
             response::Type::GetOperations
         }
         Type::GetResourceProviders => {
@@ -143,20 +178,38 @@ async fn read(agent: &AgentHttp, kind: Type, call: Call) -> Result<Answer, Refus
             answer.get_agent = Some(get_agent(agent).await);
             response::Type::GetAgent
         }
-        _ => return state(agent, kind, call.get_containers).await,
+        _ => return state(agent, caller, kind, call.get_containers).await,
     };
     answer.r#type = Some(answered);
     Ok(answer)
 }
 
-async fn get_operations(agent: &AgentHttp) -> response::GetOperations {
+async fn get_operations(agent: &AgentHttp, caller: &Caller) -> response::GetOperations {
     let read = agent.node.inspect(|node| {
         let checkpoint = node.checkpoint();
         let reports: Vec<_> = checkpoint.operations.values().cloned().collect();
         (checkpoint.agent_id.clone(), reports)
     });
     let (id, reports) = read.await.unwrap_or_default();
-    let operations = reports.iter().map(|report| v1::Operation {
+    let operations = reports.iter().filter(|report| {
+        use ResourceOperation::{Create, Destroy, Grow, Reserve, Shrink, Unreserve};
+        let (Reserve { resources, .. }
+        | Unreserve { resources }
+        | Create { volumes: resources }
+        | Destroy { volumes: resources }
+        | Grow {
+            volume: resources, ..
+        }
+        | Shrink {
+            volume: resources, ..
+        }) = &*report.operation;
+        let mut roles = resources.iter().map(|item| Object {
+            role: item.kind.reserved_role().map(Role::as_str),
+            ..Object::CLUSTER
+        });
+        roles.all(|role| caller.may(Action::ViewRoles, &role))
+    });
+    let operations = operations.map(|report| v1::Operation {
         agent_id: id.as_ref().map(ids::agent_id_to_v1),
         ..operation::report_to_v1(report)
     });
@@ -183,12 +236,19 @@ async fn get_agent(agent: &AgentHttp) -> response::GetAgent {
 /// Calls that read what runs on this agent.
 async fn state(
     agent: &AgentHttp,
+    caller: &Caller,
     kind: Type,
     asked: Option<call::GetContainers>,
 ) -> Result<Answer, Refusal> {
-    let history = agent.history.lock().clone();
-    let agent = agent.clone();
+    let (agent, caller) = (agent.clone(), caller.clone());
     let building = tokio::task::spawn_blocking(move || {
+        let actions = match kind {
+            Type::GetContainers => &[Action::ViewContainers],
+            Type::GetExecutors => &[Action::ViewExecutors],
+            Type::GetTasks => &[Action::ViewTasks],
+            _ => OF_STATE,
+        };
+        let history = agent.visible(caller.rights(), actions);
         let mut answer = Answer::default();
         let answered = match kind {
             Type::GetState => {
@@ -213,7 +273,7 @@ async fn state(
             }
             Type::GetContainers => {
                 let asked = asked.unwrap_or_default();
-                let list = lists::containers(&agent, &history, &asked);
+                let list = lists::containers(&agent, &caller, &history, &asked);
                 // Like Mesos, omit the field if there are no containers.
                 answer.get_containers = (!list.containers.is_empty()).then_some(list);
                 response::Type::GetContainers
@@ -231,6 +291,7 @@ async fn state(
 pub(super) fn path_refusal(error: &PathError) -> Refusal {
     match error {
         PathError::NotFound => refused(StatusCode::NOT_FOUND, ""),
+        PathError::Forbidden(why) => forbidden(why.clone()),
         PathError::Invalid(why) => Refusal::bad(*why),
         PathError::Failed(error) => {
             refused(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}.\n"))
@@ -254,11 +315,15 @@ async fn prune_images(agent: &AgentHttp, call: Call) -> Result<Response, Refusal
     }
 }
 
-async fn list_files(agent: &AgentHttp, call: Call) -> Result<response::ListFiles, Refusal> {
+async fn list_files(
+    agent: &AgentHttp,
+    caller: &Caller,
+    call: Call,
+) -> Result<response::ListFiles, Refusal> {
     let path = inner(call.list_files, "list_files")?
         .path
         .unwrap_or_default();
-    let listed = agent.list(path).await;
+    let listed = agent.list(caller, path).await;
     let entries = listed.map_err(|error| path_refusal(&error))?;
     let file_infos = entries.into_iter().map(|entry| v1::FileInfo {
         path: Some(entry.path),
@@ -276,11 +341,15 @@ async fn list_files(agent: &AgentHttp, call: Call) -> Result<response::ListFiles
     })
 }
 
-async fn read_file(agent: &AgentHttp, call: Call) -> Result<response::ReadFile, Refusal> {
+async fn read_file(
+    agent: &AgentHttp,
+    caller: &Caller,
+    call: Call,
+) -> Result<response::ReadFile, Refusal> {
     let wanted = inner(call.read_file, "read_file")?;
     let portion = Portion::new(wanted.offset, wanted.length);
     let read = agent
-        .portion(wanted.path.unwrap_or_default(), portion, false)
+        .portion(caller, wanted.path.unwrap_or_default(), portion, false)
         .await;
     let read = read.map_err(|error| path_refusal(&error))?;
     Ok(response::ReadFile {

@@ -18,6 +18,8 @@ const ENTRIES_MAX: usize = 10_000;
 /// The number of components in `frameworks/F/executors/E/runs/C`.
 const RUN_COMPONENTS: usize = 6;
 
+const FOLDER: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY);
+
 /// How often a path is resolved again.
 const TRIES_MAX: usize = 100;
 
@@ -45,6 +47,8 @@ pub struct Entry {
 pub enum PathError {
     /// The file does not exist or may not be read.
     NotFound,
+    /// The caller has no right to the file. Contains the answer's text.
+    Forbidden(String),
     /// The request is invalid. Contains the answer's text.
     Invalid(&'static str),
     /// A system call failed.
@@ -98,73 +102,106 @@ fn within(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<PathBuf> {
     is_run.then_some(below)
 }
 
-fn open(
-    work_dir: &WorkDir,
-    agent_id: &str,
-    path: &str,
-    flags: OFlags,
-) -> Result<OwnedFd, PathError> {
-    let within = within(work_dir, agent_id, path).ok_or(PathError::NotFound)?;
-    if path.contains('\0') {
-        return Err(PathError::Invalid("A path has no NUL character.\n"));
-    }
-    let folder = File::open(work_dir.root().join("slaves"))?;
+/// A path in a sandbox, and the folder that its links cannot leave.
+#[derive(Debug)]
+pub struct Located {
+    folder: OwnedFd,
+    below: PathBuf,
+    /// The path as the client has sent it.
+    path: String,
+}
+
+fn open_beneath(folder: &OwnedFd, path: &Path, flags: OFlags) -> Result<OwnedFd, PathError> {
     // Tasks own their sandboxes and can create any link there. With BENEATH, the kernel rejects
     // links that lead out of the folder. Without NONBLOCK, opening a named pipe would block.
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    let open = || openat2(&folder, &within, flags, Mode::empty(), resolve);
+    let open = || openat2(folder, path, flags, Mode::empty(), resolve);
     // A link with `..` fails if any file of the host is renamed at the same time.
     let mut tries = std::iter::repeat_with(open).take(TRIES_MAX);
     let settled = tries.find(|opened| !matches!(opened, Err(rustix::io::Errno::AGAIN)));
     Ok(settled.unwrap_or_else(open)?)
 }
 
-/// Opens `stdout` or `stderr` with its rotated files. `None` for any other path, and if the task
-/// has replaced the file by a link or a folder.
-pub(super) fn open_output(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<Kept> {
-    let (folder, name) = path.trim_end_matches('/').rsplit_once('/')?;
-    STREAMS.contains(&name).then_some(())?;
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-    Kept::open(open(work_dir, agent_id, folder, flags).ok()?, name).ok()
-}
-
-/// Opens a file.
-///
-/// # Errors
-/// If the file does not exist or may not be read.
-pub fn open_file(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<File, PathError> {
-    let file = File::from(open(work_dir, agent_id, path, OFlags::RDONLY)?);
-    let kind = file.metadata()?.file_type();
-    match (kind.is_file(), kind.is_dir()) {
-        (true, _) => Ok(file),
-        (_, true) => Err(PathError::Invalid("Cannot read a directory.\n")),
-        _ => Err(PathError::NotFound),
-    }
-}
-
-/// Lists a folder, sorted by name.
-///
-/// # Errors
-/// If the folder does not exist or may not be read.
-pub fn list(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<Vec<Entry>, PathError> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-    let folder = open(work_dir, agent_id, path, flags)?;
-    let mut found = Vec::new();
-    for entry in Dir::read_from(&folder)?.take(ENTRIES_MAX) {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name == "." || name == ".." {
-            continue;
+impl Located {
+    /// The links in this path may lead to any sandbox.
+    ///
+    /// # Errors
+    /// If the path is in no sandbox.
+    pub fn new(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<Located, PathError> {
+        let below = within(work_dir, agent_id, path).ok_or(PathError::NotFound)?;
+        if path.contains('\0') {
+            return Err(PathError::Invalid("A path has no NUL character.\n"));
         }
-        // Skip entries that were deleted meanwhile.
-        let Ok(stat) = stat_at(&folder, &name) else {
-            continue;
-        };
-        found.push(described(path, &name, &stat));
+        Ok(Located {
+            folder: File::open(work_dir.sandboxes())?.into(),
+            below,
+            path: path.to_owned(),
+        })
     }
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    Ok(found)
+
+    /// Keeps the path within its own sandbox, if `check` accepts that open folder. Only the agent
+    /// can have made the links on the way to a sandbox.
+    pub(super) fn confine(
+        self,
+        check: impl FnOnce(&OwnedFd) -> Result<(), PathError>,
+    ) -> Result<Located, PathError> {
+        let mut parts = self.below.components();
+        let sandbox: PathBuf = parts.by_ref().take(1 + RUN_COMPONENTS).collect();
+        let folder = open_beneath(&self.folder, &sandbox, FOLDER)?;
+        check(&folder)?;
+        Ok(Located {
+            folder,
+            below: Path::new(".").join(parts.as_path()),
+            path: self.path,
+        })
+    }
+
+    /// Opens `stdout` or `stderr` with its rotated files. `None` for any other path, and if the
+    /// task has replaced the file by a link or a folder.
+    pub(super) fn open_output(&self) -> Option<Kept> {
+        let name = self.below.file_name()?.to_str()?;
+        STREAMS.contains(&name).then_some(())?;
+        let folder = open_beneath(&self.folder, self.below.parent()?, FOLDER).ok()?;
+        Kept::open(folder, name).ok()
+    }
+
+    /// Opens a file.
+    ///
+    /// # Errors
+    /// If the file does not exist or may not be read.
+    pub fn open_file(&self) -> Result<File, PathError> {
+        let file = File::from(open_beneath(&self.folder, &self.below, OFlags::RDONLY)?);
+        let kind = file.metadata()?.file_type();
+        match (kind.is_file(), kind.is_dir()) {
+            (true, _) => Ok(file),
+            (_, true) => Err(PathError::Invalid("Cannot read a directory.\n")),
+            _ => Err(PathError::NotFound),
+        }
+    }
+
+    /// Lists a folder, sorted by name.
+    ///
+    /// # Errors
+    /// If the folder does not exist or may not be read.
+    pub fn list(&self) -> Result<Vec<Entry>, PathError> {
+        let folder = open_beneath(&self.folder, &self.below, FOLDER)?;
+        let mut found = Vec::new();
+        for entry in Dir::read_from(&folder)?.take(ENTRIES_MAX) {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name == "." || name == ".." {
+                continue;
+            }
+            // Skip entries that were deleted meanwhile.
+            let Ok(stat) = stat_at(&folder, &name) else {
+                continue;
+            };
+            found.push(described(&self.path, &name, &stat));
+        }
+        found.sort_by(|a, b| a.path.cmp(&b.path));
+        Ok(found)
+    }
 }
 
 /// The status of an entry. A link is followed if its target is in the same folder or below.
@@ -228,6 +265,14 @@ mod tests {
     use std::fs;
     use std::io::Read;
     use std::os::unix::fs::symlink;
+
+    fn open_file(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<File, PathError> {
+        Located::new(work_dir, agent_id, path)?.open_file()
+    }
+
+    fn list(work_dir: &WorkDir, agent_id: &str, path: &str) -> Result<Vec<Entry>, PathError> {
+        Located::new(work_dir, agent_id, path)?.list()
+    }
 
     #[test]
     fn readers_stay_within_the_sandboxes() {

@@ -8,11 +8,13 @@ use axum::response::Response;
 use serde_json::{Value, json as value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
+use tepui_base::access::Caller;
 use tepui_base::http::ending;
 use tepui_base::http::reply::{Parameters, json};
+use tepui_core::access::Action;
 
 /// The most tasks in an answer.
 const FOUND_MAX: usize = 32;
@@ -50,17 +52,24 @@ type Recorded = BTreeMap<(String, String), BTreeMap<String, TaskEntry>>;
 
 /// Answers `/sandboxes?name=..[&framework_id=..]`. A task with this very id comes first, and then
 /// the newest.
-pub async fn find(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
+pub async fn find(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let sought = Sought {
         name: asked.get("name").unwrap_or_default().to_owned(),
         framework_id: asked.get("framework_id").map(str::to_owned),
     };
     let searching = tokio::task::spawn_blocking(move || {
-        let history = agent.history.lock();
+        let history = agent.visible(caller.rights(), &[Action::AccessSandboxes]);
         let own_id = value!(history.agent_id.as_ref().map_or("", |id| id.as_str()));
         let recorded = recorded(&history, &sought);
-        drop(history);
-        let mut found = search(&agent.work_dir.root().join("slaves"), &sought, &recorded);
+        let is_allowed = |sandbox: &Path| {
+            let owners = |folder: File| agent.executors.owners_of_sandbox(&folder.into());
+            caller.sees_all()
+                || File::open(sandbox).map(owners).is_ok_and(|owners| {
+                    let mut all = owners.iter();
+                    all.all(|owner| caller.may(Action::AccessSandboxes, &owner.work().object()))
+                })
+        };
+        let mut found = search(&agent.work_dir.sandboxes(), &sought, &recorded, is_allowed);
         for task in &mut found {
             task["found_by"] = own_id.clone();
         }
@@ -102,7 +111,12 @@ fn children(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
 }
 
 /// Searches the folders of all ids that this agent has had.
-fn search(agents: &Path, sought: &Sought, recorded: &Recorded) -> Vec<Value> {
+fn search(
+    agents: &Path,
+    sought: &Sought,
+    recorded: &Recorded,
+    is_allowed: impl Fn(&Path) -> bool,
+) -> Vec<Value> {
     let mut found = Vec::new();
     let mut left = FOLDERS_MAX;
     for (agent_id, agent) in children(agents) {
@@ -116,6 +130,9 @@ fn search(agents: &Path, sought: &Sought, recorded: &Recorded) -> Vec<Value> {
                     Some(tasks) => ended_tasks(tasks),
                     None => unrecorded_tasks(&key.1, &sandbox, sought),
                 };
+                if tasks.is_empty() || !is_allowed(&sandbox) {
+                    continue;
+                }
                 for mut task in tasks {
                     // The sandbox may have been deleted.
                     let Some(changed) = changed_millis(&sandbox) else {
@@ -208,7 +225,7 @@ mod tests {
                 name: name.to_owned(),
                 framework_id: framework_id.map(str::to_owned),
             };
-            let found = search(folder.path(), &sought, &Recorded::new());
+            let found = search(folder.path(), &sought, &Recorded::new(), |_| true);
             let ids = |task: &Value| format!("{} {}", task["agent_id"], task["task_id"]);
             let ids: Vec<String> = found.iter().map(ids).collect();
             ids.join(", ").replace('"', "")

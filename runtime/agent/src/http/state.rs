@@ -1,6 +1,8 @@
 //! An agent's classic pages: state, containers, resource usage, flags, version.
 
 use super::convert;
+use super::needs::{CONTAINERS, CallNeed, STATISTICS};
+use super::visible::OF_STATE;
 use super::{AgentHttp, model};
 use crate::node::history::{AgentHistory, ExecutorEntry};
 use axum::extract::State;
@@ -9,7 +11,10 @@ use axum::response::Response;
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_base::access::Caller;
+use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, json, text};
+use tepui_core::access::{Action, Object, Rights, Verb};
 use tepui_core::ids::{ContainerId, FrameworkId};
 use tepui_core::resources::{Resources, Role};
 use tepui_mesos::convert::agent::agent_capabilities;
@@ -29,7 +34,7 @@ pub async fn flags(State(agent): State<AgentHttp>, asked: Parameters) -> Respons
 }
 
 /// `/state`.
-pub async fn state(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
+pub async fn state(State(agent): State<AgentHttp>, caller: Caller, asked: Parameters) -> Response {
     let seen = agent.node.inspect(|node| {
         let registered = node.registered_with().is_some();
         (registered, node.drain(), node.total().clone())
@@ -37,10 +42,16 @@ pub async fn state(State(agent): State<AgentHttp>, asked: Parameters) -> Respons
     let Some((registered, drain, total)) = seen.await else {
         return tepui_base::http::ending();
     };
-    // Hold the lock only to clone the history, because building the page takes longer.
-    let history = agent.history.lock().clone();
     let building = tokio::task::spawn_blocking(move || {
-        let mut state = page(&agent, &history, &total);
+        let history = agent.visible(caller.rights(), OF_STATE);
+        let mut state = page(&agent, &history);
+        // The totals also count what the caller may not view.
+        let used = used(&agent.history.lock());
+        state.extend(resources_of(&total, &used, &caller));
+        if !caller.may(Action::ViewFlags, &Object::CLUSTER) {
+            state.remove("flags");
+            state.remove("log_dir");
+        }
         if !registered {
             state.remove("master_hostname");
         }
@@ -57,7 +68,7 @@ pub async fn state(State(agent): State<AgentHttp>, asked: Parameters) -> Respons
         .unwrap_or_else(|_| tepui_base::http::ending())
 }
 
-fn page(agent: &AgentHttp, history: &AgentHistory, total: &Resources) -> Map<String, Value> {
+fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
     let mut page = Map::new();
     if let Value::Object(version) = tepui_base::http::version::page() {
         page.extend(version);
@@ -90,9 +101,6 @@ fn page(agent: &AgentHttp, history: &AgentHistory, total: &Resources) -> Map<Str
             );
         }
     }
-    for (name, value) in resources_of(total, history) {
-        add(&name, value);
-    }
     add("resource_providers", value!([]));
     let leader = agent.masters.called().unwrap_or_default();
     let leader_host = leader.rsplit_once(':').map_or("", |(host, _)| host);
@@ -109,18 +117,17 @@ fn page(agent: &AgentHttp, history: &AgentHistory, total: &Resources) -> Map<Str
 }
 
 /// All resources, the reserved ones, and the used ones.
-fn resources_of(all: &Resources, history: &AgentHistory) -> Vec<(String, Value)> {
-    let used = used(history);
+fn resources_of(all: &Resources, used: &Resources, caller: &Caller) -> Vec<(String, Value)> {
     let full = |resources: &Resources| convert::resources_in_old_form(resources);
     let mut reserved = Map::new();
     let mut reserved_full = Map::new();
     let mut reserved_used = Map::new();
-    for role in reserved_roles(all) {
+    for role in reserved_roles(all, caller) {
         let of_role = all.reserved_for(&role);
         reserved.insert(role.to_string(), model::amounts(&of_role));
         reserved_full.insert(role.to_string(), full(&of_role));
     }
-    for role in reserved_roles(&used) {
+    for role in reserved_roles(used, caller) {
         reserved_used.insert(role.to_string(), model::amounts(&used.reserved_for(&role)));
     }
     let named = [
@@ -138,13 +145,14 @@ fn resources_of(all: &Resources, history: &AgentHistory) -> Vec<(String, Value)>
     named.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
-fn reserved_roles(resources: &Resources) -> Vec<Role> {
+fn reserved_roles(resources: &Resources, caller: &Caller) -> Vec<Role> {
     let mut roles: Vec<Role> = resources
         .iter()
         .filter_map(|item| item.kind.reserved_role().cloned())
         .collect();
     roles.sort();
     roles.dedup();
+    roles.retain(|role| caller.may(Action::ViewRoles, &Object::role(role.as_str())));
     roles
 }
 
@@ -159,7 +167,14 @@ pub fn used(history: &AgentHistory) -> Resources {
 }
 
 /// `/containers`: the running executors' containers and their resource usage.
-pub async fn containers(State(agent): State<AgentHttp>, given: Parameters) -> Response {
+pub async fn containers(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    given: Parameters,
+) -> Response {
+    if let Err(refusal) = CallNeed::Endpoint(CONTAINERS).check(&caller) {
+        return refusal.into_answer();
+    }
     let names = ["container_id", "framework_id", "executor_id"];
     let asked = names.map(|name| given.get(name).map(str::to_owned));
     if matches!(
@@ -168,7 +183,8 @@ pub async fn containers(State(agent): State<AgentHttp>, given: Parameters) -> Re
     ) {
         return text(StatusCode::BAD_REQUEST, BAD_QUERY);
     }
-    let shown = list(&agent, move |framework_id, executor, statistics| {
+    let rights = caller.rights().clone();
+    let shown = list(&agent, rights, move |framework_id, executor, statistics| {
         let own = [
             executor.container_id.as_str(),
             framework_id.as_str(),
@@ -199,20 +215,31 @@ const BAD_QUERY: &str = "Supported query parameters are container_id only, frame
                          executor_id and framework_id only";
 
 /// `/monitor/statistics`: the resource usage of executors.
-pub async fn statistics(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
-    let shown = list(&agent, described).await;
+pub async fn statistics(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+) -> Response {
+    if let Err(refusal) = CallNeed::Endpoint(STATISTICS).check(&caller) {
+        return refusal.into_answer();
+    }
+    // The verb `metrics` is enough for the statistics of the caller's roles, apps and jobs.
+    let mut rights = caller.rights().clone();
+    rights.may.push(Verb::View);
+    let shown = list(&agent, rights, described).await;
     json(&shown, asked.jsonp())
 }
 
 async fn list(
     agent: &AgentHttp,
+    rights: Rights,
     show: impl Fn(&FrameworkId, &ExecutorEntry, Option<&v1::ResourceStatistics>) -> Value
     + Send
     + 'static,
 ) -> Vec<Value> {
     let agent = agent.clone();
     let listing = tokio::task::spawn_blocking(move || {
-        let history = agent.history.lock().clone();
+        let history = agent.visible(&rights, &[Action::ViewContainers]);
         let statistics = statistics_of(&agent, &history);
         let living = history.frameworks.iter();
         let executors = living.flat_map(|(id, f)| f.executors.values().map(move |e| (id, e)));

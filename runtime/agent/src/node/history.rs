@@ -98,6 +98,14 @@ pub struct ExecutorEntry {
     pub completed_tasks: VecDeque<TaskEntry>,
 }
 
+impl ExecutorEntry {
+    /// Whether it is a program of the framework. All other executors are part of the agent.
+    #[must_use]
+    pub fn is_custom(&self) -> bool {
+        !self.command && self.kind != Some(Type::Default)
+    }
+}
+
 /// One framework.
 #[derive(Clone, Debug, Default)]
 pub struct FrameworkEntry {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use tempfile::TempDir;
 use tepui_agent::container::sandbox::WorkDir;
-use tepui_agent::http::paths;
+use tepui_agent::http::paths::Located;
 
 const SECRET: &str = "outside";
 
@@ -37,12 +37,15 @@ fuzz_target!(|text: &str| {
     let below = format!("{}/{text}", run.display());
     let short = format!("/frameworks/F/executors/E/runs/C/{text}");
     for path in [text, &below, &short] {
-        if let Ok(mut file) = paths::open_file(work_dir, "A", path) {
+        let Ok(located) = Located::new(work_dir, "A", path) else {
+            continue;
+        };
+        if let Ok(mut file) = located.open_file() {
             let mut read = String::new();
             let taken = (&mut file).take(64).read_to_string(&mut read);
             assert!(taken.is_err() || read != SECRET, "{path}");
         }
-        if let Ok(entries) = paths::list(work_dir, "A", path) {
+        if let Ok(entries) = located.list() {
             assert!(
                 entries.iter().all(|entry| !entry.path.ends_with("/secret")),
                 "{path}"

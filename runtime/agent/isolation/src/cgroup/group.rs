@@ -8,6 +8,7 @@ use super::memory::{self, Limitation};
 use super::statistics::Statistics;
 use super::{device_program, kill};
 use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -131,6 +132,23 @@ impl Group {
         folder
             .map(|folder| MemoryPressure::watch(&folder.path))
             .transpose()
+    }
+
+    /// The id by which the kernel names the group of the container's own processes. `None` without
+    /// version 2.
+    #[must_use]
+    pub fn id(&self) -> Option<u64> {
+        let mut folders = self.folders.iter();
+        let entry = folders
+            .find(|folder| folder.version == Version::Two)?
+            .entry();
+        Some(entry.parent()?.metadata().ok()?.ino())
+    }
+
+    /// The pids of all its processes, also those of nested containers.
+    #[must_use]
+    pub fn processes(&self) -> Vec<i32> {
+        self.tracker().map(Folder::processes).unwrap_or_default()
     }
 
     pub(super) fn tracker(&self) -> Option<&Folder> {

@@ -34,6 +34,7 @@ mod user;
 
 pub use builder::{Helper, Launch, Waiting};
 pub use join::first_process;
+pub use mounts::uncover;
 pub use record::stat_line;
 pub use report::{Report, Started};
 pub use support::{ImagePlaces, Part, Support, host_support, nearest_folder};

@@ -4,10 +4,10 @@ use super::mounts::{self, Tree};
 use super::program::Order;
 use super::stage::{Role, Stage, receive, send};
 use super::{Explain, join, privileges, report};
-use crate::spec::{ContainerSpec, Namespace};
+use crate::spec::{ContainerSpec, Mount, Namespace};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::process::{
     DumpableBehavior, fchdir, ioctl_tiocsctty, set_dumpable_behavior, setpgid, setsid, umask,
 };
@@ -98,7 +98,9 @@ fn enter_folder(spec: &ContainerSpec) -> Result<(), String> {
     let folder = spec.program.working_dir.as_deref();
     let what = folder.map(|folder| format!("enter {}", folder.display()));
     let what = what.unwrap_or_default();
-    if spec.root.is_none() && spec.join.is_none() {
+    let mut mounts = spec.mounts.iter();
+    let has_cover = mounts.any(|mount| matches!(mount, Mount::Cover { .. }));
+    if spec.root.is_none() && spec.join.is_none() && !has_cover {
         return folder.map_or(Ok(()), set_current_dir).cannot(what);
     }
     // This process came from a folder of the host. It would still be there, and relative paths and
@@ -108,7 +110,10 @@ fn enter_folder(spec: &ContainerSpec) -> Result<(), String> {
         return Ok(());
     };
     // Links in /proc can lead to the open files of other processes, so they are not followed.
-    let found = Tree::of_host()?.open(folder, OFlags::PATH | OFlags::DIRECTORY);
+    let mut resolve = ResolveFlags::empty();
+    // This process is still root, so a task's link could lead it into a folder closed to the task.
+    resolve.set(ResolveFlags::NO_SYMLINKS, has_cover);
+    let found = Tree::of_host()?.open_with(folder, OFlags::PATH | OFlags::DIRECTORY, resolve);
     found.and_then(fchdir).cannot(what)
 }
 

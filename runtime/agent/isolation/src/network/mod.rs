@@ -29,6 +29,7 @@ mod orphans;
 mod plugin;
 mod program;
 mod record;
+mod socket;
 mod traffic;
 
 pub use attached::{Attached, Dns, Interface};
@@ -37,4 +38,5 @@ pub use join::{Join, Label, PortMapping};
 pub use namespace::within;
 pub use networks::{Detaching, Networks, Settings};
 pub use program::{Children, OwnChildren, Running};
+pub use socket::{ClientSocket, client_socket};
 pub use traffic::Traffic;

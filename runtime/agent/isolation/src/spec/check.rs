@@ -73,6 +73,7 @@ impl Mount {
             Mount::Bind(Bind { target, .. })
             | Mount::Tmpfs(Tmpfs { target, .. })
             | Mount::Text { target, .. }
+            | Mount::Cover { target, .. }
             | Mount::Secret(Secret { target, .. }) => target,
         }
     }

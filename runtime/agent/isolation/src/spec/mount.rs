@@ -53,6 +53,14 @@ pub enum Mount {
         /// What is in the file.
         text: String,
     },
+    /// A folder that hides the one of the host. Only root can write to it. With such a mount, the
+    /// program's working directory must have no links in its path.
+    Cover {
+        /// The absolute path in the container.
+        target: PathBuf,
+        /// Empty folders in it, relative to `target`, as mount points for what stays visible.
+        folders: Vec<PathBuf>,
+    },
 }
 
 /// A file or folder of the host in a container.

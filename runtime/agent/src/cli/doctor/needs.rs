@@ -23,7 +23,7 @@ const CURE_OF_GROUPS: &str = "run the agent as root, or on cgroup v2 with `Deleg
 
 const CURE_OF_NAMESPACES: &str = "run the agent as root; in a container, with `--privileged`";
 
-pub(super) const NEEDS: [Need; 20] = [
+pub(super) const NEEDS: [Need; 21] = [
     Need {
         name: "linux",
         is_optional: false,
@@ -86,6 +86,15 @@ pub(super) const NEEDS: [Need; 20] = [
         is_optional: false,
         what: "PID and mount namespaces",
         lost: "tasks see all processes of the host, and can mount no volumes",
+        cure: CURE_OF_NAMESPACES,
+        check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
+    },
+    Need {
+        name: "private_files",
+        is_optional: false,
+        what: "the same namespaces, to hide files in a secure cluster",
+        lost: "tasks can read the sandboxes and secrets of others with the same user. Without \
+               root, also the host's keys",
         cure: CURE_OF_NAMESPACES,
         check: |survey| survey.all_of(&[Part::Pids, Part::Mounts]),
     },

@@ -13,6 +13,7 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::slice;
 use std::time::Duration;
 use tepui_core::resources::{Resources, Role};
 use tepui_isolation::cgroup::Group;
@@ -185,6 +186,10 @@ impl Fetch {
     /// place of these folders.
     fn confine(&self, mut spec: ContainerSpec) -> ContainerSpec {
         if self.isolation.support().of(Part::Mounts).is_ok() {
+            if self.isolation.hides_files() {
+                let points = [&self.volumes[..], slice::from_ref(&self.work_dir)].concat();
+                spec.mounts.extend(self.isolation.covers(&points));
+            }
             // Mount over the volumes first: one of the disks may be in the agent's folder.
             for target in self.volumes.iter().chain([&self.work_dir]) {
                 spec.mounts.push(Mount::Bind(Bind {

@@ -89,6 +89,11 @@ impl Fetch {
         let target = Target::find(&self.sandbox, name, &self.user)?;
         let home = self.fetcher.options.frameworks_home.as_deref();
         let source = Source::parse(value, home)?;
+        if let Source::Host(path) = &source {
+            // A link may be changed after this check. So the files are also hidden from `cat`.
+            let real = path.canonicalize().unwrap_or_else(|_| path.clone());
+            self.isolation.allow_path(&real)?;
+        }
         let output = open_output(&self.sandbox.join("stderr"), &self.user)?;
         let mut lines = Lines::new(output, shown.to_owned());
         let is_executable = uri.executable == Some(true);

@@ -9,7 +9,9 @@ use crate::container::tree::Tree;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Instant;
+use tepui_core::access::Launch;
 use tepui_core::ids::ContainerId;
 use tokio::sync::watch;
 
@@ -32,6 +34,8 @@ pub(in crate::container) struct Entry {
     pub(super) is_task: bool,
     /// The name of its files.
     pub(in crate::container) id: String,
+    /// The rights that a client needed to start it.
+    pub(super) needs: Arc<Launch>,
 }
 
 impl Entry {

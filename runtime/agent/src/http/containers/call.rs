@@ -1,9 +1,12 @@
 //! Reads which container a call is about, with the same checks as Mesos' agents.
 
 use super::super::answer::{inner, invalid, refused};
+use super::rights::needs_of;
 use crate::container::nested::Name;
 use crate::container::share::Share;
 use axum::http::StatusCode;
+use std::sync::Arc;
+use tepui_core::access::Launch;
 use tepui_mesos::convert::resources::to_core;
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1;
@@ -24,6 +27,8 @@ pub(super) struct Part {
     /// What the container may use. `None` if that is not limited.
     pub(super) share: Option<Share>,
     pub(super) signal: Option<i32>,
+    /// The rights that the container needs, if the call launches one.
+    pub(super) needs: Option<Arc<Launch>>,
 }
 
 /// Reads the part of `call` that belongs to its type.
@@ -34,16 +39,20 @@ pub(super) fn part(kind: Type, call: Call) -> Result<Part, Refusal> {
     let field = kind.name().to_lowercase();
     let share = call.launch_container.as_ref().map(share).transpose()?;
     let (id, described, signal) = inside(kind, call, &field)?;
+    let launches = described.is_some();
     let (command, container) = described.unwrap_or_default();
     let nested = field.contains("nested");
     let name = name_of(&id.unwrap_or_default(), &field, nested)?;
-    Ok(Part {
+    let mut part = Part {
         name,
         command,
         container,
         share: share.flatten(),
         signal,
-    })
+        needs: None,
+    };
+    part.needs = launches.then(|| Arc::new(needs_of(&part)));
+    Ok(part)
 }
 
 /// What a standalone container may use.

@@ -3,7 +3,7 @@
 use super::super::AgentHttp;
 use super::super::answer::{inner, invalid, refused};
 use super::call::name_of;
-use super::session_of;
+use super::{Sender, session_of};
 use crate::container::describe::size_of;
 use crate::container::session::{InputTurn, Session};
 use axum::body::Body;
@@ -30,16 +30,22 @@ const LAST_READ: Duration = Duration::from_secs(1);
 /// continue. The answer also comes when the program has ended.
 pub(in super::super) async fn attach_input(
     agent: &AgentHttp,
+    sender: &Sender,
     media: Media,
     body: Body,
 ) -> Response {
-    match attach(agent, media.request, body).await {
+    match attach(agent, sender, media.request, body).await {
         Ok(()) => empty(StatusCode::OK),
         Err(refusal) => refusal.into_answer(),
     }
 }
 
-async fn attach(agent: &AgentHttp, codec: Codec, body: Body) -> Result<(), Refusal> {
+async fn attach(
+    agent: &AgentHttp,
+    sender: &Sender,
+    codec: Codec,
+    body: Body,
+) -> Result<(), Refusal> {
     let mut calls = Calls {
         body,
         codec,
@@ -49,7 +55,7 @@ async fn attach(agent: &AgentHttp, codec: Codec, body: Body) -> Result<(), Refus
     };
     let first = calls.next().await?;
     let first = first.ok_or_else(|| Refusal::bad("Received EOF while reading request body"))?;
-    let session = begin(agent, &first)?;
+    let session = begin(agent, sender, &first)?;
     let turn = session.take_input().ok_or_else(|| {
         let text = "Multiple input connections are not allowed";
         refused(StatusCode::CONFLICT, text)
@@ -123,7 +129,11 @@ impl Calls {
 }
 
 /// The container that the first record names.
-fn begin(agent: &AgentHttp, first: &AttachContainerInput) -> Result<Session, Refusal> {
+fn begin(
+    agent: &AgentHttp,
+    sender: &Sender,
+    first: &AttachContainerInput,
+) -> Result<Session, Refusal> {
     match first.r#type {
         Some(input::Type::ContainerId) => {}
         Some(input::Type::ProcessIo) => {
@@ -140,6 +150,7 @@ fn begin(agent: &AgentHttp, first: &AttachContainerInput) -> Result<Session, Ref
     }
     let id = first.container_id.clone().unwrap_or_default();
     let name = name_of(&id, "attach_container_input", false)?;
+    sender.check(agent, (Type::AttachContainerInput, &name), None)?;
     session_of(agent, &name)
 }
 

@@ -6,24 +6,29 @@
 //! passed on as coming from that peer.
 
 mod convert;
+pub(super) mod proof;
 pub(crate) mod stream;
 
 use crate::container::networks::address;
 use crate::node::history::SharedHistory;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use parking_lot::{Mutex, MutexGuard};
+use proof::{OwnExecutor, Unproven};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::driver::Handle;
 use tepui_base::http::body::{self, Bodies};
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::empty;
 use tepui_base::net::Links;
 use tepui_base::net::listener::InboundNames;
+use tepui_core::access::{Action, Object};
 use tepui_core::agent::{AgentNode, ExecutorState, Input};
 use tepui_core::ids::{ContainerId, ExecutorId, FrameworkId, Peer};
 use tepui_core::message::executor::{Call, Event, ToAgent};
@@ -100,7 +105,7 @@ pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response
         codec.decode::<v1::executor::Call>(&body)
     });
     let served = match decoding.await {
-        Ok(Ok(call)) => api.call(&head.headers, &call).await,
+        Ok(Ok(call)) => api.call(&head, &call).await,
         Ok(Err(refusal)) => Err(refusal),
         Err(ending) => return ending,
     };
@@ -108,18 +113,24 @@ pub async fn serve(State(api): State<ExecutorApi>, request: Request) -> Response
 }
 
 impl ExecutorApi {
-    async fn call(
-        &self,
-        headers: &HeaderMap,
-        call: &v1::executor::Call,
-    ) -> Result<Response, Refusal> {
+    async fn call(&self, head: &Parts, call: &v1::executor::Call) -> Result<Response, Refusal> {
         let called = call_to_core(call).map_err(|error| Refusal::bad(error.0))?;
         let executor = (called.framework_id, called.executor_id);
+        if let Some(OwnExecutor(own)) = head.extensions.get() {
+            let history = self.history.lock();
+            let named = history.executor(&executor.0, &executor.1);
+            if named.is_none_or(|named| named.container_id != *own) {
+                let what = format!("speak for executor {}/{}", executor.0, executor.1);
+                let why = Caller::in_head(head).forbid(Action::RunTasks, &Object::CLUSTER, &what);
+                return Err(refused(403, &why));
+            }
+        }
         match called.call {
             Some(call @ Call::Subscribe { .. }) => {
                 // Only the answer to a subscription has a body, so `Accept` is checked only here.
-                let codec = answer_codec(media_headers(headers))?;
-                self.subscribe(executor, call, codec).await
+                let codec = answer_codec(media_headers(&head.headers))?;
+                let unproven = head.extensions.get().cloned();
+                self.subscribe(executor, call, codec, unproven).await
             }
             Some(call) => self.say(executor, call).await,
             None => {
@@ -136,6 +147,7 @@ impl ExecutorApi {
         executor: Executor,
         call: Call,
         codec: Codec,
+        unproven: Option<Unproven>,
     ) -> Result<Response, Refusal> {
         let container_id = self.run_of(&executor, true).await?;
         let peer = self.names.next();
@@ -144,10 +156,17 @@ impl ExecutorApi {
             .lock()
             .insert(executor.clone(), (peer, container_id.clone()));
         let (response, outgoing) = stream::open(codec);
-        let message = self.message(&executor, container_id, call);
+        let message = self.message(&executor, container_id.clone(), call);
         let (api, mine, heartbeat) = (self.clone(), executor, self.heartbeat);
         tokio::spawn(async move {
-            stream::run(requests, outgoing, (codec, heartbeat)).await;
+            let refused = async {
+                unproven?.until_refused(&container_id).await;
+                Some(())
+            };
+            tokio::select! {
+                () = stream::run(requests, outgoing, (codec, heartbeat)) => {}
+                Some(()) = refused => {}
+            }
             api.streams.forget(&mine, peer);
             if api.links.ended(peer) {
                 api.node.input(Input::Disconnected { peer }).await;

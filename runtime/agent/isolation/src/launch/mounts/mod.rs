@@ -3,6 +3,7 @@
 //! Every mount is made without a name at first, and then attached to an open mount point. So it
 //! does not matter what other processes do to the paths meanwhile.
 
+mod cover;
 mod owner;
 mod read_only;
 mod root;
@@ -10,6 +11,7 @@ mod system;
 mod tree;
 mod volumes;
 
+pub use cover::uncover;
 pub(super) use owner::{give, give_output, set_owner};
 pub(super) use root::try_layer;
 pub(super) use system::proc;

@@ -85,7 +85,7 @@ impl Tree {
         self.open_with(path.as_ref(), flags, ResolveFlags::empty())
     }
 
-    pub(super) fn open_with(
+    pub(in super::super) fn open_with(
         &self,
         path: &Path,
         flags: OFlags,

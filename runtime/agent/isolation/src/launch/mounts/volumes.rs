@@ -2,7 +2,7 @@
 
 use super::super::Explain;
 use super::tree::Tree;
-use super::{filesystem, read_only, root};
+use super::{cover, filesystem, read_only, root};
 use crate::spec::{Bind, Mount, Tmpfs};
 use rustix::fs::{Mode, OFlags, ResolveFlags, open, openat};
 use rustix::io::Errno;
@@ -45,6 +45,13 @@ pub(super) fn prepare(mounts: &[Mount]) -> Result<Vec<Volume<'_>>, String> {
         Mount::Tmpfs(folder) => tmpfs(folder),
         Mount::Secret(secret) => in_memory(&secret.target, &secret.contents, true),
         Mount::Text { target, text } => in_memory(target, text.as_bytes(), false),
+        Mount::Cover { target, folders } => Ok(Volume {
+            mount: cover::make(folders)?,
+            target,
+            access: Access::Write,
+            owned: None,
+            is_own: false,
+        }),
     });
     opened.collect()
 }

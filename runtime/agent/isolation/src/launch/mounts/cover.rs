@@ -1,0 +1,90 @@
+//! Hides folders of the host from a container that has no root file system of its own.
+
+use super::super::Explain;
+use super::filesystem;
+use crate::spec::Process;
+use nix::sched::{CloneFlags, setns, unshare};
+use rustix::fs::{CWD, Mode, OFlags, Stat, fchmod, fstat, mkdirat, open, openat, stat};
+use rustix::io::Errno;
+use rustix::mount::{
+    MountAttrFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags, move_mount, open_tree, unmount,
+};
+use rustix::process::fchdir;
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::thread;
+
+const FOLDER: OFlags = OFlags::DIRECTORY
+    .union(OFlags::NOFOLLOW)
+    .union(OFlags::CLOEXEC);
+
+/// Makes a file system that has only these empty folders.
+pub(super) fn make(folders: &[PathBuf]) -> Result<OwnedFd, String> {
+    let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
+    let cover = filesystem("tmpfs", &[("mode", "755"), ("size", "4k")], attributes)?;
+    for folder in folders {
+        make_folder(&cover, folder).cannot(format_args!("create {}", folder.display()))?;
+    }
+    Ok(cover)
+}
+
+/// Opens a folder, and creates what is missing of its path. Follows no link.
+fn make_folder(start: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
+    let mode = Mode::from_raw_mode(0o755);
+    let mut folder = openat(start, ".", FOLDER, Mode::empty())?;
+    for name in path.strip_prefix("/").unwrap_or(path) {
+        let is_new = mkdirat(&folder, name, mode).is_ok();
+        folder = openat(&folder, name, FOLDER, Mode::empty())?;
+        if is_new {
+            // The agent's umask may close it to other users.
+            fchmod(&folder, mode)?;
+        }
+    }
+    Ok(folder)
+}
+
+/// Makes a hidden folder of the host visible at `target` in the running container of `process`.
+/// Does nothing if it is visible there already.
+///
+/// # Errors
+/// When the container has ended, or the kernel refuses.
+pub fn uncover(process: Process, source: &Path, target: &Path) -> Result<(), String> {
+    let what = format!("mount {}", target.display());
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    let copy = open_tree(CWD, source, flags).cannot(&what)?;
+    let namespace = File::open(format!("/proc/{}/ns/mnt", process.pid)).cannot(&what)?;
+    // Check this after opening: another process may have received the pid.
+    if !process.exists() {
+        return Err(String::from("the container has ended"));
+    }
+    let within = || {
+        // A thread can only change its mounts if it has a working directory of its own.
+        unshare(CloneFlags::CLONE_FS).cannot(&what)?;
+        setns(&namespace, CloneFlags::CLONE_NEWNS).cannot(&what)?;
+        attach(&copy, target).cannot(&what)
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, within);
+        let joined = thread.cannot(&what)?.join();
+        joined.unwrap_or_else(|_| Err(format!("cannot {what}")))
+    })
+}
+
+fn attach(copy: &OwnedFd, target: &Path) -> Result<(), Errno> {
+    let identity = |found: Stat| (found.st_dev, found.st_ino);
+    if stat(target).map(identity) == Ok(identity(fstat(copy)?)) {
+        return Ok(());
+    }
+    let (above, name) = target
+        .parent()
+        .zip(target.file_name())
+        .ok_or(Errno::INVAL)?;
+    let above = make_folder(&open("/", FOLDER, Mode::empty())?, above)?;
+    fchdir(&above)?;
+    // A deleted folder of the same name may be mounted there. Usually nothing is.
+    let _ = unmount(name, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
+    let point = make_folder(&above, Path::new(name))?;
+    let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
+    move_mount(copy, "", &point, "", both)
+}

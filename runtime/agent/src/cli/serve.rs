@@ -1,0 +1,172 @@
+//! Starts the parts of an agent, in their order.
+
+use super::Flags;
+use super::journal::open_journal;
+use super::running::{accept_all, run_until_told};
+use crate::container::launch::Report;
+use crate::container::run_dir::RunDir;
+use crate::container::sandbox::WorkDir;
+use crate::container::token::ExecutorKey;
+use crate::container::{Containers, Reaper, disk, proc_fs, secrets, volumes};
+use crate::http;
+use crate::node::agent::forward_reports;
+use crate::node::executor::{Resumed, resume_all};
+use crate::node::history::{AgentHistory, SharedHistory};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::{Arc, mpsc};
+use std::time::Instant;
+use std::{fs, io};
+use tepui_base::cli::process::{Signals, WorkDirLock};
+use tepui_base::cli::security::{Applicant, Part, Security};
+use tepui_base::cli::{Failure, exposure};
+use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_base::net::listener::listen;
+use tepui_base::node::fresh_rng;
+use tepui_core::agent::{AgentNode, Recovered};
+use tepui_core::model::AgentInfo;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::Receiver;
+
+pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Failure> {
+    let clock = Clock::start();
+    let mut signals = Signals::listen(&flags.parent)?;
+    let _lock = WorkDirLock::take(&flags.work_dir)?;
+    let listener = listen(flags.listen.ip, flags.port);
+    let listener = listener.map_err(Failure::run)?;
+    let security = flags.security.start(&flags.applicant())?;
+    exposure::warn(flags.listen.ip, exposure::FIREWALL);
+    let work_dir = WorkDir::create(&flags.work_dir).map_err(failed)?;
+    let given = flags.isolation.runtime_dir.as_deref();
+    let (run_dir, _run_lock) = RunDir::take(work_dir.root(), given).map_err(failed)?;
+    let began = Instant::now();
+    let (released, ended) = mpsc::channel();
+    let places = (&work_dir, run_dir);
+    let (containers, reports) = flags.open_containers(places, &security, &info, released)?;
+    let history = containers.settings().history.clone();
+    let progress = Arc::new(Notify::new());
+    let (journal, writes) = open_journal(&work_dir, flags.recovery.resources(&info), &progress)?;
+    *history.lock() = AgentHistory::replay(&writes);
+    let Some(info) = flags.recovery.describe(info, &writes) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let recovered = Recovered {
+        writes,
+        live_containers: Vec::new(),
+        boot_id: proc_fs::boot_id().map_err(failed)?,
+    };
+    if let Some(path) = &flags.masters_file {
+        crate::node::masters_file::keep(path.clone());
+    }
+    let (node, inputs) = Handle::queue();
+    let executors = flags.executors(&node, &history);
+    let frames = flags.limits.frames();
+    let ports = flags.ports(journal, &containers, &executors, &frames);
+    let rng = fresh_rng("agent").map_err(failed)?;
+    let mut machine = AgentNode::recover(flags.config(), rng, info, clock.now(), recovered);
+    let mut former = containers.find_former().await.map_err(failed)?;
+    let resumed = Resumed::all(&mut machine, &mut former, &containers, &executors);
+    for container_id in containers.adopt(former).await {
+        machine.add_live_container(container_id);
+    }
+    tokio::spawn(resume_all(resumed, node.clone()));
+    tokio::spawn(flags.recovery.clone().clean_up(node.clone()));
+    let mut node_loop = NodeLoop::new(machine, ports);
+    tokio::spawn(forward_reports(reports, node.clone()));
+    flags.watch(&containers, &node);
+    let policy = flags.disk.policy();
+    let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
+    let pages = flags.pages(&containers, &executors, began, disk);
+    let router = http::router(&pages, &executors, security.gate(), security.router());
+    let served = flags.limits.serve(router, flags.guard());
+    let accepting = tokio::spawn(accept_all(listener, frames, served));
+    tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
+    let ended = run_until_told(&mut signals, &node, node_loop.run(clock, inputs, progress)).await;
+    accepting.abort();
+    finish(flags, &containers, ended).await
+}
+
+async fn finish(flags: &Flags, containers: &Containers, ended: Ended) -> Result<ExitCode, Failure> {
+    if flags.kill_on_exit {
+        containers.destroy_all().await;
+    }
+    containers.finish_docker_removals().await;
+    if containers.count() == 0 {
+        containers.settings().run_dir.remove();
+    }
+    match ended {
+        Ended::Stopped | Ended::Done => {
+            tracing::info!(containers = containers.count(), "agent stopped");
+            Ok(ExitCode::SUCCESS)
+        }
+        Ended::Failed(message) => Err(Failure::run(message)),
+    }
+}
+
+impl Flags {
+    fn applicant(&self) -> Applicant {
+        Applicant {
+            part: Part::Agent,
+            work_dir: Some(self.work_dir.clone()),
+            masters: self.master.clone(),
+            address: self.address(),
+            names: self.listen.certified_names(),
+        }
+    }
+
+    /// `released` receives the sandboxes of ended containers.
+    fn open_containers(
+        &self,
+        (work_dir, run_dir): (&WorkDir, RunDir),
+        security: &Security,
+        info: &AgentInfo,
+        released: mpsc::Sender<PathBuf>,
+    ) -> Result<(Containers, Receiver<Report>), Failure> {
+        let secrets_dir = self.containers.secrets_dir.clone();
+        secrets::start(&run_dir.key_file(), secrets_dir).map_err(failed)?;
+        let reaper = Reaper::start().map_err(failed)?;
+        volumes::finish_wiping(work_dir.root(), &info.resources);
+        let private = self.private(security, (work_dir, &run_dir), info);
+        let (places, history) = ((run_dir, reaper.clone()), SharedHistory::default());
+        let settings = self.settings(
+            work_dir,
+            places,
+            &history,
+            released,
+            private.map_err(failed)?,
+        )?;
+        Ok(Containers::new(settings, reaper))
+    }
+
+    /// The paths that are hidden from tasks, and the key for the tokens of executors.
+    fn private(
+        &self,
+        security: &Security,
+        (work_dir, run_dir): (&WorkDir, &RunDir),
+        info: &AgentInfo,
+    ) -> io::Result<(Vec<PathBuf>, ExecutorKey)> {
+        let root = work_dir.root();
+        let mut hidden = vec![
+            root.to_owned(),
+            // An administrator may have replaced these by links to other disks.
+            work_dir.sandboxes(),
+            root.join("volumes"),
+            run_dir.root().to_owned(),
+            self.fetcher.options(work_dir).cache_dir,
+            self.containers.image_places(root).layers,
+        ];
+        hidden.extend(security.folder().map(|folder| folder.path().to_owned()));
+        hidden.extend(volumes::on_other_disks(&info.resources));
+        hidden.extend(self.containers.secrets_dir.clone());
+        hidden.extend(self.isolation.hidden_paths.clone());
+        let hidden: io::Result<_> = hidden.iter().map(std::path::absolute).collect();
+        // That file lasts as long as containers do, so tokens stay valid when the agent restarts.
+        let key = ExecutorKey::derive(&fs::read(run_dir.key_file())?);
+        Ok((hidden?, key))
+    }
+}
+
+#[allow(clippy::needless_pass_by_value)] // As `map_err` calls it.
+fn failed(error: io::Error) -> Failure {
+    Failure::run(format!("cannot start: {error}"))
+}

@@ -1,0 +1,104 @@
+//! The files that tasks of a secure cluster must not reach, whatever their user: keys, work
+//! directories, and the sandboxes and volumes of other tasks.
+
+use super::{Isolation, Isolator};
+use rustix::process::geteuid;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tepui_http::secure;
+use tepui_isolation::spec::Mount;
+
+impl Isolation {
+    /// Whether containers without an image get [`Isolation::covers`].
+    pub(in crate::container) fn hides_files(&self) -> bool {
+        // A running agent may have received its identity since its start.
+        self.warn_of_exposure();
+        secure::is_on() && self.can_hide()
+    }
+
+    fn can_hide(&self) -> bool {
+        // Without a pid namespace, `/proc` leads to the files of other tasks of the same user.
+        self.has(Isolator::PrivateFiles) && self.has(Isolator::PidNamespace)
+    }
+
+    /// Logs once what the tasks of a secure cluster can reach nevertheless.
+    pub fn warn_of_exposure(&self) {
+        static WARNED: AtomicBool = AtomicBool::new(false);
+        if !secure::is_on() || WARNED.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        if !geteuid().is_root() {
+            tracing::warn!(
+                "tasks have this agent's user, so they can read this host's keys, that user's \
+                 credentials, and the files and secrets of each other: run the agent as root"
+            );
+        } else if self.trusts_tasks() {
+            tracing::warn!(
+                "tasks that run as root can read this host's keys, and the files and secrets of \
+                 all other tasks: give few principals the user root, or remove --task_users=root"
+            );
+        }
+        if geteuid().is_root() && !self.can_hide() {
+            tracing::warn!(
+                "tasks can read the files and secrets of other tasks with the same user: hiding \
+                 them needs pid_namespace and private_files. 'tepui doctor' prints the cure"
+            );
+        }
+    }
+
+    /// The real paths of the hidden files that exist now, without those within another one.
+    fn hidden(&self) -> Vec<PathBuf> {
+        let real = self.options.hidden.iter().map(fs::canonicalize);
+        let mut real: Vec<PathBuf> = real.flatten().collect();
+        real.sort();
+        real.dedup_by(|inner, outer| inner.starts_with(outer));
+        real
+    }
+
+    /// Checks that a real path of the host is not hidden, and contains nothing that is.
+    pub(in crate::container) fn allow_path(&self, path: &Path) -> Result<(), String> {
+        if !secure::is_on() || self.options.off.contains(&Isolator::PrivateFiles) {
+            return Ok(());
+        }
+        // A path that does not exist yet may be created while the container runs.
+        let mut all = self.hidden().into_iter().chain(self.options.hidden.clone());
+        match all.find(|hidden| path.starts_with(hidden) || hidden.starts_with(path)) {
+            None => Ok(()),
+            Some(hidden) => Err(format!(
+                "tasks of a secure cluster may not reach {}: choose a path that is neither in it \
+                 nor around it",
+                hidden.display()
+            )),
+        }
+    }
+
+    /// Where the folder `path` must be mounted, so that a container finds it under this path.
+    /// `None` if it is not hidden.
+    pub(in crate::container) fn mount_point(&self, path: &Path) -> Option<PathBuf> {
+        let hidden = self.hidden();
+        let is_hidden = |path: &PathBuf| hidden.iter().any(|folder| path.starts_with(folder));
+        // The links in a hidden folder are hidden too, so only those on the way to it count.
+        let given = Some(path.to_owned()).filter(is_hidden);
+        given.or_else(|| path.canonicalize().ok().filter(is_hidden))
+    }
+
+    /// The mounts that hide the files. They have these mount points.
+    pub(in crate::container) fn covers(&self, points: &[PathBuf]) -> Vec<Mount> {
+        let cover = |target: PathBuf| {
+            let found = fs::metadata(&target).ok()?;
+            let below = points.iter().flat_map(|point| point.strip_prefix(&target));
+            let folders: Vec<PathBuf> = below.map(Path::to_owned).collect();
+            // Each mount delays the start, and permissions are enough for what only root can open.
+            let is_closed = found.uid() == 0 && found.mode() & 0o077 == 0 && !self.trusts_tasks();
+            let text = String::new();
+            match found.is_dir() {
+                _ if is_closed && folders.is_empty() => None,
+                true => Some(Mount::Cover { target, folders }),
+                false => Some(Mount::Text { target, text }),
+            }
+        };
+        self.hidden().into_iter().filter_map(cover).collect()
+    }
+}

@@ -1,0 +1,146 @@
+//! Whom a container and its sandbox belong to, for the rights of callers.
+//!
+//! A sandbox outlives the agent's records. So its owners are also stored in an extended attribute
+//! of its folder, which is deleted with it.
+
+use super::launch::Containers;
+use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
+use rustix::fs::{XattrFlags, fgetxattr, setxattr};
+use rustix::process::geteuid;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::Path;
+use tepui_base::access::objects::{Owner, Work};
+use tepui_base::http::amounts::role_of;
+use tepui_core::model::{CommandInfo, FrameworkInfo};
+use tepui_core::resources::Resources;
+
+/// The most that file systems such as ext4 store in the attributes of a file.
+const ATTRIBUTE_BYTES_MAX: usize = 4_096;
+
+/// What rights need of a task or an executor. The default belongs to the whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ownership {
+    id: String,
+    role: Option<String>,
+    /// The user that it really runs as.
+    pub user: String,
+    principal: Option<String>,
+}
+
+impl Ownership {
+    /// The task's app, job or role.
+    #[must_use]
+    pub fn work(&self) -> Work<'_> {
+        let owner = Owner {
+            user: &self.user,
+            principal: self.principal.as_deref(),
+        };
+        owner.work(&self.id, self.role.as_deref(), None)
+    }
+}
+
+/// Only root can change an attribute that is `trusted`. Without root, tasks have the agent's user,
+/// and can read all sandboxes anyway.
+fn attribute() -> &'static str {
+    match geteuid().is_root() {
+        true => "trusted.tepui.owners",
+        false => "user.tepui.owners",
+    }
+}
+
+impl AgentHistory {
+    /// The executor with this container, also if it has ended.
+    #[must_use]
+    pub fn run_in(&self, container_id: &str) -> Option<(&FrameworkEntry, &ExecutorEntry)> {
+        let completed = self.completed_frameworks.iter().map(|(_, entry)| entry);
+        let mut frameworks = self.frameworks.values().chain(completed);
+        frameworks.find_map(|framework| {
+            let mut all = framework
+                .executors
+                .values()
+                .chain(&framework.completed_executors);
+            let found = all.find(|executor| executor.container_id.as_str() == container_id)?;
+            Some((framework, found))
+        })
+    }
+}
+
+impl Containers {
+    /// The owners of an executor's container; never none. Its tasks share its sandbox, so a caller
+    /// needs the right to each of them.
+    #[must_use]
+    pub fn owners(&self, info: Option<&FrameworkInfo>, executor: &ExecutorEntry) -> Vec<Ownership> {
+        let of_executor = self.user_name(&executor.info.command, info.map_or("", |own| &own.user));
+        let ownership = |id: &str, resources: &Resources, command: Option<&CommandInfo>| {
+            // A framework's own executor runs all its tasks itself.
+            let command = command.filter(|_| !executor.is_custom());
+            let user = command.and_then(|command| command.user.as_deref());
+            Ownership {
+                id: id.to_owned(),
+                role: role_of(resources).map(str::to_owned),
+                user: named(user.unwrap_or(of_executor)).to_owned(),
+                principal: info.and_then(|info| info.principal.clone()),
+            }
+        };
+        let tasks = executor.tasks.values().chain(&executor.completed_tasks);
+        let mut owners = Vec::from_iter(tasks.map(|task| {
+            let info = &task.info;
+            ownership(
+                info.task_id.as_str(),
+                &info.resources,
+                info.command.as_ref(),
+            )
+        }));
+        owners.dedup_by(|one, other| one.work().object() == other.work().object());
+        if owners.is_empty() {
+            let info = &executor.info;
+            owners.push(ownership(info.executor_id.as_str(), &info.resources, None));
+        }
+        owners
+    }
+
+    /// Stores the owners of a new sandbox, in a secure cluster.
+    pub(super) fn store_owners(&self, container_id: &str, sandbox: &Path) {
+        if !tepui_http::secure::is_on() {
+            return;
+        }
+        let Some(owners) = self.recorded_owners(container_id) else {
+            return;
+        };
+        let bytes = serde_json::to_vec(&owners).expect("text can be written as JSON");
+        if let Err(error) = setxattr(sandbox, attribute(), &bytes, XattrFlags::empty()) {
+            // Once its record is gone, the sandbox then needs rights to the whole cluster.
+            tracing::debug!("cannot store the owners of {}: {error}", sandbox.display());
+        }
+    }
+
+    fn recorded_owners(&self, container_id: &str) -> Option<Vec<Ownership>> {
+        let history = self.settings().history.lock();
+        let (framework, executor) = history.run_in(container_id)?;
+        Some(self.owners(framework.info.as_deref(), executor))
+    }
+
+    /// The owners of an open sandbox, by whatever path it was opened; never none.
+    #[must_use]
+    pub fn owners_of_sandbox(&self, sandbox: &OwnedFd) -> Vec<Ownership> {
+        let recorded = || {
+            let real = fs::read_link(format!("/proc/self/fd/{}", sandbox.as_raw_fd())).ok()?;
+            self.recorded_owners(real.file_name()?.to_str()?)
+        };
+        let stored = || {
+            let mut bytes = [0; ATTRIBUTE_BYTES_MAX];
+            let length = fgetxattr(sandbox, attribute(), &mut bytes).ok()?;
+            serde_json::from_slice(&bytes[..length]).ok()
+        };
+        let owners = recorded().or_else(stored).filter(|all| !all.is_empty());
+        owners.unwrap_or_else(|| vec![Ownership::default()])
+    }
+}
+
+/// The agent runs a program with an empty user as its own, which rights must count as root.
+#[must_use]
+pub fn named(user: &str) -> &str {
+    if user.is_empty() { "root" } else { user }
+}

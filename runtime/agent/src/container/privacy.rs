@@ -1,0 +1,94 @@
+//! What a container without an image sees of the agent's folders in a secure cluster: the sandbox
+//! and the persistent volumes of its executor, under the same paths as on the host.
+
+use super::launch::Containers;
+use super::sandbox::create_passable;
+use super::start::Order;
+use super::volumes::{folder_of, on_other_disks};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use tepui_core::ids::ContainerId;
+use tepui_core::resources::Resources;
+use tepui_isolation::launch::uncover;
+use tepui_isolation::spec::{Bind, ContainerSpec, Mount};
+
+impl Containers {
+    /// Hides the host's private files from a new container. Call this before it has other mounts.
+    pub(super) fn hide_files(
+        &self,
+        spec: &mut ContainerSpec,
+        order: &Order<'_>,
+    ) -> Result<(), String> {
+        let settings = self.settings();
+        if !settings.isolation.hides_files() {
+            return Ok(());
+        }
+        let info = settings.history.lock().info.clone();
+        for folder in info.iter().flat_map(|info| on_other_disks(&info.resources)) {
+            // Only a folder that exists can be covered. A disk that is missing has no volumes.
+            if folder.parent().is_some_and(Path::is_dir) {
+                let created = create_passable(&folder);
+                created.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+            }
+        }
+        // Tasks can replace the folders in a sandbox, so only the outermost one has a safe path.
+        let outermost = settings.work_dir.outermost(order.sandbox);
+        let mut visible = self.volume_folders(order);
+        visible.insert(outermost.ok_or("its sandbox is not in the work directory")?);
+        let bind = |source: PathBuf| {
+            Some(Bind {
+                target: settings.isolation.mount_point(&source)?,
+                source,
+                ..Bind::default()
+            })
+        };
+        let binds: Vec<Bind> = visible.into_iter().filter_map(bind).collect();
+        let points: Vec<PathBuf> = binds.iter().map(|bind| bind.target.clone()).collect();
+        spec.mounts.extend(settings.isolation.covers(&points));
+        spec.mounts.extend(binds.into_iter().map(Mount::Bind));
+        // The helper starts in the host's folder, from which `..` leads below the covers.
+        spec.program.working_dir = Some(order.sandbox.to_owned());
+        Ok(())
+    }
+
+    /// The folders of the persistent volumes that a container or its executor has.
+    fn volume_folders(&self, order: &Order<'_>) -> BTreeSet<PathBuf> {
+        let settings = self.settings();
+        let id = order.name.first().and_then(|id| ContainerId::new(id).ok());
+        let history = settings.history.lock();
+        let executor = id.and_then(|id| history.executor_in(&id));
+        let tasks = executor.iter().flat_map(|found| found.tasks.values());
+        let tasks = tasks.filter(|task| !task.state().is_terminal());
+        let resources = tasks.map(|task| &task.info.resources);
+        let resources = resources.chain(executor.map(|found| &found.info.resources));
+        let items = resources.chain(order.volumes).flatten();
+        let root = settings.work_dir.root();
+        let mut folders: BTreeSet<_> = items.filter_map(|item| folder_of(root, item)).collect();
+        drop(history);
+        // The volume of another task of a group is created when that task starts.
+        folders.retain(|folder| folder.is_dir());
+        folders
+    }
+
+    /// Makes the volumes of a further task visible to a running executor without an image.
+    pub(super) fn show_volumes(
+        &self,
+        id: &ContainerId,
+        resources: &Resources,
+    ) -> Result<(), String> {
+        let settings = self.settings();
+        if !settings.isolation.hides_files() {
+            return Ok(());
+        }
+        // An executor can subscribe before the agent has stored its processes.
+        let process = self.found_tree(id).and_then(|tree| tree.first_process());
+        let process = process.ok_or("the container has ended")?;
+        let root = settings.work_dir.root();
+        for folder in resources.iter().filter_map(|item| folder_of(root, item)) {
+            if let Some(target) = settings.isolation.mount_point(&folder) {
+                uncover(process, &folder, &target)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! Decides the calls about a container.
+
+use super::super::AgentHttp;
+use super::super::executor::proof::OwnExecutor;
+use super::super::needs::{CallNeed, forbidden, of_call};
+use super::call::Part;
+use crate::container::ownership::{Ownership, named};
+use axum::http::request::Parts;
+use std::sync::Arc;
+use tepui_base::access::Caller;
+use tepui_core::access::{Action, Launch, Object};
+use tepui_core::ids::ContainerId;
+use tepui_mesos::launch::{of_parts, of_task};
+use tepui_mesos::media::Refusal;
+use tepui_mesos::v1::agent::call::Type;
+
+/// The sender of a call.
+#[derive(Clone, Debug)]
+pub(in super::super) struct Sender {
+    pub(in super::super) caller: Caller,
+    /// Its container, if it is an executor.
+    pub(in super::super) executor: Option<ContainerId>,
+}
+
+/// The executor around a container.
+struct Around {
+    owners: Vec<Ownership>,
+    /// What its tasks needed to be launched.
+    launches: Vec<Launch>,
+}
+
+impl Sender {
+    pub(in super::super) fn in_head(head: &Parts) -> Sender {
+        let own = head.extensions.get::<OwnExecutor>();
+        Sender {
+            caller: Caller::in_head(head),
+            executor: own.map(|own| own.0.clone()),
+        }
+    }
+
+    /// Checks a call about the container `name`. For a launch, `new` is what the container needs.
+    ///
+    /// # Errors
+    /// The answer 403.
+    pub(super) fn check(
+        &self,
+        agent: &AgentHttp,
+        (kind, name): (Type, &[String]),
+        new: Option<&Launch>,
+    ) -> Result<(), Refusal> {
+        let caller = &self.caller;
+        if caller.is_open() {
+            return Ok(());
+        }
+        let CallNeed::Container(action, of_standalone) = of_call(kind) else {
+            unreachable!("{} is about no container", kind.name());
+        };
+        let is_nested = name.len() > 1;
+        if let Some(own) = &self.executor
+            && !(is_nested && name[0] == own.as_str())
+        {
+            let what = "act on a container that is not nested in its own";
+            return Err(forbidden(caller.forbid(action, &Object::CLUSTER, what)));
+        }
+        let enters = new.is_some() || action == Action::AttachContainersInput;
+        let (action, around) = match (action, self.around(agent, &name[0], enters)) {
+            (_, Some(around)) if is_nested => (action, around),
+            (Action::KillNestedContainers, Some(around)) => (Action::KillTasks, around),
+            (Action::AttachContainersInput | Action::AttachContainersOutput, Some(around)) => {
+                (action, around)
+            }
+            // All other calls with a single id act on standalone containers.
+            _ => {
+                let (action, whole) = (of_standalone, &Object::CLUSTER);
+                caller.decide(action, whole).map_err(forbidden)?;
+                return self.may_launch(action, whole, new);
+            }
+        };
+        for owner in &around.owners {
+            let decided = caller.decide(action, &owner.work().object());
+            decided.map_err(forbidden)?;
+        }
+        if !enters {
+            return Ok(());
+        }
+        let work = around.owners[0].work();
+        for user in new.iter().flat_map(|new| &new.users) {
+            let user = Some(user.as_str());
+            let object = Object {
+                user,
+                ..work.object()
+            };
+            // The audit log has a line for this container already.
+            if !caller.may(action, &object) {
+                caller.decide(action, &object).map_err(forbidden)?;
+            }
+        }
+        // A program in a container has that container's user, volumes, privileges and secrets.
+        let outer = (2..=name.len()).filter_map(|depth| agent.nested.needs(&name[..depth]));
+        let outer: Vec<Arc<Launch>> = outer.collect();
+        let all = around.launches.iter().chain(outer.iter().map(|one| &**one));
+        self.may_launch(action, &work.object(), all.chain(new))
+    }
+
+    fn may_launch<'a>(
+        &self,
+        action: Action,
+        object: &Object<'_>,
+        launches: impl IntoIterator<Item = &'a Launch>,
+    ) -> Result<(), Refusal> {
+        let mut launches = launches.into_iter();
+        let allowed = launches.try_for_each(|launch| self.caller.rights().may_launch(launch));
+        allowed.map_err(|what| forbidden(self.caller.forbid(action, object, &what)))
+    }
+
+    fn around(&self, agent: &AgentHttp, container_id: &str, enters: bool) -> Option<Around> {
+        let history = agent.history.lock();
+        let (framework, executor) = history.run_in(container_id)?;
+        let (info, executor) = (framework.info.clone(), executor.clone());
+        drop(history);
+        // An executor has already all that its tasks have.
+        let tasks = executor.tasks.values().chain(&executor.completed_tasks);
+        let tasks = tasks.filter(|_| enters && self.executor.is_none());
+        let owners = agent.executors.owners(info.as_deref(), &executor);
+        let launches = tasks.map(|task| {
+            let launch = of_task(&task.info, task.info.executor.as_deref(), &owners[0].user);
+            launch.unwrap_or_else(|_| Launch {
+                privileges: vec![String::from("a task whose description is invalid")],
+                ..Launch::default()
+            })
+        });
+        let launches = launches.collect();
+        Some(Around { owners, launches })
+    }
+}
+
+/// What a new container needs. Without a user of its own, it has one of those around it.
+pub(super) fn needs_of(part: &Part) -> Launch {
+    let command = part.command.as_ref();
+    let user = command.and_then(|command| command.user.as_deref());
+    let user = user.or(Some("").filter(|_| part.name.len() == 1));
+    Launch {
+        users: Vec::from_iter(user.map(|user| named(user).to_owned())),
+        ..of_parts("", command, part.container.as_ref())
+    }
+}

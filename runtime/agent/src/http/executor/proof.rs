@@ -1,0 +1,193 @@
+//! Recognizes the requests of executors in a secure cluster, by a token or by their socket. They
+//! are served in front of the gate, also without TLS, and reach nothing but the executor's own
+//! calls.
+
+use super::super::needs::plain_path;
+use super::super::{AgentHttp, operator};
+use super::{ExecutorApi, serve};
+use crate::container::token::HEADER;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::access::{Caller, Gate, How, Known};
+use tepui_core::access::{Mode, Rights, Verb};
+use tepui_core::ids::ContainerId;
+use tepui_http::secure::Arrival;
+use tepui_isolation::network::client_socket;
+use tokio::sync::Semaphore;
+
+/// How many searches for the owner of a socket run at once. Any client can cause one.
+const SEARCHES_MAX: usize = 2;
+
+/// How many sockets are remembered with their owners.
+const SOCKETS_MAX: usize = 4_096;
+
+/// How often the stream of an unproven executor checks whether the cluster has become secure.
+const MODE_POLL: Duration = Duration::from_secs(5);
+
+const INVALID: &str = "This executor's token is invalid, or its container has ended. Send the \
+                       value of MESOS_EXECUTOR_AUTHENTICATION_TOKEN to the agent that set it.";
+
+/// The extension of a request from the executor in this container.
+#[derive(Clone, Debug)]
+pub(in super::super) struct OwnExecutor(pub(in super::super) ContainerId);
+
+/// The extension of an executor's request that needs no proof, because the cluster is not secure.
+#[derive(Clone, Debug)]
+pub(super) struct Unproven(Arc<Recognizer>, Arrival);
+
+#[derive(Debug)]
+pub(in super::super) struct Recognizer {
+    agent: AgentHttp,
+    executors: ExecutorApi,
+    gate: Gate,
+    searches: Arc<Semaphore>,
+    /// By the cookies of sockets. Most executors send all their calls over one connection.
+    sockets: Mutex<BTreeMap<u64, ContainerId>>,
+}
+
+impl Recognizer {
+    pub(in super::super) fn new(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate) -> Self {
+        Recognizer {
+            agent: agent.clone(),
+            executors: executors.clone(),
+            gate,
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+            sockets: Mutex::default(),
+        }
+    }
+
+    async fn by_socket(self: &Arc<Self>, arrival: &Arrival) -> Option<ContainerId> {
+        let turn = Arc::clone(&self.searches).acquire_owned().await.ok()?;
+        let (own, from, to) = (Arc::clone(self), arrival.from, arrival.to);
+        let searching = tokio::task::spawn_blocking(move || {
+            // The turn lasts as long as the search, also if the client leaves.
+            let (_turn, containers) = (turn, &own.agent.executors);
+            let socket = client_socket(from, to).inspect_err(|error| {
+                tracing::warn!("executors without a token are refused: no sock_diag: {error}");
+            });
+            let Some(socket) = socket.ok()? else {
+                return containers.executor_at(from, to);
+            };
+            let known = own.sockets.lock().get(&socket.cookie).cloned();
+            let found = known.or_else(|| containers.executor_with(socket))?;
+            let mut sockets = own.sockets.lock();
+            if sockets.len() == SOCKETS_MAX {
+                sockets.clear();
+            }
+            sockets.insert(socket.cookie, found.clone());
+            Some(found)
+        });
+        searching.await.ok()?
+    }
+
+    fn by_token(&self, token: &str) -> Option<ContainerId> {
+        let claims = self.agent.executors.settings().executor_key.verify(token)?;
+        ContainerId::new(&claims.cid).ok()
+    }
+
+    /// The running executor in a container, with rights that are enough for nested containers of
+    /// its own user. Handlers confine it to its container.
+    fn caller(&self, container_id: &ContainerId) -> Option<Caller> {
+        let history = self.agent.history.lock();
+        let executor = history.executor_in(container_id)?;
+        let info = &executor.info;
+        let framework = history.frameworks.get(&info.framework_id)?.info.as_deref();
+        let owner = self.agent.executors.owners(framework, executor).remove(0);
+        let all = || vec![String::from("%")];
+        let rights = Rights {
+            may: vec![Verb::Run],
+            roles: all(),
+            apps: all(),
+            jobs: all(),
+            // A name that ends like a pattern must not cover other users.
+            users: Vec::from_iter(Some(owner.user).filter(|user| !user.ends_with('%'))),
+            ..Rights::default()
+        };
+        Some(Caller::of(Known {
+            name: format!("executor/{}/{}", info.framework_id, info.executor_id),
+            how: How::Executor,
+            rights: Arc::new(rights),
+            token: None,
+        }))
+    }
+}
+
+impl Unproven {
+    /// Resolves once the cluster is secure, unless the connection belongs to this container.
+    pub(super) async fn until_refused(self, container_id: &ContainerId) {
+        let Unproven(recognizer, arrival) = self;
+        while recognizer.gate.mode() != Mode::Secure {
+            tokio::time::sleep(MODE_POLL).await;
+        }
+        if recognizer.by_socket(&arrival).await.as_ref() == Some(container_id) {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// The executor's token in a request. Other credentials are for the gate.
+fn token_in(head: &Parts) -> Option<&str> {
+    let value = head.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    (scheme.eq_ignore_ascii_case("bearer") && token.starts_with(HEADER)).then_some(token)
+}
+
+/// Serves the requests of executors, and passes all others to the gate.
+pub(in super::super) async fn intercept(
+    State(own): State<Arc<Recognizer>>,
+    request: Request,
+    gate: Next,
+) -> Response {
+    let (mut head, body) = request.into_parts();
+    let is_of_executors = plain_path(&head) == "/api/v1/executor";
+    let is_api = is_of_executors || matches!(plain_path(&head), "/api/v1" | "/api/v1/operator");
+    let is_api = is_api && !head.uri.path().ends_with(".json");
+    let Some(arrival) = head.extensions.get::<Arrival>().cloned().filter(|_| is_api) else {
+        return gate.run(Request::from_parts(head, body)).await;
+    };
+    let (mode, asked) = (
+        own.gate.mode(),
+        format!("{} {}", head.method, head.uri.path()),
+    );
+    let token = token_in(&head).filter(|_| mode != Mode::Open);
+    let has_other = head.headers.contains_key(header::AUTHORIZATION) || arrival.peer.is_some();
+    let found = match token {
+        Some(token) => own.by_token(token),
+        None if mode == Mode::Secure && !has_other => own.by_socket(&arrival).await,
+        None => None,
+    };
+    let Some((caller, container_id)) = found.and_then(|id| Some((own.caller(&id)?, id))) else {
+        if token.is_some() {
+            let (nobody, status) = (own.gate.anonymous(&arrival), StatusCode::UNAUTHORIZED);
+            own.gate.audit(&nobody, &asked, status, Some(INVALID));
+            return (status, [(header::WWW_AUTHENTICATE, "Bearer")], INVALID).into_response();
+        }
+        if !is_of_executors || mode == Mode::Secure {
+            return gate.run(Request::from_parts(head, body)).await;
+        }
+        // The gate would cut the stream when the cluster becomes secure, and many executors end
+        // their tasks then.
+        head.extensions.insert(Unproven(Arc::clone(&own), arrival));
+        return serve(
+            State(own.executors.clone()),
+            Request::from_parts(head, body),
+        )
+        .await;
+    };
+    head.extensions.insert(caller.clone());
+    head.extensions.insert(OwnExecutor(container_id));
+    let request = Request::from_parts(head, body);
+    let answer = match is_of_executors {
+        true => serve(State(own.executors.clone()), request).await,
+        false => operator::serve(State(own.agent.clone()), request).await,
+    };
+    own.gate.audit(&caller, &asked, answer.status(), None);
+    answer
+}

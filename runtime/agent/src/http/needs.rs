@@ -1,0 +1,127 @@
+//! What each route of an agent, and each call of its operator API, needs in a secure cluster.
+
+use super::PREFIX;
+use super::answer::refused;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use tepui_base::access::{Caller, Need};
+use tepui_core::access::{Action, Object};
+use tepui_mesos::media::Refusal;
+use tepui_mesos::v1::agent::call::Type;
+
+/// The paths for which Mesos' ACLs have `get_endpoints`.
+pub(super) const METRICS: &str = "/metrics/snapshot";
+pub(super) const STATISTICS: &str = "/monitor/statistics";
+pub(super) const CONTAINERS: &str = "/containers";
+pub(super) const FILES: &str = "/files/debug";
+
+/// A route's path without the prefix and the ending that it may also have.
+pub(super) fn plain_path(head: &Parts) -> &str {
+    let path = head.uri.path();
+    let path = path.strip_prefix(PREFIX).unwrap_or(path);
+    path.strip_suffix(".json").unwrap_or(path)
+}
+
+/// The table of the gate. Requests of recognized executors do not pass through it.
+pub(super) fn of_route(head: &Parts) -> Option<Need> {
+    Some(match plain_path(head) {
+        "/health" | "/version" => Need::Public,
+        "/api/v1" | "/api/v1/operator" => Need::Named,
+        "/security/nudge" => Need::Master,
+        "/state" => Need::Whole(Action::ViewCluster),
+        "/flags" => Need::Whole(Action::ViewFlags),
+        "/metrics" | METRICS | STATISTICS => Need::Partly(Action::GetEndpoints),
+        CONTAINERS => Need::Partly(Action::ViewContainers),
+        "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {
+            Need::Partly(Action::AccessSandboxes)
+        }
+        _ => return None,
+    })
+}
+
+/// What a call needs before its handler runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CallNeed {
+    /// Any name.
+    Named,
+    /// The action on the whole cluster.
+    Whole(Action),
+    /// `get_endpoints` for this path.
+    Endpoint(&'static str),
+    /// The action on some object. The handler filters, or checks the file's sandbox.
+    Partly(Action),
+    /// An action on the call's container: the first if an executor owns it, else the second.
+    Container(Action, Action),
+}
+
+/// This has no arm for other calls, so a new one does not compile without a decision.
+pub(super) const fn of_call(kind: Type) -> CallNeed {
+    use Action as A;
+    use CallNeed::{Container, Endpoint, Named, Partly, Whole};
+    match kind {
+        Type::Unknown | Type::GetHealth | Type::GetVersion => Named,
+        Type::GetAgent | Type::GetResourceProviders | Type::GetLoggingLevel => {
+            Whole(A::ViewCluster)
+        }
+        Type::GetFlags => Whole(A::ViewFlags),
+        Type::SetLoggingLevel => Whole(A::SetLogLevel),
+        Type::PruneImages => Whole(A::PruneImages),
+        Type::AddResourceProviderConfig
+        | Type::UpdateResourceProviderConfig
+        | Type::RemoveResourceProviderConfig
+        | Type::MarkResourceProviderGone => Whole(A::Administer),
+        Type::GetMetrics => Endpoint(METRICS),
+        Type::ListFiles | Type::ReadFile => Partly(A::AccessSandboxes),
+        Type::GetState | Type::GetFrameworks => Partly(A::ViewFrameworks),
+        Type::GetExecutors => Partly(A::ViewExecutors),
+        Type::GetTasks => Partly(A::ViewTasks),
+        Type::GetContainers => Partly(A::ViewContainers),
+        Type::GetOperations => Partly(A::ViewRoles),
+        Type::LaunchNestedContainer | Type::LaunchContainer => Container(
+            A::LaunchNestedContainersAsUser,
+            A::LaunchStandaloneContainers,
+        ),
+        Type::LaunchNestedContainerSession => Container(
+            A::LaunchNestedContainerSessionsAsUser,
+            A::LaunchStandaloneContainers,
+        ),
+        Type::AttachContainerInput => {
+            Container(A::AttachContainersInput, A::LaunchStandaloneContainers)
+        }
+        Type::AttachContainerOutput => {
+            Container(A::AttachContainersOutput, A::ViewStandaloneContainers)
+        }
+        Type::WaitNestedContainer | Type::WaitContainer => {
+            Container(A::WaitNestedContainers, A::WaitStandaloneContainers)
+        }
+        Type::KillNestedContainer | Type::KillContainer => {
+            Container(A::KillNestedContainers, A::KillStandaloneContainers)
+        }
+        Type::RemoveNestedContainer | Type::RemoveContainer => {
+            Container(A::RemoveNestedContainers, A::RemoveStandaloneContainers)
+        }
+    }
+}
+
+impl CallNeed {
+    /// # Errors
+    /// The answer 403.
+    pub(super) fn check(self, caller: &Caller) -> Result<(), Refusal> {
+        let (action, path) = match self {
+            // A container is checked once its name was read.
+            CallNeed::Named | CallNeed::Container(..) => return Ok(()),
+            CallNeed::Partly(action) if caller.rights().allows_some(action) => return Ok(()),
+            CallNeed::Partly(action) | CallNeed::Whole(action) => (action, None),
+            CallNeed::Endpoint(path) => (Action::GetEndpoints, Some(path)),
+        };
+        let object = Object {
+            path,
+            ..Object::CLUSTER
+        };
+        caller.decide(action, &object).map_err(forbidden)
+    }
+}
+
+pub(super) fn forbidden(why: String) -> Refusal {
+    refused(StatusCode::FORBIDDEN, why)
+}

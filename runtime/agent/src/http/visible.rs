@@ -1,0 +1,41 @@
+//! The part of the agent's records that a caller may view.
+
+use super::AgentHttp;
+use crate::node::history::{AgentHistory, ExecutorEntry, FrameworkEntry};
+use tepui_base::access::objects::{Owner, roles_of};
+use tepui_core::access::{Action, Rights};
+
+/// The actions for lists with executors and their tasks.
+pub(super) const OF_STATE: &[Action] = &[Action::ViewExecutors, Action::ViewTasks];
+
+impl AgentHttp {
+    /// A copy of the history with only the executors on which `rights` allow all `actions`, and
+    /// the frameworks that they may view.
+    pub(super) fn visible(&self, rights: &Rights, actions: &[Action]) -> AgentHistory {
+        // Hold the lock only for the copy, because all that follows takes longer.
+        let mut history = self.history.lock().clone();
+        if rights.sees_all() {
+            return history;
+        }
+        let keep = |framework: &mut FrameworkEntry| {
+            let described = framework.info.clone();
+            let is_allowed = |executor: &ExecutorEntry| {
+                let owners = self.executors.owners(described.as_deref(), executor);
+                owners.iter().all(|owner| {
+                    let work = owner.work();
+                    actions
+                        .iter()
+                        .all(|one| rights.allows(*one, &work.object()))
+                })
+            };
+            framework.executors.retain(|_, one| is_allowed(one));
+            framework.completed_executors.retain(is_allowed);
+            let info = framework.info.as_deref();
+            info.is_some_and(|info| Owner::stamped(info).is_visible(rights, roles_of(info)))
+        };
+        history.frameworks.retain(|_, framework| keep(framework));
+        let completed = &mut history.completed_frameworks;
+        completed.retain_mut(|(_, framework)| keep(framework));
+        history
+    }
+}
