@@ -1,5 +1,6 @@
 //! The cryptography of a secure cluster. What is allowed is decided in [`tepui_core::access`].
 
+pub mod acls;
 pub mod api;
 pub mod bytes;
 pub mod certificates;

@@ -1,7 +1,9 @@
 //! Warns about an API that other hosts can use without authentication.
 
+use super::security;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tepui_core::access::Mode;
 
 /// The key in the answer of `/version` that is true for such a node.
 pub const VERSION_KEY: &str = "tepui_exposed";
@@ -17,12 +19,19 @@ pub fn is_beyond_loopback(ip: IpAddr) -> bool {
     !ip.to_canonical().is_loopback()
 }
 
-/// The `cure` for masters and agents.
-pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust";
+/// Whether other hosts need no name for a socket of this process that listens on this address.
+#[must_use]
+pub fn is_open_at(ip: IpAddr) -> bool {
+    is_beyond_loopback(ip) && security::mode() < Mode::Secure
+}
 
-/// Logs a warning if `ip` is not a loopback address.
+/// The `cure` for masters and agents.
+pub const FIREWALL: &str = "Let a firewall admit only hosts that you trust, or make the cluster \
+    secure: a new one with `tepui init`, this one with `tepui security enable`";
+
+/// Logs a warning if `ip` is not a loopback address, unless the process is secure.
 pub fn warn(ip: IpAddr, cure: &str) {
-    if is_beyond_loopback(ip) {
+    if is_open_at(ip) {
         IS_EXPOSED.store(true, Ordering::Relaxed);
         tracing::warn!(
             "listens on {ip} without authentication: every client that reaches it can run \
@@ -31,8 +40,8 @@ pub fn warn(ip: IpAddr, cure: &str) {
     }
 }
 
-/// Whether [`warn`] has warned in this process.
+/// Whether [`warn`] has warned in this process, and it has not become secure since.
 #[must_use]
 pub fn is_exposed() -> bool {
-    IS_EXPOSED.load(Ordering::Relaxed)
+    IS_EXPOSED.load(Ordering::Relaxed) && security::mode() < Mode::Secure
 }

@@ -95,6 +95,14 @@ impl Listen {
         names
     }
 
+    /// The names for this host's certificate. The first one is shown to people.
+    #[must_use]
+    pub fn certified_names(&self) -> Vec<String> {
+        let mut names = vec![self.advertised_host(), self.host_name()];
+        names.extend(address::host_name());
+        names
+    }
+
     /// This host's name as frameworks and users see it.
     #[must_use]
     pub fn host_name(&self) -> String {

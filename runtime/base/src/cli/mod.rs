@@ -6,7 +6,9 @@ pub mod flags;
 pub mod limits;
 mod log_lines;
 pub mod logging;
+pub mod mesos_files;
 pub mod process;
+pub mod security;
 
 use std::fmt::Display;
 use std::io::Write;

@@ -4,19 +4,16 @@ mod agreement;
 mod alone;
 mod disk;
 mod members;
+mod mesos_access;
 mod numbers;
 pub mod owner;
+mod secure;
+mod serve;
 mod texts;
 mod tuning;
 
-use crate::counters::Counters;
 use crate::http;
-use crate::http::leader::Leader;
-use crate::http::operator::{Events, Requests};
-use crate::http::registry_size::RegistrySize;
-use crate::http::scheduler::{SchedulerHttp, Streams};
-use crate::http::ui::{Mirror, Unexplained, absence};
-use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
+use crate::node::MasterPorts;
 use crate::version_1::OldCallers;
 use clap::Args;
 use disk::Disk;
@@ -26,32 +23,24 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tepui_base::cli::exposure;
 use tepui_base::cli::flags::{EndWithParent, Listen, Logging, WireVersion, domain};
 use tepui_base::cli::limits::Limits;
-use tepui_base::cli::process::{self, Signals, WorkDirLock};
+use tepui_base::cli::process;
+use tepui_base::cli::security::SecurityFlags;
 use tepui_base::cli::{Failure, logging};
-use tepui_base::disk::{Marks, ReplacedFile, SavedMasters, Wal};
-use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_base::disk::{Marks, SavedMasters};
 use tepui_base::format;
 use tepui_base::http::browser::Guard;
-use tepui_base::http::{Served, serve as serve_http};
-use tepui_base::net::listener::{InboundNames, Incoming, accept, listen};
-use tepui_base::net::masters::{ClusterIdentity, MasterLinks, Myself};
-use tepui_base::net::{AGENT_QUEUE_MAX, FrameRoom, Links, SCHEDULER_QUEUE_MAX};
-use tepui_base::node::fresh_rng;
-use tepui_base::verbosity::Verbosity;
+use tepui_base::net::masters::{ClusterIdentity, Myself};
 use tepui_core::allocator::AgentOrder;
-use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::log::Recovered;
-use tepui_core::master::{Config, MasterNode};
+use tepui_core::master::Config;
 use tepui_core::model::{Domain, MasterInfo};
 use tepui_core::rng::Rng;
 use tepui_mesos::duration;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tuning::Tuning;
 
 /// Flags of `tepui master`.
@@ -158,6 +147,19 @@ pub struct Flags {
         default_value_t = true
     )]
     pub(crate) publish_per_framework_metrics: bool,
+    /// How long the certificates of a secure cluster are valid. Hosts renew them after half of that
+    /// time. Give all masters the same.
+    #[arg(
+        long = "certificate_lifetime",
+        env = "TEPUI_CERTIFICATE_LIFETIME",
+        value_parser = secure::lifetime,
+        default_value = "30days"
+    )]
+    pub(crate) certificate_lifetime: Duration,
+    #[command(flatten)]
+    pub(crate) security: SecurityFlags,
+    #[command(flatten)]
+    mesos_access: mesos_access::MesosAccess,
     #[command(flatten)]
     pub(crate) tuning: Tuning,
     #[command(flatten)]
@@ -197,9 +199,6 @@ impl Flags {
 
 pub use disk::JOURNAL_BYTES;
 
-/// How many broken connections may wait until the node is informed about them.
-const BROKEN_MAX: usize = 64;
-
 /// Runs one master until a signal stops it.
 ///
 /// # Errors
@@ -209,7 +208,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let flags = &flags.numbered()?;
     let config = flags.config()?;
     logging::start(&flags.logging, &flags.name())?;
-    process::block_on_apart(2, |serving| serve(flags, config, serving))
+    process::block_on_apart(2, |serving| serve::serve(flags, config, serving))
 }
 
 impl Flags {
@@ -324,176 +323,5 @@ impl Flags {
             per_framework_metrics: self.publish_per_framework_metrics,
             started_at: since.map_or(0.0, |since| since.as_secs_f64()),
         }
-    }
-}
-
-/// Runs a master until it ends. Requests of clients are handled by the runtime `serving`. The node,
-/// its disk and its connections to other masters use the runtime of this function, so that clients
-/// can never delay an election.
-async fn serve(flags: &Flags, config: Config, serving: Runtime) -> Result<ExitCode, Failure> {
-    let clock = Clock::start();
-    let mut signals = Signals::listen(&flags.parent)?;
-    let _lock = WorkDirLock::take(&flags.work_dir)?;
-    owner::check(&flags.work_dir, flags.id)?;
-    let listener = listen_on(&serving, flags)?;
-    let progress = Arc::new(Notify::new());
-    let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
-    let (disk, saved) = flags.open_disk(&rng, &progress)?;
-    let (node, inputs) = Handle::queue();
-    let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
-    let wakers = Wakers::default();
-    let (recovered, lanes) = (disk.recovered, (disk.journal, disk.snapshot));
-    let myself = flags.myself()?;
-    let cluster = myself.cluster.clone();
-    let links = MasterLinks::new(myself, broken);
-    let streams = Streams::new(&rng, flags.limits.backlog_bytes);
-    let ports = ports(&node, lanes, links, saved, &cluster, &wakers, streams);
-    let peers = MasterPeers {
-        node: node.clone(),
-        agents: ports.agents.clone(),
-        schedulers: ports.schedulers.clone(),
-        wakers,
-        cluster: cluster.clone(),
-        newest: NewestLinks::default(),
-        own: Runtime::current(),
-        old_callers: flags.old_callers()?,
-    };
-    let names = InboundNames::default();
-    #[cfg(feature = "zookeeper")]
-    if let Some(bridge) = flags.bridge()? {
-        serving.spawn(bridge.run(ports.leader.clone()));
-    }
-    let served = served(flags, &config, (&node, &ports, clock), &names, &serving)?;
-    flags.keep_timeline(&ports, &serving);
-    let mut node_loop = NodeLoop::built(ports, |fx| {
-        let node = MasterNode::recover(config, &rng, clock.now(), recovered, fx);
-        // The cluster's id is sent to the other masters, so set it before the first connection
-        // opens.
-        cluster.set(node.log().membership().cluster_id());
-        node
-    });
-    tokio::spawn(forward_broken(was_broken, node.clone()));
-    let frames = flags.limits.frames();
-    let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
-    tracing::info!(id = flags.id, ip = %flags.listen.ip, port = flags.port, "master serves");
-    let mut running = Box::pin(node_loop.run(clock, inputs, progress));
-    let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
-    let ended = tokio::select! {
-        ended = &mut running => ended,
-        why = agreement::mismatch(node.clone(), given) => {
-            let _ = tokio::join!(node.stop(), running);
-            return Err(Failure::usage(why));
-        }
-        _ = signals.next() => {
-            // Keep the node running until it receives the request to stop: its queue may be full.
-            tokio::join!(node.stop(), running).1
-        }
-    };
-    accepting.abort();
-    match ended {
-        Ended::Failed(message) => Err(Failure::run(message)),
-        Ended::Stopped | Ended::Done => {
-            tracing::info!("master stopped");
-            Ok(ExitCode::SUCCESS)
-        }
-    }
-}
-
-/// Starts to listen. This is done on the runtime `serving`, because all accepted connections belong
-/// to the runtime of their listener.
-fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
-    let _entered = serving.enter();
-    exposure::warn(flags.listen.ip, exposure::FIREWALL);
-    listen(flags.listen.ip, flags.port).map_err(Failure::run)
-}
-
-/// Everything that the master serves over HTTP.
-fn served(
-    flags: &Flags,
-    config: &Config,
-    (node, ports, clock): (&Handle<MasterNode>, &MasterPorts, Clock),
-    names: &InboundNames,
-    serving: &Runtime,
-) -> Result<Served, Failure> {
-    let bodies = flags.limits.bodies();
-    let api = SchedulerHttp {
-        node: node.clone(),
-        leader: ports.leader.clone(),
-        streams: ports.streams.clone(),
-        names: names.clone(),
-        bodies: bodies.clone(),
-    };
-    let pages = http::master::MasterHttp {
-        node: node.clone(),
-        leader: ports.leader.clone(),
-        about: Arc::new(flags.about(config)),
-        counters: ports.counters.clone(),
-        requests: ports.requests.clone(),
-        changes: ports.changes.clone(),
-        events: ports.events.clone(),
-        mirror: ports.mirror.clone(),
-        clock,
-        logging: Verbosity::default(),
-        registry_size: RegistrySize::default(),
-        absence: absence::Absence::default(),
-        bodies,
-    };
-    serving.spawn(absence::watch(pages.clone()));
-    let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
-    Ok(flags.limits.serve(router, flags.guard()?))
-}
-
-/// Accepts connections and serves them.
-async fn accept_all(
-    (listener, frames): (TcpListener, FrameRoom),
-    peers: MasterPeers,
-    served: Served,
-    names: InboundNames,
-) {
-    accept(listener, frames, move |incoming| {
-        let (peers, served, peer) = (peers.clone(), served.clone(), names.next());
-        async move {
-            match incoming {
-                Incoming::Native(hello, stream) => peers.serve(hello, peer, stream).await,
-                Incoming::Version1(kind, from) => peers.old_callers.refuse(kind, from).await,
-                Incoming::Http(stream) => serve_http(stream, served).await,
-            }
-        }
-    })
-    .await;
-}
-
-/// The [`MasterPorts`] that carry out what the master's state machine requests. Nothing is
-/// connected yet.
-fn ports(
-    node: &Handle<MasterNode>,
-    (journal, snapshot): (Wal, ReplacedFile),
-    masters: MasterLinks<tepui_core::log::Message>,
-    saved_masters: SavedMasters,
-    cluster: &ClusterIdentity,
-    wakers: &Wakers,
-    streams: Streams,
-) -> MasterPorts {
-    MasterPorts {
-        node: node.clone(),
-        journal,
-        snapshot,
-        encoded: Arc::default(),
-        masters,
-        wakers: Arc::clone(wakers),
-        agents: Links::with_queue_max(AGENT_QUEUE_MAX),
-        schedulers: Links::with_queue_max(SCHEDULER_QUEUE_MAX),
-        streams,
-        leader: Leader::default(),
-        requests: Requests::default(),
-        changes: Requests::default(),
-        cluster: cluster.clone(),
-        saved_masters,
-        events: Events::default(),
-        mirror: Mirror::default(),
-        unexplained: Unexplained::default(),
-        counters: Counters::default(),
-        told_log: WriteSequence::default(),
-        told_snapshot: WriteSequence::default(),
     }
 }

@@ -1,0 +1,216 @@
+//! Gives a process its identity in a secure cluster, and keeps it renewed.
+
+mod renewal;
+
+use super::Failure;
+use crate::access::{Audit, Gate, Remote};
+use crate::net::find::Masters;
+use axum::Router;
+use axum::routing::post;
+use clap::Args;
+use parking_lot::RwLock;
+use renewal::{Renewal, Source};
+use std::convert::Infallible;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tepui_core::access::Mode;
+use tepui_http::secure::Name;
+use tepui_security::api::{self, Identity, Purpose};
+use tepui_security::folder::Folder;
+use tepui_security::token::Token;
+use tokio::sync::Notify;
+
+/// What TLS uses now. Like that, it exists once in a process.
+static INSTALLED: RwLock<Option<Arc<Identity>>> = RwLock::new(None);
+static NUDGE: Notify = Notify::const_new();
+
+/// Where a master, an agent or a scheduler gets its identity.
+#[derive(Clone, Debug, Args)]
+pub struct SecurityFlags {
+    /// The folder with this host's identity in a secure cluster, which its master, agent and
+    /// schedulers share. A master keeps the cluster's keys there [default: security in the work
+    /// directory].
+    #[arg(long = "security_dir", env = "TEPUI_SECURITY_DIR")]
+    pub security_dir: Option<PathBuf>,
+    /// A token with which a master or an agent joins a secure cluster. It is ignored once the host
+    /// has joined. Prefer the variable: all users of a host can read command lines.
+    #[arg(long = "join_token", env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
+    #[arg(value_parser = |text: &str| Ok::<_, Infallible>(Hidden(text.to_owned())))]
+    join_token: Option<Hidden>,
+    /// A file with the join token. For a scheduler, a file with the token of a principal that may
+    /// run it [default in a task: $TEPUI_TOKEN].
+    #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE")]
+    token_file: Option<PathBuf>,
+}
+
+/// The token is parsed later, since clap would print an invalid one.
+#[derive(Clone)]
+struct Hidden(String);
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("hidden")
+    }
+}
+
+/// What a process runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The master with this number.
+    Master(u32),
+    /// An agent.
+    Agent,
+    /// An instance of the replicated scheduler with this name.
+    Scheduler(String),
+}
+
+/// A process that needs an identity.
+#[derive(Clone, Debug)]
+pub struct Applicant {
+    /// What it runs.
+    pub part: Part,
+    /// Its own folder, if it has one.
+    pub work_dir: Option<PathBuf>,
+    /// Where it looks for the leader.
+    pub masters: Masters,
+    /// Its `HOST:PORT`.
+    pub address: String,
+    /// The IP addresses and DNS names for its certificate.
+    pub names: Vec<String>,
+}
+
+/// What [`SecurityFlags::start`] has set up. An open process may become secure while it runs.
+#[derive(Clone, Debug)]
+pub struct Security {
+    folder: Option<Folder>,
+    gate: Gate,
+}
+
+impl SecurityFlags {
+    fn token(&self, part: &Part) -> Result<Option<Token>, String> {
+        // Outside of a task, the variable is meant for commands, and perhaps for another cluster.
+        let is_task = std::env::var_os("MESOS_TASK_ID").is_some();
+        let is_given = is_task && matches!(part, Part::Scheduler(_));
+        let variable = std::env::var("TEPUI_TOKEN").ok().filter(|_| is_given);
+        let (place, text) = match (&self.join_token, &self.token_file, variable) {
+            (Some(Hidden(text)), _, _) => ("--join_token", text.clone()),
+            (_, Some(path), _) => ("--token_file", read(path)?),
+            (_, _, Some(text)) => ("TEPUI_TOKEN", text),
+            _ => return Ok(None),
+        };
+        let token: Token = text.parse().map_err(|why| format!("{place}: {why}"))?;
+        let (purpose, whose) = match part {
+            Part::Master(_) => (Purpose::Master, "masters"),
+            Part::Agent => (Purpose::Agent, "agents"),
+            Part::Scheduler(_) => (
+                Purpose::Principal,
+                "a principal that may run this scheduler",
+            ),
+        };
+        match token.purpose == purpose {
+            true => Ok(Some(token)),
+            false => Err(format!(
+                "{place} is not a token for {whose}: see `tepui token create --help`"
+            )),
+        }
+    }
+
+    /// Installs the identity, after joining if there is a token, and starts a thread that renews
+    /// it. It blocks until then, for half a minute if no master leads.
+    ///
+    /// # Errors
+    /// If the identity is damaged or does not fit, or the masters refuse the token.
+    pub fn start(&self, applicant: &Applicant) -> Result<Security, Failure> {
+        let work_dir = applicant.work_dir.as_deref();
+        let default = || work_dir.map(|folder| folder.join("security"));
+        let folder = self.security_dir.clone().or_else(default).map(Folder::new);
+        let stored = folder.as_ref().map(Folder::identity).transpose();
+        let token = match stored.map_err(Failure::usage)?.flatten() {
+            Some(_) => None,
+            None => self.token(&applicant.part).map_err(Failure::usage)?,
+        };
+        let source = match (&applicant.part, folder.clone(), token) {
+            (Part::Scheduler(name), _, Some(token)) => {
+                Some(Source::instance(name, token).map_err(Failure::run)?)
+            }
+            (_, folder, token) => folder.map(|folder| Source::Host(folder, token)),
+        };
+        if let Some(source) = source {
+            Renewal::start(source, applicant.clone()).map_err(Failure::run)?;
+        }
+        self.check(applicant).map_err(Failure::usage)?;
+        let remote = Remote::new(applicant.masters.clone(), mode);
+        let gate = Gate::new(Arc::new(remote), Audit::new(work_dir));
+        Ok(Security { folder, gate })
+    }
+
+    fn check(&self, applicant: &Applicant) -> Result<(), String> {
+        let name = identity().map(|identity| identity.name()).transpose()?;
+        match (&applicant.part, name, &self.security_dir) {
+            (Part::Master(own), Some(Name::Master { id, .. }), _) if *own != id => Err(format!(
+                "this host has joined as master {id}: start it with --id={id}, and with that \
+                 number in --masters"
+            )),
+            (Part::Master(_), Some(Name::Agent { .. }), _) => Err(String::from(
+                "this host has joined as an agent: give its master another --security_dir, and a \
+                 --join_token for masters",
+            )),
+            // A mistyped path must not make a node open. A master also needs the folder in an open
+            // cluster, and its log has the mode.
+            (Part::Agent | Part::Scheduler(_), None, Some(folder)) => Err(format!(
+                "--security_dir={} has no identity: correct the path, or join with a token",
+                folder.display()
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    let text = std::fs::read_to_string(path);
+    text.map_err(|error| format!("--token_file={}: {error}", path.display()))
+}
+
+impl Security {
+    /// The gate of an agent or a scheduler, which asks the masters about callers.
+    #[must_use]
+    pub fn gate(&self) -> Gate {
+        self.gate.clone()
+    }
+
+    /// The host's folder, which may not exist yet. A scheduler has none without `--security_dir`.
+    #[must_use]
+    pub fn folder(&self) -> Option<&Folder> {
+        self.folder.as_ref()
+    }
+
+    /// The route [`api::NUDGE`], which is for masters only.
+    pub fn router(&self) -> Router {
+        Router::new().route(api::NUDGE, post(async || nudge()))
+    }
+}
+
+/// The identity of this process now. `None` while it is open.
+#[must_use]
+pub fn identity() -> Option<Arc<Identity>> {
+    INSTALLED.read().clone()
+}
+
+/// The mode of that identity.
+#[must_use]
+pub fn mode() -> Mode {
+    INSTALLED.read().as_ref().map_or(Mode::Open, |own| own.mode)
+}
+
+/// Makes this process ask the masters soon whether its identity is still the current one.
+pub fn nudge() {
+    NUDGE.notify_one();
+}
+
+/// Returns when this process has an identity.
+pub async fn identified() {
+    while identity().is_none() {
+        tokio::time::sleep(renewal::TICK).await;
+    }
+}

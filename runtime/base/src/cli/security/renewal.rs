@@ -1,0 +1,248 @@
+//! The thread that renews a process' identity. It may block on the disk.
+
+use super::{Applicant, INSTALLED, NUDGE, identity};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+use tepui_core::access::Mode;
+use tepui_http::secure::{self, Setup};
+use tepui_security::api::{self, Identity};
+use tepui_security::certificates::{self, Key};
+use tepui_security::folder::{self, Folder, Refused};
+use tepui_security::token::Token;
+
+/// How often the folder and the certificate's age are looked at, and the shortest time between two
+/// requests.
+pub(super) const TICK: Duration = Duration::from_millis(500);
+
+/// The longest pause after a failure, and the pause after a refusal.
+const RETRY_MAX: Duration = Duration::from_secs(8);
+const RETRY_REFUSED: Duration = Duration::from_secs(30);
+
+/// How often a host asks whether anything has changed, in case that a nudge was lost.
+const CHECK: Duration = Duration::from_secs(3_600);
+/// The same while the cluster is being secured: until the host asks, it admits everybody.
+const CHECK_SECURING: Duration = Duration::from_secs(30);
+/// The same for an instance, which is never nudged.
+const CHECK_INSTANCE: Duration = Duration::from_secs(5);
+
+/// Where the identity comes from.
+pub(super) enum Source {
+    /// The host's folder, and a token to join with.
+    Host(Folder, Option<Token>),
+    /// A token, for a certificate that stays in memory.
+    Instance(String, Token, Box<Key>),
+}
+
+impl Source {
+    pub(super) fn instance(name: &str, token: Token) -> Result<Source, String> {
+        let key = Box::new(Key::generate()?);
+        Ok(Source::Instance(name.to_owned(), token, key))
+    }
+}
+
+pub(super) struct Renewal {
+    source: Source,
+    applicant: Applicant,
+}
+
+fn install(identity: Identity, key: &Key) -> Result<(), String> {
+    secure::install(identity.setup(key)?)?;
+    let (name, until) = (identity.name()?.uri(), identity.validity()?.until);
+    let until = secure::time(until);
+    tracing::info!(mode = ?identity.mode, "has the certificate of {name}, until {until}");
+    *INSTALLED.write() = Some(Arc::new(identity));
+    Ok(())
+}
+
+/// From half-life on, and if a clock that was ahead has dated the certificate.
+fn is_due(identity: &Identity) -> bool {
+    let (now, valid) = (certificates::now(), identity.validity());
+    !valid.is_ok_and(|valid| (valid.from..valid.half_life()).contains(&now))
+}
+
+impl Renewal {
+    /// Returns when the first identity is installed, or there is none.
+    pub(super) fn start(source: Source, applicant: Applicant) -> Result<(), String> {
+        let (renewal, (report, started)) = (Renewal { source, applicant }, mpsc::channel());
+        let failed = |error: std::io::Error| format!("cannot start to renew certificates: {error}");
+        let work = async move {
+            let begun = renewal.begin().await.map_err(|refused| refused.why);
+            if report.send(begun.clone()).is_ok() && begun.is_ok() {
+                renewal.keep().await;
+            }
+        };
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().build().map_err(failed)?;
+        let thread = std::thread::Builder::new().name(String::from("renewal"));
+        let running = thread.spawn(move || runtime.block_on(work));
+        running.map_err(failed)?;
+        started.recv().expect("the thread reports before it ends")
+    }
+
+    async fn begin(&self) -> Result<(), Refused> {
+        let Applicant { address, names, .. } = &self.applicant;
+        match &self.source {
+            Source::Host(folder, Some(token)) => {
+                let mut masters = self.masters(None).await;
+                // A joining master is in its own list, but does not answer yet.
+                masters.retain(|master| master != address);
+                folder::join(folder, &masters, token, address, names).await?;
+            }
+            Source::Host(..) => {}
+            Source::Instance(.., key) => {
+                install(folder::patiently(|| self.ask(None)).await?, key)?;
+            }
+        }
+        Ok(self.look()?)
+    }
+
+    /// Installs what is in the folder, which another process may have written. A master renews its
+    /// own certificate first, so that it never needs a leader for that.
+    fn look(&self) -> Result<(), String> {
+        let Source::Host(folder, _) = &self.source else {
+            return Ok(());
+        };
+        // A process never becomes open again, even if its folder is deleted.
+        let Some(mut stored) = folder.identity()? else {
+            return Ok(());
+        };
+        let own = identity();
+        if is_due(&stored)
+            && let Some(renewed) = folder.renew_alone(&stored)?
+        {
+            match folder.replace(Some(&stored), &renewed) {
+                Ok(_) => stored = renewed,
+                // A full disk must not end the certificate, so it is kept in memory.
+                Err(why) if own.as_deref().is_none_or(is_due) => {
+                    tracing::warn!("{why}");
+                    stored = renewed;
+                }
+                Err(_) => {}
+            }
+        }
+        match own {
+            Some(own) if *own == stored || is_due(&stored) && !is_due(&own) => Ok(()),
+            _ => install(stored, &folder.key()?),
+        }
+    }
+
+    async fn keep(&self) {
+        // The cluster may have changed while this process did not run.
+        let (mut check_at, mut not_before) = (Instant::now(), Instant::now());
+        let (mut pause, mut logged) = (TICK, String::new());
+        loop {
+            let mut outcome = self.look();
+            let is_wanted = |own: &Arc<Identity>| is_due(own) || check_at <= Instant::now();
+            let own = identity().filter(|own| not_before <= Instant::now() && is_wanted(own));
+            if let Some(own) = own {
+                let renewed = self.renew(&own).await;
+                pause = match &renewed {
+                    Ok(()) => TICK,
+                    Err(refused) if refused.is_final => RETRY_REFUSED,
+                    Err(_) => (pause * 2).min(RETRY_MAX),
+                };
+                not_before = Instant::now() + pause;
+                match renewed {
+                    Ok(()) => check_at = Instant::now() + self.check_interval(),
+                    Err(refused) if refused.is_final || is_due(&own) => outcome = Err(refused.why),
+                    // That is usual while the cluster starts.
+                    Err(refused) => tracing::debug!("cannot check the certificate: {refused}"),
+                }
+            }
+            if let Some(why) = outcome.err().filter(|why| *why != logged) {
+                tracing::warn!("cannot renew the certificate: {why}");
+                logged = why;
+            }
+            if tokio::time::timeout(TICK, NUDGE.notified()).await.is_ok() {
+                check_at = Instant::now();
+            }
+        }
+    }
+
+    fn check_interval(&self) -> Duration {
+        match self.source {
+            Source::Instance(..) => CHECK_INSTANCE,
+            Source::Host(..) if super::mode() < Mode::Secure => CHECK_SECURING,
+            Source::Host(..) => CHECK,
+        }
+    }
+
+    async fn renew(&self, own: &Identity) -> Result<(), Refused> {
+        let former = match &self.source {
+            Source::Host(folder, _) => folder.identity()?,
+            Source::Instance(..) => None,
+        };
+        let mut new = self.ask(Some(own)).await?;
+        // A master without a leader may answer from an old state.
+        new.mode = new.mode.max(own.mode);
+        let chain = own.chain.clone();
+        if !is_due(own)
+            && *own
+                == (Identity {
+                    chain,
+                    ..new.clone()
+                })
+        {
+            return Ok(());
+        }
+        let folder = match &self.source {
+            Source::Instance(.., key) => return Ok(install(new, key)?),
+            Source::Host(folder, _) => folder,
+        };
+        let stored = folder.replace(former.as_ref(), &new);
+        // Even if the disk is full, the process needs the certificate.
+        if stored != Ok(false) {
+            install(new, &folder.key()?)?;
+        }
+        let overtaken = || String::from("another process of this host has renewed meanwhile");
+        match stored {
+            Ok(true) => Ok(()),
+            other => Err(Refused {
+                why: other.err().unwrap_or_else(overtaken),
+                is_final: false,
+            }),
+        }
+    }
+
+    async fn ask(&self, own: Option<&Identity>) -> Result<Identity, Refused> {
+        let masters = self.masters(own).await;
+        match &self.source {
+            Source::Host(folder, _) => {
+                let (key, own) = (
+                    folder.key()?,
+                    own.expect("only a host that has joined asks"),
+                );
+                let public_key = folder::public_key(&key);
+                let request = (api::RENEW, &api::Renew { public_key });
+                folder::ask(own.setup(&key)?, &masters, request, None).await
+            }
+            Source::Instance(scheduler, token, key) => {
+                let request = api::Instance {
+                    scheduler: scheduler.clone(),
+                    public_key: folder::public_key(key),
+                    names: self.applicant.names.clone(),
+                };
+                let trusted = own.map(|own| certificates::from_pem(&own.authorities));
+                let setup = Setup {
+                    authorities: trusted.transpose()?.unwrap_or_default(),
+                    // The token's authority may have been retired since.
+                    pin: own.is_none().then_some(token.pin),
+                    ..Setup::default()
+                };
+                folder::ask(setup, &masters, (api::CERTIFICATE, &request), Some(token)).await
+            }
+        }
+    }
+
+    /// The masters of the flags, and those of the last renewal: either list may be out of date.
+    async fn masters(&self, own: Option<&Identity>) -> Vec<String> {
+        let (given, mut all) = (&self.applicant.masters, Vec::new());
+        for address in given.addresses() {
+            all.extend(given.target(address.clone()).find().await);
+        }
+        let mut stored = own.map(Identity::addresses).unwrap_or_default();
+        stored.retain(|address| !all.contains(address));
+        all.extend(stored);
+        all
+    }
+}

@@ -1,0 +1,68 @@
+//! What a master's flags say about its identity and its certificates.
+
+use super::Flags;
+use crate::node::MasterPorts;
+use crate::security::{Keeper, KeeperParts};
+use std::time::Duration;
+use tepui_base::access::Audit;
+use tepui_base::cli::Failure;
+use tepui_base::cli::security::{Applicant, Part, Security};
+use tepui_base::net::find::Masters;
+use tepui_core::ids::MasterId;
+use tepui_core::model::MasterInfo;
+use tepui_mesos::duration;
+
+/// Certificates count whole seconds, and a renewal takes up to one.
+const LIFETIME_MIN: Duration = Duration::from_secs(4);
+
+/// Reads `--certificate_lifetime`.
+pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
+    let lifetime = duration::parse(text).map_err(|why| why.to_string())?;
+    match lifetime >= LIFETIME_MIN {
+        true => Ok(lifetime),
+        false => Err(format!("must be at least {}secs", LIFETIME_MIN.as_secs())),
+    }
+}
+
+impl Flags {
+    fn certified_names(&self) -> Result<Vec<String>, Failure> {
+        let (address, mut names) = (self.address()?, self.listen.certified_names());
+        // Clients are redirected to the address in the list.
+        names.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
+        Ok(names)
+    }
+
+    /// Installs this master's identity, if it has one or can join.
+    pub(super) fn start_security(&self) -> Result<Security, Failure> {
+        let members = self.members()?.into_iter();
+        self.security.start(&Applicant {
+            part: Part::Master(self.id),
+            work_dir: Some(self.work_dir.clone()),
+            masters: Masters::known(members.map(|member| member.address).collect()),
+            address: self.address()?,
+            names: self.certified_names()?,
+        })
+    }
+
+    pub(super) fn keeper(
+        &self,
+        security: &Security,
+        ports: &MasterPorts,
+    ) -> Result<Keeper, Failure> {
+        let folder = security.folder().expect("a master has a work directory");
+        Ok(Keeper::new(KeeperParts {
+            node: ports.node.clone(),
+            leader: ports.leader.clone(),
+            requests: ports.requests.clone(),
+            replica: ports.access.clone(),
+            folder: folder.clone(),
+            audit: Audit::new(Some(&self.work_dir)),
+            me: MasterInfo {
+                id: MasterId(self.id),
+                address: self.address()?,
+            },
+            names: self.certified_names()?,
+            lifetime: self.certificate_lifetime,
+        }))
+    }
+}

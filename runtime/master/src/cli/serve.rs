@@ -1,0 +1,245 @@
+//! Starts the parts of a master, in their order.
+
+use super::{Flags, agreement, owner};
+use crate::counters::Counters;
+use crate::http;
+use crate::http::leader::Leader;
+use crate::http::operator::{Events, Requests};
+use crate::http::registry_size::RegistrySize;
+use crate::http::scheduler::{SchedulerHttp, Streams};
+use crate::http::ui::{Mirror, Unexplained, absence};
+use crate::node::{MasterPeers, MasterPorts, NewestLinks, Wakers, forward_broken};
+use crate::peers::{Connections, PeerGuard};
+use crate::security::{Keeper, Replica, perform_duties};
+use std::process::ExitCode;
+use std::sync::Arc;
+use tepui_base::cli::process::{Signals, WorkDirLock};
+use tepui_base::cli::{Failure, exposure};
+use tepui_base::disk::{ReplacedFile, SavedMasters, Wal};
+use tepui_base::driver::{Clock, Ended, Handle, NodeLoop};
+use tepui_base::http::{Served, serve as serve_http};
+use tepui_base::net::listener::{InboundNames, Incoming, accept, listen};
+use tepui_base::net::masters::{ClusterIdentity, MasterLinks};
+use tepui_base::net::{AGENT_QUEUE_MAX, FrameRoom, Links, SCHEDULER_QUEUE_MAX};
+use tepui_base::node::fresh_rng;
+use tepui_base::verbosity::Verbosity;
+use tepui_core::durable::WriteSequence;
+use tepui_core::ids::MasterId;
+use tepui_core::master::{Config, MasterNode};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle as Runtime;
+use tokio::sync::{Notify, mpsc};
+
+/// How many broken connections may wait until the node is informed about them.
+const BROKEN_MAX: usize = 64;
+
+/// Runs a master until it ends. Requests of clients are handled by the runtime `serving`. The node,
+/// its disk and its connections to other masters use the runtime of this function, so that clients
+/// can never delay an election.
+pub(super) async fn serve(
+    flags: &Flags,
+    config: Config,
+    serving: Runtime,
+) -> Result<ExitCode, Failure> {
+    let clock = Clock::start();
+    let mut signals = Signals::listen(&flags.parent)?;
+    let _lock = WorkDirLock::take(&flags.work_dir)?;
+    owner::check(&flags.work_dir, flags.id)?;
+    let security = flags.start_security()?;
+    let mesos_files = flags.mesos_access.read()?;
+    let listener = listen_on(&serving, flags)?;
+    let progress = Arc::new(Notify::new());
+    let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
+    let (disk, saved) = flags.open_disk(&rng, &progress)?;
+    let (node, inputs) = Handle::queue();
+    let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
+    let wakers = Wakers::default();
+    let (recovered, lanes) = (disk.recovered, (disk.journal, disk.snapshot));
+    let myself = flags.myself()?;
+    let cluster = myself.cluster.clone();
+    let links = MasterLinks::new(myself, broken);
+    let streams = Streams::new(&rng, flags.limits.backlog_bytes);
+    let ports = ports(&node, lanes, links, saved, &cluster, &wakers, streams);
+    let keeper = flags.keeper(&security, &ports)?;
+    serving.spawn(perform_duties(keeper.clone()));
+    if let Some(files) = mesos_files {
+        serving.spawn(super::mesos_access::store(
+            files,
+            keeper.clone(),
+            ports.leader.clone(),
+        ));
+    }
+    let peers = peers(flags, &ports, &keeper)?;
+    serving.spawn(peers.guard.clone().run());
+    let names = InboundNames::default();
+    #[cfg(feature = "zookeeper")]
+    if let Some(bridge) = flags.bridge()? {
+        serving.spawn(bridge.run(ports.leader.clone()));
+    }
+    let served = served(flags, &config, (&ports, &keeper, clock), &names, &serving)?;
+    flags.keep_timeline(&ports, &serving);
+    let mut node_loop = NodeLoop::built(ports, |fx| {
+        let mut node = MasterNode::recover(config, &rng, clock.now(), recovered, fx);
+        node.read_launches_with(tepui_mesos::launch::of_task);
+        // The cluster's id is sent to the other masters, so set it before the first connection
+        // opens.
+        cluster.set(node.log().membership().cluster_id());
+        node
+    });
+    tokio::spawn(forward_broken(was_broken, node.clone()));
+    let frames = flags.limits.frames();
+    let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
+    tracing::info!(id = flags.id, ip = %flags.listen.ip, port = flags.port, "master serves");
+    let mut running = Box::pin(node_loop.run(clock, inputs, progress));
+    let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
+    let ended = tokio::select! {
+        ended = &mut running => ended,
+        why = agreement::mismatch(node.clone(), given) => {
+            let _ = tokio::join!(node.stop(), running);
+            return Err(Failure::usage(why));
+        }
+        _ = signals.next() => {
+            // Keep the node running until it receives the request to stop: its queue may be full.
+            tokio::join!(node.stop(), running).1
+        }
+    };
+    accepting.abort();
+    match ended {
+        Ended::Failed(message) => Err(Failure::run(message)),
+        Ended::Stopped | Ended::Done => {
+            tracing::info!("master stopped");
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// What serves the native connections.
+fn peers(flags: &Flags, ports: &MasterPorts, keeper: &Keeper) -> Result<MasterPeers, Failure> {
+    Ok(MasterPeers {
+        node: ports.node.clone(),
+        agents: ports.agents.clone(),
+        schedulers: ports.schedulers.clone(),
+        wakers: Arc::clone(&ports.wakers),
+        cluster: ports.cluster.clone(),
+        newest: NewestLinks::default(),
+        own: Runtime::current(),
+        old_callers: flags.old_callers()?,
+        guard: peer_guard(ports, keeper),
+    })
+}
+
+fn peer_guard(ports: &MasterPorts, keeper: &Keeper) -> PeerGuard {
+    PeerGuard {
+        gate: keeper.gate(),
+        access: keeper.subscribe(),
+        connections: ports.connections.clone(),
+    }
+}
+
+/// Starts to listen. This is done on the runtime `serving`, because all accepted connections belong
+/// to the runtime of their listener.
+fn listen_on(serving: &Runtime, flags: &Flags) -> Result<TcpListener, Failure> {
+    let _entered = serving.enter();
+    exposure::warn(flags.listen.ip, exposure::FIREWALL);
+    listen(flags.listen.ip, flags.port).map_err(Failure::run)
+}
+
+/// Everything that the master serves over HTTP.
+fn served(
+    flags: &Flags,
+    config: &Config,
+    (ports, keeper, clock): (&MasterPorts, &Keeper, Clock),
+    names: &InboundNames,
+    serving: &Runtime,
+) -> Result<Served, Failure> {
+    let (node, bodies) = (&ports.node, flags.limits.bodies());
+    let api = SchedulerHttp {
+        node: node.clone(),
+        leader: ports.leader.clone(),
+        streams: ports.streams.clone(),
+        names: names.clone(),
+        bodies: bodies.clone(),
+        guard: peer_guard(ports, keeper),
+    };
+    let pages = http::master::MasterHttp {
+        node: node.clone(),
+        leader: ports.leader.clone(),
+        about: Arc::new(flags.about(config)),
+        counters: ports.counters.clone(),
+        requests: ports.requests.clone(),
+        changes: ports.changes.clone(),
+        events: ports.events.clone(),
+        mirror: ports.mirror.clone(),
+        clock,
+        logging: Verbosity::default(),
+        registry_size: RegistrySize::default(),
+        absence: absence::Absence::default(),
+        security: keeper.clone(),
+        connections: ports.connections.clone(),
+        bodies,
+    };
+    serving.spawn(absence::watch(pages.clone()));
+    let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
+    let gate = pages.security.gate().with_login(tepui_page::login::LOGIN);
+    let router = gate
+        .with_routes(http::needs::pages())
+        .guard(router, http::needs::need);
+    Ok(flags.limits.serve(router, flags.guard()?))
+}
+
+/// Accepts connections and serves them.
+async fn accept_all(
+    (listener, frames): (TcpListener, FrameRoom),
+    peers: MasterPeers,
+    served: Served,
+    names: InboundNames,
+) {
+    accept(listener, frames, move |incoming| {
+        let (peers, served, peer) = (peers.clone(), served.clone(), names.next());
+        async move {
+            match incoming {
+                Incoming::Native(hello, stream) => peers.serve(hello, peer, stream).await,
+                Incoming::Version1(kind, from) => peers.old_callers.refuse(kind, from).await,
+                Incoming::Http(stream) => serve_http(stream, served).await,
+            }
+        }
+    })
+    .await;
+}
+
+/// The [`MasterPorts`] that carry out what the master's state machine requests. Nothing is
+/// connected yet.
+fn ports(
+    node: &Handle<MasterNode>,
+    (journal, snapshot): (Wal, ReplacedFile),
+    masters: MasterLinks<tepui_core::log::Message>,
+    saved_masters: SavedMasters,
+    cluster: &ClusterIdentity,
+    wakers: &Wakers,
+    streams: Streams,
+) -> MasterPorts {
+    MasterPorts {
+        node: node.clone(),
+        journal,
+        snapshot,
+        encoded: Arc::default(),
+        masters,
+        wakers: Arc::clone(wakers),
+        agents: Links::with_queue_max(AGENT_QUEUE_MAX),
+        schedulers: Links::with_queue_max(SCHEDULER_QUEUE_MAX),
+        streams,
+        leader: Leader::default(),
+        access: Replica::default(),
+        connections: Connections::default(),
+        requests: Requests::default(),
+        changes: Requests::default(),
+        cluster: cluster.clone(),
+        saved_masters,
+        events: Events::default(),
+        mirror: Mirror::default(),
+        unexplained: Unexplained::default(),
+        counters: Counters::default(),
+        told_log: WriteSequence::default(),
+        told_snapshot: WriteSequence::default(),
+    }
+}

@@ -1,0 +1,233 @@
+//! The mode and the authorities: securing a running cluster, and replacing its authority.
+
+use super::duties::{address, nudge_agents};
+use super::routes::{Asked, Done, conflict, invalid};
+use super::{Keeper, hosts, networks};
+use std::time::Duration;
+use tepui_core::access::{self, Access, Action, Change, Mode, Object};
+use tepui_core::master::MasterNode;
+use tepui_core::message::operator::Refusal;
+use tepui_http::secure::{self, Expect, Pin};
+use tepui_security::api::{self, Issued, Status};
+use tepui_security::certificates::{self, Authority};
+use tepui_security::folder;
+use tepui_security::seal::{self, ClusterKey};
+
+/// How many nodes a refusal names.
+const NAMED_MAX: usize = 10;
+
+/// How long a master may take to show its certificate.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The authority that signs.
+pub(super) fn latest(access: &Access) -> Result<&access::Authority, Refusal> {
+    access.authorities.last().ok_or_else(|| {
+        let why = "This cluster is open, and has no authority. Run `tepui security enable` first.";
+        Refusal::Conflict(why.into())
+    })
+}
+
+pub(super) fn pin(access: &Access) -> Result<Pin, Refusal> {
+    certificates::pin(&latest(access)?.certificate.0).map_err(Refusal::Conflict)
+}
+
+/// The latest authority with its key.
+pub(super) fn signer(keeper: &Keeper, access: &Access) -> Result<Authority, Refusal> {
+    let latest = latest(access)?;
+    let sealed = latest.key.as_ref().expect("the latest is never retired");
+    let key = keeper.unseal(seal::AUTHORITY, sealed)?;
+    Authority::from_der(&latest.certificate.0, &key).map_err(Refusal::Conflict)
+}
+
+fn trusted(access: &Access) -> impl Iterator<Item = &access::Authority> {
+    access.authorities.iter().filter(|one| one.key.is_some())
+}
+
+/// The trusted authorities.
+pub(super) fn pem(access: &Access) -> Result<String, Refusal> {
+    latest(access)?;
+    let trusted: Vec<_> = trusted(access).map(|one| &one.certificate.0).collect();
+    Ok(certificates::to_pem(&trusted))
+}
+
+pub(super) fn is_rotating(access: &Access) -> bool {
+    trusted(access).count() > 1
+}
+
+/// The hosts whose certificates are of a former authority.
+pub(super) fn behind(access: &Access) -> impl Iterator<Item = (access::HostId, &access::Host)> {
+    let latest = latest(access).map_or(0, |latest| latest.number);
+    let hosts = access.hosts.iter().map(|(id, host)| (*id, &**host));
+    hosts.filter(move |(_, host)| host.revoked.is_none() && host.authority < latest)
+}
+
+/// The nodes that would be refused in the secure mode.
+async fn without_identity(asked: &Asked) -> Done<Vec<String>> {
+    let agents = asked.master.node.inspect(|node: &MasterNode| {
+        let agents = node.registry().admitted().values().map(|one| &one.info);
+        let agents = agents.filter(|info| info.host.is_none()).cloned();
+        agents.collect::<Vec<_>>()
+    });
+    let mut nodes = Vec::new();
+    for member in asked.master.security.members().await? {
+        let wire = secure::connect(&member.address, &Expect::Master);
+        let wire = tokio::time::timeout(PATIENCE, wire).await;
+        if !wire.is_ok_and(|wire| wire.is_ok_and(|wire| wire.server().is_some())) {
+            nodes.push(format!("master {} at {}", member.id.0, member.address));
+        }
+    }
+    for agent in agents.await.ok_or_else(super::ending)? {
+        nodes.push(format!("agent at {}", address(&agent)));
+    }
+    let plain = asked.master.connections.plain().into_iter();
+    nodes.extend(plain.filter(|node| node.starts_with("scheduler")));
+    Ok(nodes)
+}
+
+pub(super) async fn status(asked: &Asked) -> Done<Status> {
+    let access = &asked.access;
+    let latest = latest(access).ok();
+    let validity = latest.and_then(|one| certificates::validity(&one.certificate.0).ok());
+    let hosts = access.hosts.values().filter(|host| host.revoked.is_none());
+    let behind = behind(access).map(|(id, host)| hosts::shown(id, host));
+    let status = Status {
+        mode: access.mode,
+        pin: pin(access).ok().map(|pin| pin.to_string()),
+        authority: latest.map_or(0, |latest| latest.number),
+        authority_expires: validity.map(|validity| validity.until),
+        is_rotating: is_rotating(access),
+        ..Status::default()
+    };
+    // Any caller may learn the mode and the authority.
+    if !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
+        return Ok(status);
+    }
+    Ok(Status {
+        hosts: hosts.count(),
+        behind: behind.collect(),
+        without_identity: match access.mode {
+            Mode::Securing => without_identity(asked).await?,
+            Mode::Open | Mode::Secure => Vec::new(),
+        },
+        plain_networks: access.plain_networks.to_vec(),
+        ..status
+    })
+}
+
+/// The change that makes `new` the next authority.
+fn add(access: &Access, new: &Authority, cross: Option<&[u8]>, key: &ClusterKey) -> Change {
+    Change::AddAuthority(access::Authority {
+        number: latest(access).map_or(0, |latest| latest.number) + 1,
+        certificate: new.certificate().into(),
+        key: Some(key.seal(seal::AUTHORITY, &new.key().to_der())),
+        cross: cross.map(Into::into),
+    })
+}
+
+fn wanted(asked: &Asked) -> Done<Authority> {
+    let own = asked.read::<api::NewAuthority>()?.own;
+    folder::new_authority(own.as_ref()).map_err(invalid)
+}
+
+/// While the cluster is being secured, a repeated call only makes another token, since the first
+/// answer may have been lost.
+pub(super) async fn enable(asked: &Asked) -> Done<Issued> {
+    let (keeper, access) = (&asked.master.security, &asked.access);
+    let (pin, mut changes) = match access.mode {
+        Mode::Secure => return Err(conflict("This cluster is secure already.")),
+        Mode::Securing if asked.read::<api::NewAuthority>()?.own.is_some() => {
+            let why = "This cluster has an authority: replace it with `tepui authority rotate`.";
+            return Err(conflict(why));
+        }
+        Mode::Securing => (pin(access)?, Vec::new()),
+        Mode::Open => {
+            let new = wanted(asked)?;
+            let add = add(access, &new, None, &keeper.key_in_use().await?);
+            (new.pin(), vec![add, Change::SetMode(Mode::Securing)])
+        }
+    };
+    let (issued, [set, add_token]) = folder::operator(pin);
+    changes.extend([set, add_token]);
+    asked.change(changes, "Began to secure the cluster").await?;
+    Ok(issued)
+}
+
+/// Refuses if there are `nodes`, unless the caller forces the change.
+fn refuse_for(asked: &Asked, nodes: &[String], lack: &str, cure: &str) -> Done {
+    if asked.read::<api::Force>()?.force || nodes.is_empty() {
+        return Ok(());
+    }
+    let mut named = nodes[..nodes.len().min(NAMED_MAX)].join(", ");
+    if nodes.len() > NAMED_MAX {
+        named += &format!(" and {} more", nodes.len() - NAMED_MAX);
+    }
+    Err(conflict(format!("{lack}: {named}. {cure}")))
+}
+
+pub(super) async fn enforce(asked: &Asked) -> Done {
+    latest(&asked.access)?;
+    if asked.access.mode < Mode::Secure {
+        let nodes = without_identity(asked).await?;
+        let cure = "Give each one with `tepui security join`, or lock them out with --force.";
+        refuse_for(asked, &nodes, "These nodes have no identity yet", cure)?;
+        // Masters get their identities by themselves, but only while the cluster is being secured.
+        let masters = nodes.iter().filter(|node| node.starts_with("master"));
+        if masters.count() * 2 >= asked.master.security.members().await?.len() {
+            let why = "No majority of the masters has an identity yet. Start them, and try again.";
+            return Err(conflict(why));
+        }
+        let changes = vec![Change::SetMode(Mode::Secure)];
+        asked.change(changes, "Made the cluster secure").await?;
+    }
+    tokio::spawn(nudge_agents(asked.master.security.clone(), None));
+    Ok(())
+}
+
+pub(super) async fn set_networks(asked: &Asked) -> Done {
+    let all = asked.read::<api::Networks>()?.networks;
+    if let Some(wrong) = all.iter().find(|one| networks::parse(one).is_none()) {
+        let wrong = tepui_http::excerpt(wrong);
+        let why = format!("'{wrong}' is no network: write it like 10.0.1.0/24 or 10.0.1.7.");
+        return Err(invalid(why));
+    }
+    let done = format!("Set the networks without TLS to [{}]", all.join(", "));
+    let changes = vec![Change::SetPlainNetworks(all)];
+    asked.change(changes, &done).await
+}
+
+/// The cluster key is replaced too: a master that was stolen has the former one.
+pub(super) async fn rotate(asked: &Asked) -> Done {
+    let (keeper, access) = (&asked.master.security, &asked.access);
+    let (former, new) = (signer(keeper, access)?, wanted(asked)?);
+    let is_same = |one: &access::Authority| Pin::of(&one.certificate.0) == Some(new.pin());
+    if access.authorities.iter().any(is_same) {
+        let why = "The cluster has or had an authority with this key: use a new key.";
+        return Err(conflict(why));
+    }
+    let cross = former.cross_sign(&new).map_err(invalid)?;
+    let more = |key: &ClusterKey| vec![add(access, &new, Some(&cross), key)];
+    keeper.replace_key(access.key, more).await?;
+    asked.record("Began to replace the authority");
+    Ok(())
+}
+
+pub(super) async fn retire(asked: &Asked) -> Done {
+    let behind = behind(&asked.access).map(|(id, host)| hosts::shown(id, host));
+    let cure = "Wait for them, or add --force: a host that returns then renews by itself.";
+    let lack = "These hosts have certificates of a former authority";
+    refuse_for(asked, &behind.collect::<Vec<_>>(), lack, cure)?;
+    asked.master.security.retire(&asked.access).await?;
+    asked.record("Retired the former authorities");
+    Ok(())
+}
+
+impl Keeper {
+    /// Stops trusting all but the latest authority of `access`.
+    pub(super) async fn retire(&self, access: &Access) -> Result<(), Refusal> {
+        let before = latest(access)?.number;
+        let changes = vec![Change::RetireAuthorities { before }];
+        self.change(changes).await?;
+        tokio::spawn(nudge_agents(self.clone(), None));
+        Ok(())
+    }
+}

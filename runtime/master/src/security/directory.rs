@@ -1,0 +1,290 @@
+//! Checks credentials against the registry.
+
+use super::keys::Keyring;
+use super::{KeeperParts, Replica, networks};
+use crate::http::leader::{Leader, LeaderView};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::access::{Credential, Denied, Directory, How, Identifying, Known};
+use tepui_base::cli::security;
+use tepui_core::access::{self, Access, Bytes, Grant, HostId, Mode, Sealed, TokenId};
+use tepui_http::secure::{Name, Pin};
+use tepui_security::bytes::{digest, hex, unhex};
+use tepui_security::certificates;
+use tepui_security::seal::ClusterKey;
+use tepui_security::token::{self, TICKET_PREFIX, Token};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// How long a follower waits for a token that the leader may just have made.
+const LAG: Duration = Duration::from_secs(1);
+
+/// How long a password waits for its turn. Only one is hashed at a time, so wrong ones cost at
+/// most one core.
+const HASH_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The most results of hashes that are kept.
+const VERDICTS_MAX: usize = 4_096;
+
+/// The masters' [`Directory`].
+#[derive(Debug)]
+pub(super) struct Registered {
+    replica: Replica,
+    leader: Leader,
+    keyring: Arc<Keyring>,
+    /// By the digest of the stored hash and the presented password.
+    verdicts: Mutex<HashMap<[u8; 32], bool>>,
+    hashing: Arc<Semaphore>,
+}
+
+/// What a ticket contains. It has no rights, so these end with the token or the principal.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Ticket {
+    pub(super) holder: Holder,
+    pub(super) expires: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Holder {
+    Token(TokenId),
+    Principal(String),
+    Host(HostId, bool),
+}
+
+fn context(server: &Name) -> String {
+    format!("ticket {}", server.uri())
+}
+
+impl Ticket {
+    pub(super) fn seal(&self, key: &ClusterKey, server: &Name) -> String {
+        let json = serde_json::to_vec(self).expect("plain data");
+        let sealed = key.seal(&context(server), &json);
+        format!("{TICKET_PREFIX}{}", hex(&sealed.bytes.0))
+    }
+
+    fn open(text: &str, key: &ClusterKey, server: &Name) -> Option<Ticket> {
+        let sealed = Sealed {
+            key: key.id(),
+            bytes: unhex(text)?[..].into(),
+        };
+        serde_json::from_slice(&key.unseal(&context(server), &sealed)?).ok()
+    }
+}
+
+fn refused(why: impl ToString) -> Denied {
+    Denied::Refused(why.to_string())
+}
+
+/// What is stored about `token`, if it has the secret and can be used now.
+pub(super) fn check_token<'a>(
+    access: &'a Access,
+    token: &Token,
+) -> Result<&'a Arc<access::Token>, String> {
+    let (id, is_own) = (token.id, |one: &access::Authority| {
+        Pin::of(&one.certificate.0) == Some(token.pin)
+    });
+    match access.tokens.get(&id) {
+        Some(stored) if !token.matches(stored) => Err(format!(
+            "token {id} has a wrong secret. Copy it again, or make a new one with `tepui token \
+             create`"
+        )),
+        None if !access.authorities.iter().any(is_own) => Err(format!(
+            "token {id} is of another cluster. Check the address, and use a token that this \
+             cluster has made"
+        )),
+        _ => access.usable_token(id, token::now()).map_err(|why| why.0),
+    }
+}
+
+fn principal(access: &Access, name: &str, token: Option<TokenId>) -> Result<Known, Denied> {
+    let found = access.principals.get(name);
+    let found = found.ok_or_else(|| refused(format!("The principal {name} was deleted.")))?;
+    Ok(Known {
+        name: name.to_owned(),
+        how: token.map_or(How::Password, |_| How::Token),
+        rights: Arc::new(found.rights.clone()),
+        token,
+    })
+}
+
+fn of_token(access: &Access, id: TokenId) -> Result<Known, Denied> {
+    let token = access.usable_token(id, token::now()).map_err(refused)?;
+    match &token.grant {
+        Grant::Principal(name) => principal(access, name, Some(id)),
+        _ => Err(refused(format!(
+            "token {id} only joins hosts or logs in to the page. Use the token of a principal: \
+             see `tepui token create --help`"
+        ))),
+    }
+}
+
+/// The sentence for a host that was revoked.
+pub(super) fn revoked(id: HostId) -> String {
+    format!("host {id} was revoked. To bring it back, join it with an empty work directory")
+}
+
+fn of_host(access: &Access, id: HostId, is_master: bool) -> Result<Known, Denied> {
+    match access.is_revoked(id) {
+        true => Err(refused(revoked(id))),
+        false => Ok(Known::host(id, is_master)),
+    }
+}
+
+impl Registered {
+    pub(super) fn new(parts: &KeeperParts, keyring: Arc<Keyring>) -> Registered {
+        Registered {
+            replica: parts.replica.clone(),
+            leader: parts.leader.clone(),
+            keyring,
+            verdicts: Mutex::default(),
+            hashing: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    fn access(&self) -> Access {
+        self.replica.0.borrow().clone()
+    }
+
+    /// The state, once it `lists` something or this master can be sure that it does not.
+    async fn caught_up(&self, lists: impl Fn(&Access) -> bool) -> Result<Access, Denied> {
+        let is_sure = |access: &Access| {
+            lists(access) || access.revision > 0 && self.leader.view() == LeaderView::ThisMaster
+        };
+        // A leader that has just been founded, or a follower, may only be a moment behind.
+        if !is_sure(&self.access()) {
+            drop(timeout(LAG, self.replica.0.subscribe().wait_for(&lists)).await);
+        }
+        let access = self.access();
+        match lists(&access) || access.revision > 0 && self.leader.view() != LeaderView::Unknown {
+            true => Ok(access),
+            false => Err(Denied::Unavailable(String::from(
+                "This master cannot check your name until a master leads. Try again.",
+            ))),
+        }
+    }
+
+    /// Like [`Directory::identify`], for a credential that was presented to `server`.
+    pub(super) async fn identify_at(
+        &self,
+        credential: &Credential,
+        plain_from: Option<IpAddr>,
+        server: impl FnOnce() -> Option<Name>,
+    ) -> Result<Known, Denied> {
+        if let Some(from) = plain_from {
+            let access = self.caught_up(|access| access.revision > 0).await?;
+            let mut allowed = access.plain_networks.iter();
+            if !allowed.any(|network| networks::contains(network, from)) {
+                return Err(refused(format!(
+                    "This cluster is secure: use https. For clients without TLS, add their \
+                     network ({from}) with `tepui security plain`. The secret that was sent may \
+                     have been read on its way."
+                )));
+            }
+        }
+        let text = match credential {
+            Credential::Host { id, is_master } => return of_host(&self.access(), *id, *is_master),
+            Credential::Instance(id) => {
+                let access = self.caught_up(|access| access.tokens.contains_key(id));
+                return of_token(&access.await?, *id);
+            }
+            Credential::Password { name, password } if password.parse::<Token>().is_err() => {
+                return self.of_password(name, password).await;
+            }
+            Credential::Token(text) | Credential::Password { password: text, .. } => text,
+        };
+        if let Some(ticket) = text.strip_prefix(TICKET_PREFIX) {
+            return self.of_ticket(ticket, server().as_ref());
+        }
+        let token: Token = text.parse().map_err(refused)?;
+        let access = self.caught_up(|access| access.tokens.contains_key(&token.id));
+        let access = access.await?;
+        check_token(&access, &token).map_err(refused)?;
+        of_token(&access, token.id)
+    }
+
+    fn of_ticket(&self, text: &str, server: Option<&Name>) -> Result<Known, Denied> {
+        let access = self.access();
+        // Only the key in use counts: a revoked master may have the former ones.
+        let key = access.key.map(|id| self.keyring.get(id)).transpose();
+        let key = key.map_err(|why| Denied::Unavailable(why.to_string()))?;
+        let ticket = key.zip(server);
+        let ticket = ticket.and_then(|(key, server)| Ticket::open(text, &key, server));
+        let ticket = ticket.filter(|ticket| certificates::now() < ticket.expires);
+        match ticket.map(|ticket| ticket.holder) {
+            Some(Holder::Token(id)) => of_token(&access, id),
+            Some(Holder::Principal(name)) => principal(&access, &name, None),
+            Some(Holder::Host(id, is_master)) => of_host(&access, id, is_master),
+            None => Err(refused(
+                "The ticket is for another server, or has expired. Run the command again.",
+            )),
+        }
+    }
+
+    async fn of_password(&self, name: &str, password: &str) -> Result<Known, Denied> {
+        let access = self.caught_up(|access| access.principals.contains_key(name));
+        let access = access.await?;
+        let stored = access.principals.get(name);
+        match stored.and_then(|principal| principal.password.clone()) {
+            Some(stored) if self.verify(password, stored.clone()).await? => {
+                principal(&access, name, None)
+            }
+            _ => Err(refused(
+                "The principal or its password is wrong. A token also serves as the password.",
+            )),
+        }
+    }
+
+    async fn verify(&self, password: &str, stored: Bytes) -> Result<bool, Denied> {
+        let key = digest(&[&stored.0, password.as_bytes()].concat());
+        let recall = || self.verdicts.lock().get(&key).copied();
+        if let Some(verdict) = recall() {
+            return Ok(verdict);
+        }
+        let busy = || {
+            let why = "Too many passwords wait to be checked. Try again, or use a token.";
+            Denied::Unavailable(why.into())
+        };
+        let turn = timeout(HASH_PATIENCE, Arc::clone(&self.hashing).acquire_owned()).await;
+        let turn = turn.map_err(|_| busy())?;
+        // In a burst, an earlier request had the same password.
+        if let Some(verdict) = recall() {
+            return Ok(verdict);
+        }
+        let password = password.to_owned();
+        // The thread keeps the turn, also if the client leaves.
+        let hashing = move || (token::is_password(&password, &stored), turn);
+        let hashed = tokio::task::spawn_blocking(hashing).await;
+        let (verdict, _turn) = hashed.map_err(|_| busy())?;
+        let mut verdicts = self.verdicts.lock();
+        if verdicts.len() >= VERDICTS_MAX {
+            // Wrong passwords must not push out the right ones.
+            verdicts.retain(|_, is_right| *is_right);
+        }
+        if verdicts.len() >= VERDICTS_MAX {
+            verdicts.clear();
+        }
+        verdicts.insert(key, verdict);
+        Ok(verdict)
+    }
+}
+
+impl Directory for Registered {
+    /// The identity counts too, because the log is empty before the founding and after a disk was
+    /// replaced.
+    fn mode(&self) -> Mode {
+        self.replica.0.borrow().mode.max(security::mode())
+    }
+
+    fn identify<'a>(
+        &'a self,
+        credential: &'a Credential,
+        plain_from: Option<IpAddr>,
+    ) -> Identifying<'a> {
+        let own = || security::identity()?.name().ok();
+        Box::pin(self.identify_at(credential, plain_from, own))
+    }
+}

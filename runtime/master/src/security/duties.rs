@@ -1,0 +1,226 @@
+//! What a master does by itself to bring the cluster to what [`Access`] says.
+
+use super::{Keeper, authority, keys};
+use crate::http::leader::LeaderView;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tepui_base::cli::security;
+use tepui_base::http::client;
+use tepui_core::access::{Access, Change, HostId, Mode};
+use tepui_core::master::MasterNode;
+use tepui_core::message::operator::Refusal;
+use tepui_core::model::AgentInfo;
+use tepui_http::secure::{Expect, Name};
+use tepui_security::api::{self, Joined, Keys};
+use tepui_security::folder;
+use tepui_security::seal::secret_context;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+/// The longest pause between two rounds, and the shortest one.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+
+/// How many agents are nudged at once, and how long each may take.
+const NUDGES_MAX: usize = 64;
+const NUDGE_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The pause before the hosts that are still behind are nudged again.
+const NUDGE_PAUSE: Duration = Duration::from_secs(5);
+
+/// A change seals more secrets again only up to this size.
+const RESEAL_BYTES_MAX: usize = 256 << 10;
+
+/// Runs for as long as the master does.
+pub async fn perform_duties(keeper: Keeper) {
+    let (mut access, mut leader) = (keeper.subscribe(), keeper.parts.leader.subscribe());
+    let (mut nudging, mut logged) = (None, String::new());
+    loop {
+        let now = access.borrow_and_update().clone();
+        let view = leader.borrow_and_update().clone();
+        let mut outcome = keep_up(&keeper, &now, &view).await;
+        if view == LeaderView::ThisMaster {
+            outcome = outcome.and(lead(&keeper, &now, &mut nudging).await);
+        }
+        let failure = outcome.err().map(|why| why.to_string());
+        if let Some(why) = failure.filter(|why| *why != logged) {
+            tracing::warn!("{why}");
+            logged = why;
+        }
+        sleep(PAUSE_MIN).await;
+        let is_idle = now.revision == 0 && security::identity().is_none();
+        tokio::select! {
+            _ = access.changed() => {}
+            _ = leader.changed() => {}
+            () = sleep(PAUSE_MAX), if !is_idle => {}
+        }
+    }
+}
+
+/// Gets this master the keys and the identity that it should have.
+async fn keep_up(keeper: &Keeper, access: &Access, leader: &LeaderView) -> Result<(), Refusal> {
+    if access.mode > Mode::Open {
+        keeper.parts.folder.forget_founding();
+        match (security::identity(), leader) {
+            (Some(own), _) if is_outdated(keeper, access, &own).await? => security::nudge(),
+            (Some(_), _) | (None, LeaderView::Unknown) => {}
+            (None, LeaderView::ThisMaster) => enrol(keeper, &keeper.parts.me.address).await?,
+            (None, LeaderView::Other(leader)) => enrol(keeper, &leader.address).await?,
+        }
+    }
+    let mut keys = keys::needed(access).into_iter();
+    let Some(lack) = keys.find_map(|id| keeper.keyring.get(id).err()) else {
+        return Ok(());
+    };
+    keeper
+        .post_to_others(api::PUSH_KEYS, &Keys::default())
+        .await?;
+    let mut keys = keys::needed(access).into_iter();
+    keys.try_for_each(|id| keeper.keyring.get(id).map(drop).map_err(|_| lack.clone()))
+}
+
+async fn is_outdated(
+    keeper: &Keeper,
+    access: &Access,
+    own: &api::Identity,
+) -> Result<bool, Refusal> {
+    let members = keeper.members().await?.into_iter();
+    let members = members.map(|one| (one.id.0, one.address));
+    // Without a leader, a renewal is not recorded.
+    let is_behind = match own.name() {
+        Ok(Name::Master { host, .. }) => authority::behind(access).any(|(id, _)| id.0 == host),
+        _ => false,
+    };
+    Ok(is_behind
+        || own.mode < access.mode
+        || own.authorities != authority::pem(access)?
+        || !members.eq(own.masters.iter().cloned()))
+}
+
+/// A member joins without a token, while the cluster is being secured.
+async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
+    let parts = &keeper.parts;
+    let joining = async {
+        // The thread that renews is about to install it.
+        if parts.folder.identity()?.is_some() {
+            return Ok(());
+        }
+        let request = api::Join {
+            token: None,
+            public_key: folder::public_key(&parts.folder.ensure_key()?),
+            names: parts.names.clone(),
+            address: parts.me.address.clone(),
+        };
+        let request = serde_json::to_vec(&request).expect("plain data");
+        let answer = client::post(leader, api::JOIN, &request).await?;
+        let joined = serde_json::from_slice::<Joined>(&answer.body);
+        let joined = joined.map_err(|_| match answer.status.is_success() {
+            true => String::from("the answer is invalid"),
+            false => tepui_http::excerpt(&String::from_utf8_lossy(&answer.body)),
+        })?;
+        parts.folder.replace(None, &joined.identity)?;
+        security::nudge();
+        Ok(())
+    };
+    joining.await.map_err(|why: String| {
+        Refusal::Conflict(format!(
+            "This master has no identity in {}: {why}. If the cluster is secure already, restore \
+             that folder, or add --join_token.",
+            parts.folder.path().display()
+        ))
+    })
+}
+
+async fn lead(
+    keeper: &Keeper,
+    access: &Access,
+    nudging: &mut Option<JoinHandle<()>>,
+) -> Result<(), Refusal> {
+    if access.mode == Mode::Open {
+        let founding = keeper.parts.folder.founding().map_err(Refusal::Conflict)?;
+        return match founding {
+            Some(founding) => keeper.change(founding.changes).await,
+            None => Ok(()),
+        };
+    }
+    // This is first, so that a complete rotation has also replaced the cluster key.
+    reseal(keeper, access).await?;
+    if authority::is_rotating(access) {
+        let behind: BTreeSet<_> = authority::behind(access).map(|(id, _)| id).collect();
+        if behind.is_empty() {
+            keeper.retire(access).await?;
+            tracing::info!("all hosts have renewed, so the former authority is retired");
+        } else if nudging.as_ref().is_none_or(JoinHandle::is_finished) {
+            let nudges = nudge_agents(keeper.clone(), Some(behind));
+            *nudging = Some(tokio::spawn(async {
+                nudges.await;
+                sleep(NUDGE_PAUSE).await;
+            }));
+        }
+    }
+    Ok(())
+}
+
+/// Seals the secrets with the key in use that still have a former one.
+async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let secrets = access.secrets.iter();
+    for (name, secret) in secrets.filter(|(_, secret)| Some(secret.value.key) != access.key) {
+        let context = secret_context(name);
+        // A secret whose key is lost must not hold up the others. Its tasks report it.
+        let Ok(value) = keeper.unseal(&context, &secret.value) else {
+            continue;
+        };
+        bytes += name.len() + secret.value.bytes.0.len();
+        changes.push(Change::Reseal {
+            name: name.clone(),
+            version: secret.version,
+            value: keeper.seal(&context, &value).await?,
+        });
+        if bytes >= RESEAL_BYTES_MAX {
+            keeper.change(std::mem::take(&mut changes)).await?;
+            bytes = 0;
+        }
+    }
+    match changes.is_empty() {
+        true => Ok(()),
+        false => keeper.change(changes).await,
+    }
+}
+
+/// The agent's `HOST:PORT`.
+pub(super) fn address(agent: &AgentInfo) -> String {
+    match agent.ip.parse() {
+        Ok(ip) => SocketAddr::new(ip, agent.port).to_string(),
+        Err(_) => format!("{}:{}", agent.hostname, agent.port),
+    }
+}
+
+/// Makes the agents of these hosts, or of all, renew. One that is missed notices when a master
+/// refuses it, or at its next check.
+pub(super) async fn nudge_agents(keeper: Keeper, hosts: Option<BTreeSet<HostId>>) {
+    let agents = keeper.parts.node.inspect(|node: &MasterNode| {
+        let agents = node.registry().admitted().values();
+        agents.map(|one| one.info.clone()).collect::<Vec<_>>()
+    });
+    let is_wanted = |host: &u64| {
+        hosts
+            .as_ref()
+            .is_none_or(|all| all.contains(&HostId(*host)))
+    };
+    let mut nudges = JoinSet::new();
+    for agent in agents.await.unwrap_or_default() {
+        let Some(host) = agent.host.filter(is_wanted) else {
+            continue;
+        };
+        if nudges.len() >= NUDGES_MAX {
+            nudges.join_next().await;
+        }
+        nudges.spawn(async move {
+            let (expect, address) = (Expect::Host(host), address(&agent));
+            drop(timeout(NUDGE_PATIENCE, expect.post(&address, api::NUDGE, b"{}")).await);
+        });
+    }
+    nudges.join_all().await;
+}

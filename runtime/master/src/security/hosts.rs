@@ -1,0 +1,320 @@
+//! Joins, renews and revokes hosts, and certifies instances of schedulers.
+
+use super::authority::{self, latest};
+use super::directory::{check_token, revoked};
+use super::routes::{Asked, Declined, Done, conflict, invalid};
+use crate::http::leader::LeaderView;
+use std::net::IpAddr;
+use std::time::Duration;
+use tepui_base::net::address;
+use tepui_core::access::{
+    Access, Action, Change, Grant, Host, HostId, Mode, NAME_BYTES_MAX, Object, PATTERNS_MAX,
+};
+use tepui_core::ids::MasterId;
+use tepui_core::message::operator::Refusal;
+use tepui_http::secure::{Name, key_digest};
+use tepui_security::api::{self, Identity, Joined, ListedHost};
+use tepui_security::bytes::unhex;
+use tepui_security::certificates::{self, Subject};
+use tepui_security::folder::host_id;
+use tepui_security::token::{self, Token, seconds};
+
+/// How long DNS may take to confirm a name.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The public key of a request, and its digest.
+fn public_key(text: &str) -> Done<(Vec<u8>, [u8; 32])> {
+    let key = unhex(text).ok_or_else(|| invalid("The public key is not hexadecimal."))?;
+    let digest = key_digest(&key);
+    Ok((key, digest))
+}
+
+fn has_key(asked: &Asked, digest: &[u8; 32]) -> bool {
+    let peer = asked.arrival.peer.as_ref();
+    peer.is_some_and(|peer| peer.key == *digest)
+}
+
+/// One spelling for each IP address and DNS name.
+fn canonical(name: &str) -> String {
+    let name = name.trim_matches(['[', ']']).trim_end_matches('.');
+    match name.parse::<IpAddr>() {
+        Ok(ip) => ip.to_canonical().to_string(),
+        Err(_) => name.to_ascii_lowercase(),
+    }
+}
+
+/// The `wanted` names that the caller may have. curl and browsers trust a server by these alone,
+/// so only a caller that comes from a master's address gets that master's name.
+async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<String>> {
+    let (from, mut names) = (asked.caller.address(), Vec::new());
+    let members = asked.master.security.members().await?;
+    let members = members
+        .iter()
+        .filter_map(|one| one.address.rsplit_once(':'));
+    let hosts = asked.access.hosts.values();
+    let masters = hosts.filter(|host| host.master.is_some() && host.revoked.is_none());
+    let taken = masters.flat_map(|host| &host.names).map(String::as_str);
+    let taken = taken.chain(members.map(|(host, _)| host));
+    let taken: Vec<String> = taken.map(canonical).collect();
+    for name in wanted.iter().take(PATTERNS_MAX).map(|one| canonical(one)) {
+        let is_text = name.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_text || !(1..=NAME_BYTES_MAX).contains(&name.len()) || names.contains(&name) {
+            continue;
+        }
+        if is_master || !taken.contains(&name) || resolves_to(&name, from).await {
+            names.push(name);
+        }
+    }
+    if names.is_empty() {
+        names.push(from.to_string());
+    }
+    Ok(names)
+}
+
+async fn resolves_to(name: &str, ip: IpAddr) -> bool {
+    let found = tokio::time::timeout(LOOKUP_PATIENCE, tokio::net::lookup_host((name, 0))).await;
+    let mut found = found.into_iter().flatten().flatten();
+    found.any(|address| address.ip().to_canonical() == ip)
+}
+
+async fn issue(asked: &Asked, name: &Name, key: &[u8], wanted: &[String]) -> Done<Identity> {
+    let (keeper, access) = (&asked.master.security, &asked.access);
+    let is_master = matches!(name, Name::Master { .. });
+    let names = names(asked, wanted, is_master).await?;
+    let subject = Subject {
+        public_key: key,
+        name,
+        hosts: &names,
+    };
+    let (signer, lifetime) = (authority::signer(keeper, access)?, keeper.parts.lifetime);
+    let own = signer.issue(&subject, certificates::now(), lifetime);
+    let all = access.authorities.iter();
+    let all = all.map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
+    let members = keeper.members().await?.into_iter();
+    let sealed = latest(access)?.key.clone().filter(|_| is_master);
+    Ok(Identity {
+        chain: certificates::to_pem(&certificates::chain(own.map_err(invalid)?, all)),
+        authorities: authority::pem(access)?,
+        mode: access.mode,
+        masters: members.map(|one| (one.id.0, one.address)).collect(),
+        signer: sealed.map(|key| api::Signer {
+            key,
+            names,
+            lifetime_seconds: lifetime.as_secs(),
+        }),
+    })
+}
+
+fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
+    match master {
+        Some(MasterId(id)) => Name::Master { host, id },
+        None => Name::Agent { host },
+    }
+}
+
+/// The number of the member at `address`, or else one that no master ever had.
+async fn number(asked: &Asked, address: &str, must_be_member: bool) -> Done<MasterId> {
+    let members = asked.master.node.inspect(|node| {
+        let removed = node.log().membership().removed().max();
+        (node.masters(), removed)
+    });
+    let (members, removed) = members.await.ok_or_else(super::ending)?;
+    let mut hosts = asked.access.hosts.iter();
+    let Some(member) = members.iter().find(|member| member.address == address) else {
+        if must_be_member {
+            return Err(asked.forbid(format!("no master is at {address}: join with a token")));
+        }
+        let given = hosts.filter_map(|(_, host)| host.master).chain(removed);
+        let last = given.chain(members.iter().map(|member| member.id)).max();
+        return Ok(MasterId(last.map_or(1, |last| last.0.saturating_add(1))));
+    };
+    match hosts.find(|(_, host)| host.master == Some(member.id) && host.revoked.is_none()) {
+        None => Ok(member.id),
+        Some((id, _)) => Err(conflict(format!(
+            "the master at {address} has joined before, with another key. If that is lost, run \
+             `tepui hosts revoke {id}` first"
+        ))),
+    }
+}
+
+/// The record of a host that is new, and the token that admits it.
+async fn admit(asked: &Asked, join: &api::Join, digest: &[u8; 32]) -> Done<(Host, Option<Token>)> {
+    let token = join.token.as_deref().map(str::parse::<Token>).transpose();
+    let token = token.map_err(|why| asked.forbid(why))?;
+    let stored = token.as_ref().map(|one| check_token(&asked.access, one));
+    let stored = stored.transpose().map_err(|why| asked.forbid(why))?;
+    let master = match stored.map(|stored| &stored.grant) {
+        Some(Grant::Agent) => None,
+        Some(Grant::Master) | None => {
+            address::parse(&join.address).map_err(invalid)?;
+            Some(number(asked, &join.address, token.is_none()).await?)
+        }
+        Some(_) => {
+            let why = "that token does not join hosts: see `tepui token create --help`";
+            return Err(asked.forbid(why.into()));
+        }
+    };
+    let host = Host {
+        names: names(asked, &join.names, master.is_some()).await?,
+        master,
+        key: digest[..].into(),
+        authority: latest(&asked.access)?.number,
+        joined: token::now(),
+        revoked: None,
+    };
+    Ok((host, token))
+}
+
+/// The host with this key, unless it is revoked.
+fn known<'a>(asked: &'a Asked, digest: &[u8; 32]) -> Done<Option<&'a Host>> {
+    let id = host_id(digest);
+    let host = asked.access.hosts.get(&id);
+    match host.filter(|host| *host.key.0 == digest[..]) {
+        Some(host) if host.revoked.is_some() => Err(asked.forbid(revoked(id))),
+        host => Ok(host.map(|host| &**host)),
+    }
+}
+
+pub(super) async fn join(asked: &Asked) -> Done<Joined> {
+    let join: api::Join = asked.read()?;
+    let (key, digest) = public_key(&join.public_key)?;
+    latest(&asked.access)?;
+    // Public keys are no secret. Without this proof, a repeated join would give a master's keys to
+    // anybody.
+    let is_proved = has_key(asked, &digest) && join.token.is_some();
+    let is_enrolment =
+        join.token.is_none() && asked.caller.is_open() && asked.access.mode == Mode::Securing;
+    if !is_proved && !is_enrolment {
+        let why = "a join needs a token, and TLS with the host's key: use `tepui join`";
+        return Err(asked.forbid(why.into()));
+    }
+    let (id, repeated) = (host_id(&digest), known(asked, &digest)?);
+    let (host, token) = match repeated {
+        Some(host) => (host.clone(), None),
+        None => admit(asked, &join, &digest).await?,
+    };
+    // The certificate is first, so that no token is used for a key that cannot be certified.
+    let (master, name) = (host.master, name_of(id, host.master));
+    let mut identity = issue(asked, &name, &key, &host.names).await?;
+    if repeated.is_none() {
+        let (done, token) = (
+            format!("Joined {}", shown(id, &host)),
+            token.map(|one| one.id),
+        );
+        let changes = vec![Change::Join { token, id, host }];
+        asked.change(changes, &done).await?;
+    }
+    let mut keys = api::Keys::default();
+    if let Some(MasterId(number)) = master.filter(|_| is_proved) {
+        keys = asked.master.security.keyring.reveal(&asked.access);
+        if identity.masters.iter().all(|(id, _)| *id != number) {
+            identity.masters.push((number, join.address));
+        }
+    }
+    Ok(Joined { identity, keys })
+}
+
+/// The caller is identified by its key, so its certificate may be expired or of a retired
+/// authority.
+pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
+    let (key, digest) = public_key(&asked.read::<api::Renew>()?.public_key)?;
+    if !has_key(asked, &digest) {
+        return Err(asked.forbid("only a host can renew, by TLS with its certificate".into()));
+    }
+    let (id, host) = (host_id(&digest), known(asked, &digest)?);
+    // A master that has missed a rotation may be needed to elect a leader.
+    let peer = asked.arrival.peer.as_ref();
+    let is_locked_out = peer.is_some_and(|peer| peer.name.is_err())
+        && host.is_some_and(|host| host.master.is_some());
+    let leads = match asked.master.leader.view() {
+        LeaderView::ThisMaster => true,
+        LeaderView::Unknown if is_locked_out => false,
+        LeaderView::Unknown => return Err(Refusal::NotLeading { leader: None }.into()),
+        LeaderView::Other(leader) => {
+            let leader = Some(leader);
+            return Err(Refusal::NotLeading { leader }.into());
+        }
+    };
+    let host = host.ok_or_else(|| {
+        asked.forbid(format!(
+            "host {id} has not joined this cluster, or the masters were restored from an earlier \
+             backup. Join it with an empty --security_dir"
+        ))
+    })?;
+    let identity = issue(asked, &name_of(id, host.master), &key, &host.names).await?;
+    let authority = latest(&asked.access)?.number;
+    if leads && host.authority != authority {
+        let changes = vec![Change::Renew { id, authority }];
+        asked.master.security.change(changes).await?;
+    }
+    Ok(identity)
+}
+
+pub(super) async fn certify(asked: &Asked) -> Done<Identity> {
+    let (instance, caller): (api::Instance, _) = (asked.read()?, &asked.caller);
+    let (action, object) = (
+        Action::LeadSchedulers,
+        Object::scheduler(&instance.scheduler),
+    );
+    // An instance asks every few seconds, so only a refusal is audited.
+    if !caller.may(action, &object) {
+        let decided = caller.decide(action, &object);
+        decided.map_err(Declined::Forbidden)?;
+    }
+    let needs = || invalid("An instance needs a token, so that it can be revoked with that.");
+    let name = Name::Instance {
+        token: caller.known().token.ok_or_else(needs)?.0,
+        scheduler: instance.scheduler.clone(),
+    };
+    let (key, _) = public_key(&instance.public_key)?;
+    issue(asked, &name, &key, &instance.names).await
+}
+
+/// A host, for people.
+pub(super) fn shown(id: HostId, host: &Host) -> String {
+    let name = host.names.first().map_or("", String::as_str);
+    match host.master {
+        Some(MasterId(number)) => format!("host {id} ({name}, master {number})"),
+        None => format!("host {id} ({name})"),
+    }
+}
+
+pub(super) fn list(access: &Access) -> Vec<ListedHost> {
+    let hosts = access.hosts.iter().map(|(id, host)| ListedHost {
+        id: id.to_string(),
+        names: host.names.clone(),
+        master: host.master.map(|master| master.0),
+        authority: host.authority,
+        joined: seconds(host.joined),
+        revoked: host.revoked.map(seconds),
+    });
+    hosts.collect()
+}
+
+pub(super) async fn revoke(asked: &Asked) -> Done {
+    let (wanted, hosts) = (canonical(&asked.read::<api::Id>()?.id), &asked.access.hosts);
+    let by_id = wanted.parse().ok().and_then(|id| hosts.get_key_value(&id));
+    let is_named = |host: &Host| host.revoked.is_none() && host.names.contains(&wanted);
+    let mut named = hosts.iter().filter(|(_, host)| is_named(host));
+    let Some((&id, host)) = by_id.or(named.next().filter(|_| named.next().is_none())) else {
+        return Err(Declined::Refusal(Refusal::NotFound(format!(
+            "No host, or more than one, has the name '{}'. Give an id from `tepui hosts`.",
+            tepui_http::excerpt(&wanted)
+        ))));
+    };
+    // A revoked master has no vote, and nothing can undo that.
+    let members = asked.master.security.members().await?;
+    let is_left = |one: &&tepui_core::model::MasterInfo| {
+        let mut others = hosts.iter().filter(|(other, _)| **other != id);
+        others.any(|(_, other)| other.master == Some(one.id) && other.revoked.is_none())
+    };
+    let is_member = members.iter().any(|one| Some(one.id) == host.master);
+    if is_member && members.iter().filter(is_left).count() <= members.len() / 2 {
+        return Err(conflict(
+            "Without this master, the others would be no majority. Add another master first, or \
+             remove this one with `tepui masters remove`.",
+        ));
+    }
+    let (at, done) = (token::now(), format!("Revoked {}", shown(id, host)));
+    asked.change(vec![Change::Revoke { id, at }], &done).await
+}

@@ -1,0 +1,204 @@
+//! The cluster keys. They are in no log: masters push them to the addresses of the members.
+
+use super::Keeper;
+use axum::http::{Request, StatusCode, header};
+use http_body_util::Full;
+use hyper::body::Bytes;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tepui_base::format;
+use tepui_core::access::{Access, Change, HostId, Mode};
+use tepui_core::message::operator::Refusal;
+use tepui_core::model::MasterInfo;
+use tepui_core::wire;
+use tepui_http::Link;
+use tepui_http::secure::{self, Expect, Name};
+use tepui_security::api::{self, Keys};
+use tepui_security::folder::Folder;
+use tepui_security::seal::ClusterKey;
+use tokio::task::JoinSet;
+
+/// The most keys that a master accepts. Each rotation adds one.
+const KEYS_MAX: usize = 1_024;
+
+/// How long another master may take to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The keys that this master has.
+#[derive(Debug)]
+pub(super) struct Keyring {
+    folder: Folder,
+    loaded: Mutex<BTreeMap<u64, ClusterKey>>,
+    /// The next key. It is kept after a failure, so that attempts do not fill the folders.
+    next: tokio::sync::Mutex<Option<ClusterKey>>,
+}
+
+/// The ids of the keys that `access` needs.
+pub(super) fn needed(access: &Access) -> BTreeSet<u64> {
+    let secrets = access.secrets.values().map(|secret| secret.value.key);
+    secrets.chain(access.key).collect()
+}
+
+impl Keyring {
+    pub(super) fn new(folder: Folder) -> Keyring {
+        let (loaded, next) = Default::default();
+        Keyring {
+            folder,
+            loaded,
+            next,
+        }
+    }
+
+    pub(super) fn get(&self, id: u64) -> Result<ClusterKey, Refusal> {
+        if let Some(key) = self.loaded.lock().get(&id) {
+            return Ok(key.clone());
+        }
+        let key = self.folder.cluster_key(id).map_err(Refusal::Busy)?;
+        let key = key.ok_or_else(|| {
+            Refusal::Busy(format!(
+                "This master lacks a cluster key, and asks the others for it. If none has it, \
+                 restore the file cluster-{id:016x}.key in {}.",
+                self.folder.path().display()
+            ))
+        })?;
+        self.loaded.lock().insert(id, key.clone());
+        Ok(key)
+    }
+
+    /// The keys that `access` needs, as far as this master has them.
+    pub(super) fn reveal(&self, access: &Access) -> Keys {
+        let keys = needed(access).into_iter().flat_map(|id| self.get(id));
+        let keys = keys.map(|key| key.reveal()).collect();
+        Keys { keys }
+    }
+
+    /// Stores keys durably.
+    pub(super) async fn store(&self, Keys { keys }: Keys) -> Result<(), Refusal> {
+        if format::get().version() < wire::VERSION {
+            let why = "This master runs with the --wire_version of a former release.";
+            return Err(Refusal::NotFound(why.into()));
+        }
+        let folder = self.folder.clone();
+        let add = move |text: &String| {
+            let key = ClusterKey::read(text).ok_or("A cluster key is invalid.")?;
+            if folder.cluster_key_count() >= KEYS_MAX && folder.cluster_key(key.id())?.is_none() {
+                let path = folder.path().display();
+                return Err(format!("{path} has {KEYS_MAX} keys: move old ones away."));
+            }
+            folder.add_cluster_key(&key)
+        };
+        let stored = tokio::task::spawn_blocking(move || keys.iter().try_for_each(add)).await;
+        stored.map_err(|_| super::ending())?.map_err(Refusal::Busy)
+    }
+}
+
+/// Posts `body` to a member, if the server at its address proves as much as the mode demands.
+async fn post(to: &MasterInfo, access: &Access, path: &str, body: Bytes) -> Option<StatusCode> {
+    let wire = secure::connect(&to.address, &Expect::Master).await.ok()?;
+    let is_member = match wire.server() {
+        Some(Name::Master { host, id }) => *id == to.id.0 && !access.is_revoked(HostId(*host)),
+        other => other.is_none() && access.mode < Mode::Secure,
+    };
+    let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
+    let request = request.body(Full::new(body)).ok().filter(|_| is_member)?;
+    let link = Link::over(wire, &to.address).await.ok()?;
+    Some(link.send(request).await.ok()?.status())
+}
+
+impl Keeper {
+    /// Posts `keys` to all other members. The status is `None` for those that do not answer.
+    pub(super) async fn post_to_others(
+        &self,
+        path: &'static str,
+        keys: &Keys,
+    ) -> Result<Vec<(MasterInfo, Option<StatusCode>)>, Refusal> {
+        let body = Bytes::from(serde_json::to_vec(keys).expect("plain data"));
+        let mut others = self.members().await?;
+        others.retain(|member| member.id != self.parts.me.id);
+        let one = |member: MasterInfo| {
+            let (access, body) = (self.access(), body.clone());
+            async move {
+                let status = tokio::time::timeout(PATIENCE, post(&member, &access, path, body));
+                let status = status.await.ok().flatten();
+                (member, status)
+            }
+        };
+        let all: JoinSet<_> = others.into_iter().map(one).collect();
+        Ok(all.join_all().await)
+    }
+
+    /// Refuses the first change of [`Access`] unless every master can read it. Later ones need no
+    /// check: a master of a former release cannot follow that log any more.
+    pub(super) async fn check_releases(&self) -> Result<(), Refusal> {
+        if self.access().revision > 0 {
+            return Ok(());
+        }
+        self.keyring
+            .store(Keys::default())
+            .await
+            .map_err(|why| Refusal::Conflict(format!("{why} Upgrade all masters first.")))?;
+        for (master, status) in self.post_to_others(api::KEYS, &Keys::default()).await? {
+            let why = match status {
+                Some(StatusCode::OK) => continue,
+                Some(_) => "runs a former release, which cannot store this. Upgrade all masters",
+                None => "does not answer, and may run a former release. Start or remove it",
+            };
+            let (id, address) = (master.id.0, master.address);
+            let why = format!("Master {id} at {address} {why} first.");
+            return Err(Refusal::Conflict(why));
+        }
+        Ok(())
+    }
+
+    /// Makes a key that a majority has stored, and uses it instead of `former`. `more` has the
+    /// changes that are stored at the same time.
+    pub(super) async fn replace_key(
+        &self,
+        former: Option<u64>,
+        more: impl FnOnce(&ClusterKey) -> Vec<Change>,
+    ) -> Result<(), Refusal> {
+        let mut next = self.keyring.next.lock().await;
+        self.check_releases().await?;
+        if self.access().key != former {
+            let why = "The cluster key has changed meanwhile. Try again.";
+            return Err(Refusal::Busy(why.into()));
+        }
+        let new = next.get_or_insert_with(ClusterKey::generate).clone();
+        let keys = Keys {
+            keys: vec![new.reveal()],
+        };
+        self.keyring.store(keys.clone()).await?;
+        let others = self.post_to_others(api::KEYS, &keys).await?;
+        let is_stored = |(_, status): &&(_, _)| *status == Some(StatusCode::OK);
+        let (holders, all) = (
+            others.iter().filter(is_stored).count() + 1,
+            others.len() + 1,
+        );
+        if holders <= all / 2 {
+            return Err(Refusal::Busy(format!(
+                "Only {holders} of {all} masters have stored the new cluster key: check the \
+                 others, and that they can write to their --security_dir."
+            )));
+        }
+        // From here on the key may be in use, and a later rotation must not take it again.
+        *next = None;
+        let key = new.id();
+        let mut changes = vec![Change::UseKey { former, key }];
+        changes.extend(more(&new));
+        self.change(changes).await
+    }
+
+    /// The key that seals new values. It is made if there is none.
+    pub(super) async fn key_in_use(&self) -> Result<ClusterKey, Refusal> {
+        let made = match self.access().key {
+            Some(_) => Ok(()),
+            None => self.replace_key(None, |_| Vec::new()).await,
+        };
+        // Another request may have made the key at the same time.
+        match self.access().key {
+            Some(id) => self.keyring.get(id),
+            None => Err(made.err().unwrap_or_else(super::ending)),
+        }
+    }
+}

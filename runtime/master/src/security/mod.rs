@@ -1,0 +1,149 @@
+//! The masters as the authority of a secure cluster: they check credentials, issue certificates and
+//! tokens, and keep the cluster keys. What they store is [`Access`].
+
+mod authority;
+mod directory;
+mod duties;
+mod hosts;
+mod keys;
+mod networks;
+mod routes;
+mod tokens;
+
+pub use duties::perform_duties;
+pub use routes::{need, router};
+pub(crate) use tokens::setting;
+
+use crate::http::leader::Leader;
+use crate::http::operator::Requests;
+use directory::Registered;
+use keys::Keyring;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::access::{Audit, Gate};
+use tepui_base::driver::Handle;
+use tepui_core::access::{Access, Change, Sealed};
+use tepui_core::master::{Input, MasterNode};
+use tepui_core::message::operator::{Refusal, Request};
+use tepui_core::model::MasterInfo;
+use tepui_security::folder::Folder;
+use tokio::sync::watch;
+
+/// This master's replica of [`Access`], which handlers read without asking the node.
+#[derive(Clone, Debug, Default)]
+pub struct Replica(Arc<watch::Sender<Access>>);
+
+impl Replica {
+    /// Called after every input of the node, so it compares before it clones.
+    pub fn observe(&self, node: &MasterNode) {
+        let access = node.registry().access();
+        if self.0.borrow().revision != access.revision {
+            self.0.send_replace(access.clone());
+        }
+    }
+}
+
+/// What a [`Keeper`] is made of.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub struct KeeperParts {
+    pub node: Handle<MasterNode>,
+    pub leader: Leader,
+    pub requests: Requests,
+    pub replica: Replica,
+    pub folder: Folder,
+    pub audit: Audit,
+    /// This master.
+    pub me: MasterInfo,
+    /// The names for this master's certificate.
+    pub names: Vec<String>,
+    /// How long the certificates are valid that this master issues.
+    pub lifetime: Duration,
+}
+
+/// Reads and changes [`Access`], and seals values. Only the leader can make changes.
+#[derive(Clone, Debug)]
+pub struct Keeper {
+    parts: Arc<KeeperParts>,
+    keyring: Arc<Keyring>,
+    directory: Arc<Registered>,
+    gate: Gate,
+}
+
+fn ending() -> Refusal {
+    Refusal::Busy(String::from("This master is ending. Try again."))
+}
+
+impl Keeper {
+    /// Starts nothing: see [`perform_duties`].
+    #[must_use]
+    pub fn new(parts: KeeperParts) -> Keeper {
+        let keyring = Arc::new(Keyring::new(parts.folder.clone()));
+        let directory = Arc::new(Registered::new(&parts, Arc::clone(&keyring)));
+        Keeper {
+            gate: Gate::new(directory.clone(), parts.audit.clone()),
+            parts: Arc::new(parts),
+            keyring,
+            directory,
+        }
+    }
+
+    /// The state now. On a follower it may lag.
+    #[must_use]
+    pub fn access(&self) -> Access {
+        self.parts.replica.0.borrow().clone()
+    }
+
+    /// The state now, and each change of it.
+    #[must_use]
+    pub fn subscribe(&self) -> watch::Receiver<Access> {
+        self.parts.replica.0.subscribe()
+    }
+
+    /// The gate of this master.
+    #[must_use]
+    pub fn gate(&self) -> Gate {
+        self.gate.clone()
+    }
+
+    async fn members(&self) -> Result<Vec<MasterInfo>, Refusal> {
+        let members = self.parts.node.inspect(MasterNode::masters).await;
+        members.ok_or_else(ending)
+    }
+
+    /// Stores all of `changes`, or none. Afterwards [`Keeper::access`] shows them.
+    ///
+    /// # Errors
+    /// If this master does not lead, the state rejects a change, or a master may be of a release
+    /// that could not read it.
+    pub async fn change(&self, changes: Vec<Change>) -> Result<(), Refusal> {
+        self.check_releases().await?;
+        let KeeperParts { node, requests, .. } = &*self.parts;
+        let busy = || Refusal::Busy(String::from("Too many requests wait. Try again."));
+        let mut expected = requests.expect_answer().ok_or_else(busy)?;
+        let (id, request) = (expected.id, Request::ChangeAccess(changes));
+        if !node.input(Input::Operator { id, request }).await {
+            return Err(ending());
+        }
+        expected.answered().await.ok_or_else(ending)??;
+        // The node sends its answer before it updates the replica.
+        node.inspect(|_| ()).await.ok_or_else(ending)
+    }
+
+    /// Seals `value` with the cluster key, which is made if there is none yet.
+    ///
+    /// # Errors
+    /// If this master lacks the key, or cannot make one.
+    pub async fn seal(&self, context: &str, value: &[u8]) -> Result<Sealed, Refusal> {
+        Ok(self.key_in_use().await?.seal(context, value))
+    }
+
+    /// The reverse of [`Keeper::seal`].
+    ///
+    /// # Errors
+    /// If this master lacks the key, or the value is damaged.
+    pub fn unseal(&self, context: &str, sealed: &Sealed) -> Result<Vec<u8>, Refusal> {
+        let value = self.keyring.get(sealed.key)?.unseal(context, sealed);
+        value.ok_or_else(|| Refusal::Conflict(format!("The stored {context} is damaged.")))
+    }
+}

@@ -1,0 +1,236 @@
+//! The routes of [`tepui_security::api`], and what each needs.
+
+use super::{authority, hosts, tokens};
+use crate::http::leader::to_leader;
+use crate::http::master::MasterHttp;
+use crate::http::ui::audit;
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::Response;
+use axum::routing::any;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tepui_base::access::{Caller, Need};
+use tepui_base::cli::security;
+use tepui_base::http::refusal::IntoAnswer;
+use tepui_base::http::reply::{Answered, json, method_not_allowed, text};
+use tepui_core::access::{Access, Action, Change, Object};
+use tepui_core::message::operator::Refusal;
+use tepui_http::secure::Arrival;
+use tepui_security::api;
+
+/// The longest body of an administrator, who may import many principals, and of anybody else.
+const ADMIN_BYTES_MAX: usize = 1 << 20;
+const BODY_BYTES_MAX: usize = 16 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+const ADMIN: Need = Need::Whole(Action::Administer);
+const GET: &[&str] = &["GET"];
+const POST: &[&str] = &["POST"];
+const BOTH: &[&str] = &["GET", "POST"];
+
+const ROUTES: [(&str, &[&str], Need); 23] = [
+    (api::STATUS, GET, Need::Named),
+    (api::ENABLE, POST, ADMIN),
+    (api::ENFORCE, POST, ADMIN),
+    (api::PLAIN_NETWORKS, POST, ADMIN),
+    (api::JOIN, POST, Need::Anybody),
+    (api::RENEW, POST, Need::Anybody),
+    (api::CERTIFICATE, POST, Need::Partly(Action::LeadSchedulers)),
+    (api::WHOIS, POST, Need::Node),
+    (api::TICKET, POST, Need::Named),
+    (api::WHOAMI, GET, Need::Named),
+    (api::TOKENS, BOTH, ADMIN),
+    (api::DELETE_TOKEN, POST, ADMIN),
+    (api::LOGIN, POST, Need::Named),
+    (api::PRINCIPALS, BOTH, ADMIN),
+    (api::DELETE_PRINCIPAL, POST, ADMIN),
+    (api::HOSTS, GET, Need::Partly(Action::ViewCluster)),
+    (api::REVOKE, POST, ADMIN),
+    (api::AUTHORITY, GET, Need::Named),
+    (api::ROTATE, POST, ADMIN),
+    (api::RETIRE, POST, ADMIN),
+    (api::KEYS, POST, Need::Master),
+    (api::PUSH_KEYS, POST, Need::Master),
+    (api::NUDGE, POST, Need::Master),
+];
+
+fn route(head: &Parts) -> Option<(&'static str, &'static [&'static str], Need)> {
+    let path = head.uri.path();
+    ROUTES.into_iter().find(|(own, ..)| *own == path)
+}
+
+/// What a request under `/security/` needs. `None` for an unknown route.
+#[must_use]
+pub fn need(head: &Parts) -> Option<Need> {
+    let own = route(head).map(|(.., need)| need);
+    own.or_else(|| crate::secrets::need(head.uri.path()))
+}
+
+/// All routes.
+pub fn router(master: MasterHttp) -> Router {
+    let add = |router: Router<_>, (path, ..): (&str, _, _)| router.route(path, any(serve));
+    let router = ROUTES.into_iter().fold(Router::new(), add);
+    router.with_state(master)
+}
+
+/// Why a request was not done.
+#[derive(Debug)]
+pub(super) enum Declined {
+    Refusal(Refusal),
+    Forbidden(String),
+}
+
+impl From<Refusal> for Declined {
+    fn from(refusal: Refusal) -> Declined {
+        Declined::Refusal(refusal)
+    }
+}
+
+pub(super) type Done<T = ()> = Result<T, Declined>;
+
+pub(super) fn invalid(why: impl Into<String>) -> Declined {
+    Refusal::Invalid(why.into()).into()
+}
+
+pub(super) fn conflict(why: impl Into<String>) -> Declined {
+    Refusal::Conflict(why.into()).into()
+}
+
+/// A request that has passed the gate.
+pub(super) struct Asked {
+    pub(super) master: MasterHttp,
+    pub(super) caller: Caller,
+    pub(super) arrival: Arrival,
+    /// The state when the request had arrived.
+    pub(super) access: Access,
+    head: Parts,
+    body: Bytes,
+}
+
+impl Asked {
+    pub(super) fn read<T: DeserializeOwned>(&self) -> Done<T> {
+        // The parser's own text may repeat a secret.
+        serde_json::from_slice(&self.body).map_err(|error| {
+            let (line, column) = (error.line(), error.column());
+            invalid(format!(
+                "The body is not the JSON of this route: see line {line}, column {column}."
+            ))
+        })
+    }
+
+    /// Stores `changes`, and adds `done` to the log and the timeline.
+    pub(super) async fn change(&self, changes: Vec<Change>, done: &str) -> Done {
+        self.master.security.change(changes).await?;
+        self.record(done);
+        Ok(())
+    }
+
+    pub(super) fn record(&self, done: &str) {
+        tracing::info!(by = self.caller.name(), from = %self.caller.address(), "{done}");
+        audit::record(&self.master.mirror, &audit::caller(&self.head), done);
+    }
+
+    /// Refuses the caller, with a line in the audit log.
+    pub(super) fn forbid(&self, why: String) -> Declined {
+        let what = format!("do this: {why}");
+        drop(
+            self.caller
+                .forbid(Action::Administer, &Object::CLUSTER, &what),
+        );
+        Declined::Forbidden(why)
+    }
+}
+
+async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
+    let (head, body) = request.into_parts();
+    let (path, methods, need) = route(&head).expect("only these routes lead here");
+    if !methods.contains(&head.method.as_str()) {
+        return Err(method_not_allowed(&head.method, methods));
+    }
+    let is_post = head.method == Method::POST;
+    let kind = head.headers.get(header::CONTENT_TYPE);
+    if is_post && kind.is_none_or(|kind| !kind.as_bytes().starts_with(b"application/json")) {
+        // Browsers let any web page send other content types without a preflight request.
+        let why = "Expecting 'Content-Type: application/json'.";
+        return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    let caller = Caller::in_head(&head);
+    let bytes_max = match caller.rights().is_admin() {
+        true => ADMIN_BYTES_MAX,
+        false => BODY_BYTES_MAX,
+    };
+    let body = master.bodies.read_within(body, bytes_max, BODY_TIMEOUT);
+    let body = body.await?;
+    let is_local = need == Need::Master || [api::WHOAMI, api::RENEW].contains(&path);
+    if let Some(elsewhere) = master.elsewhere(path).filter(|_| !is_local) {
+        return Err(elsewhere);
+    }
+    if is_post && need == ADMIN {
+        caller.require(Action::Administer, &Object::CLUSTER)?;
+    }
+    let arrival = head.extensions.get().cloned();
+    let asked = Asked {
+        arrival: arrival.ok_or_else(tepui_base::http::ending)?,
+        access: master.security.access(),
+        master,
+        caller,
+        head,
+        body,
+    };
+    answer(&asked, path, is_post)
+        .await
+        .map_err(|why| match why {
+            Declined::Forbidden(why) => text(StatusCode::FORBIDDEN, why),
+            Declined::Refusal(Refusal::NotLeading { leader }) => to_leader(leader.as_ref(), path),
+            Declined::Refusal(why) => why.into_answer(),
+        })
+}
+
+async fn answer(asked: &Asked, path: &str, is_post: bool) -> Done<Response> {
+    fn with(value: &impl Serialize) -> Done<Response> {
+        Ok(json(value, None))
+    }
+    let keeper = &asked.master.security;
+    // Until then the cluster would look open.
+    if asked.access.revision == 0 && security::identity().is_some() && path != api::KEYS {
+        let why = "This master has not loaded the cluster's state yet. Try again.";
+        return Err(Refusal::Busy(why.into()).into());
+    }
+    match path {
+        api::STATUS => return with(&authority::status(asked).await?),
+        api::AUTHORITY => return Ok(text(StatusCode::OK, authority::pem(&asked.access)?)),
+        api::ENABLE => return with(&authority::enable(asked).await?),
+        api::JOIN => return with(&hosts::join(asked).await?),
+        api::RENEW => return with(&hosts::renew(asked).await?),
+        api::CERTIFICATE => return with(&hosts::certify(asked).await?),
+        api::HOSTS => return with(&hosts::list(&asked.access)),
+        api::WHOIS => return with(&tokens::whois(asked).await?),
+        api::WHOAMI => return with(&tokens::whoami(&asked.caller)),
+        api::TICKET => return with(&tokens::ticket(asked).await?),
+        api::LOGIN => return with(&tokens::login(asked).await?),
+        api::TOKENS if is_post => return with(&tokens::create(asked).await?),
+        api::TOKENS => return with(&tokens::list(&asked.access)),
+        api::PRINCIPALS if !is_post => return with(&tokens::principals(&asked.access)),
+        api::PRINCIPALS => tokens::set_principals(asked).await?,
+        api::DELETE_TOKEN => tokens::delete(asked).await?,
+        api::DELETE_PRINCIPAL => tokens::delete_principal(asked).await?,
+        api::REVOKE => hosts::revoke(asked).await?,
+        api::ENFORCE => authority::enforce(asked).await?,
+        api::PLAIN_NETWORKS => authority::set_networks(asked).await?,
+        api::ROTATE => authority::rotate(asked).await?,
+        api::RETIRE => authority::retire(asked).await?,
+        api::KEYS => keeper.keyring.store(asked.read()?).await?,
+        api::PUSH_KEYS => {
+            let keys = keeper.keyring.reveal(&asked.access);
+            keeper.post_to_others(api::KEYS, &keys).await?;
+        }
+        api::NUDGE => security::nudge(),
+        other => unreachable!("{other} has no handler"),
+    }
+    with(&serde_json::Map::new())
+}

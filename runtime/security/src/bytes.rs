@@ -1,0 +1,35 @@
+//! Random bytes, digests, and hexadecimal text.
+
+use ring::rand::{SecureRandom, SystemRandom};
+
+pub(crate) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.expect("the kernel has random numbers");
+    bytes
+}
+
+/// The SHA-256 of `bytes`.
+#[must_use]
+pub fn digest(bytes: &[u8]) -> [u8; 32] {
+    tepui_http::secure::key_digest(bytes)
+}
+
+/// The id that a digest gives to a key.
+pub(crate) fn id_of(digest: &[u8; 32]) -> u64 {
+    u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
+}
+
+/// Two lower-case digits for each byte.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The reverse of [`hex`].
+#[must_use]
+pub fn unhex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? << 4 | digit(pair.get(1)?)?).ok();
+    text.as_bytes().chunks(2).map(byte).collect()
+}

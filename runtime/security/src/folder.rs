@@ -1,0 +1,256 @@
+//! The folder with a host's identity. All processes of the host share it.
+//!
+//! | file | content |
+//! |---|---|
+//! | `host.key` | the host's private key, which never changes |
+//! | `identity.json` | the [`Identity`], in one file so that it changes at once |
+//! | `authority.crt` | a copy of the trusted authorities, for other programs |
+//! | `cluster-ID.key` | on masters, each cluster key |
+//! | `founding.json` | what the first master stores when it first leads |
+
+mod found;
+mod join;
+
+pub use found::{Founding, found, host_id, new_authority, operator};
+pub use join::{Refused, ask, join, patiently, public_key};
+
+use crate::api::Identity;
+use crate::certificates::{self, Authority, Key, Pin, Subject, Validity};
+use crate::seal::{self, ClusterKey};
+use serde::de::DeserializeOwned;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tepui_core::access::Mode;
+use tepui_http::secure::{self, Name, Setup};
+
+const KEY: &str = "host.key";
+const IDENTITY: &str = "identity.json";
+/// The file with the trusted authorities in PEM.
+pub const AUTHORITY: &str = "authority.crt";
+
+/// A host's folder, which need not exist. Errors are sentences with the path.
+#[derive(Clone, Debug)]
+pub struct Folder(PathBuf);
+
+/// The right to write. Readers need none, since files are replaced at once.
+struct Writer<'a> {
+    folder: &'a Folder,
+    locked: File,
+}
+
+impl Writer<'_> {
+    fn write(&self, name: &str, text: &str) -> Result<(), String> {
+        let (fresh, path) = (self.folder.0.join("new"), self.folder.0.join(name));
+        let written = || {
+            let mut options = File::options();
+            let options = options.write(true).create(true).truncate(true).mode(0o600);
+            let mut file = options.open(&fresh)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&fresh, &path)?;
+            self.locked.sync_all()
+        };
+        written().map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    fn identity(&self, identity: &Identity) -> Result<(), String> {
+        self.write(AUTHORITY, &identity.authorities)?;
+        self.write(IDENTITY, &json(identity))
+    }
+}
+
+fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("plain data can be written")
+}
+
+fn key_file(id: u64) -> String {
+    format!("cluster-{id:016x}.key")
+}
+
+impl Folder {
+    /// Neither reads nor creates anything.
+    pub fn new(path: impl Into<PathBuf>) -> Folder {
+        Folder(path.into())
+    }
+
+    /// The path as it was given.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    fn writer(&self) -> Result<Writer<'_>, String> {
+        let locked = || {
+            // Tasks may have to pass through the folders above it, so these get the usual mode.
+            self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
+            let mut builder = DirBuilder::new();
+            builder.recursive(true).mode(0o700).create(&self.0)?;
+            let locked = File::open(&self.0)?;
+            locked.set_permissions(PermissionsExt::from_mode(0o700))?;
+            locked.lock()?;
+            io::Result::Ok(locked)
+        };
+        let locked = locked().map_err(|why| format!("cannot use {}: {why}", self.0.display()))?;
+        Ok(Writer {
+            folder: self,
+            locked,
+        })
+    }
+
+    fn read(&self, name: &str) -> Result<Option<String>, String> {
+        let path = self.0.join(name);
+        match fs::read_to_string(&path) {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+        }
+    }
+
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
+        let parse = |text: String| serde_json::from_str(&text).map_err(|_| self.damaged(name));
+        self.read(name)?.map(parse).transpose()
+    }
+
+    fn damaged(&self, name: &str) -> String {
+        let path = self.0.join(name);
+        format!(
+            "{} is damaged or missing: restore it, or remove its folder and join again",
+            path.display()
+        )
+    }
+
+    /// `None` if the host has not joined.
+    pub fn identity(&self) -> Result<Option<Identity>, String> {
+        self.read_json(IDENTITY)
+    }
+
+    /// Stores `new` if the stored identity is still `former`, and returns whether it has. So a slow
+    /// process never undoes the renewal of another one.
+    pub fn replace(&self, former: Option<&Identity>, new: &Identity) -> Result<bool, String> {
+        let writer = self.writer()?;
+        let is_unchanged = self.identity()?.as_ref() == former;
+        if is_unchanged {
+            writer.identity(new)?;
+        }
+        Ok(is_unchanged)
+    }
+
+    /// The key of a host that has joined.
+    pub fn key(&self) -> Result<Key, String> {
+        let key = self.read(KEY)?.and_then(|pem| Key::from_pem(&pem).ok());
+        key.ok_or_else(|| self.damaged(KEY))
+    }
+
+    /// The host's key, which is made if there is none.
+    pub fn ensure_key(&self) -> Result<Key, String> {
+        let writer = self.writer()?;
+        if self.read(KEY)?.is_none() {
+            writer.write(KEY, &Key::generate()?.to_pem())?;
+        }
+        self.key()
+    }
+
+    /// Gives this process the host's identity, without renewing it. `None` if there is none.
+    pub fn install(&self) -> Result<Option<Identity>, String> {
+        let identity = self.identity()?;
+        if let Some(identity) = &identity {
+            secure::install(identity.setup(&self.key()?)?)?;
+        }
+        Ok(identity)
+    }
+
+    /// `None` if this host lacks the key.
+    pub fn cluster_key(&self, id: u64) -> Result<Option<ClusterKey>, String> {
+        let text = self.read(&key_file(id))?;
+        // A damaged key counts as missing, so that another master sends it again.
+        let key = text.and_then(|text| ClusterKey::read(&text));
+        Ok(key.filter(|key| key.id() == id))
+    }
+
+    /// How many cluster keys are stored.
+    #[must_use]
+    pub fn cluster_key_count(&self) -> usize {
+        let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let is_key = |name: &str| name.starts_with("cluster-");
+        let keys = files.filter(|file| file.file_name().to_str().is_some_and(is_key));
+        keys.count()
+    }
+
+    /// Stores a cluster key. None is ever deleted, because backups need the former ones.
+    pub fn add_cluster_key(&self, key: &ClusterKey) -> Result<(), String> {
+        match self.cluster_key(key.id())? {
+            Some(_) => Ok(()),
+            None => self.writer()?.write(&key_file(key.id()), &key.reveal()),
+        }
+    }
+
+    /// A master's identity with a new certificate that the master has signed itself. `None` on
+    /// other hosts, and without the cluster key.
+    pub fn renew_alone(&self, identity: &Identity) -> Result<Option<Identity>, String> {
+        let Some(signer) = &identity.signer else {
+            return Ok(None);
+        };
+        let key = self.cluster_key(signer.key.key)?;
+        let Some(key) = key.and_then(|key| key.unseal(seal::AUTHORITY, &signer.key)) else {
+            return Ok(None);
+        };
+        let authority = Authority::from_der(&identity.authority()?, &key)?;
+        let subject = Subject {
+            public_key: &self.key()?.public(),
+            name: &identity.name()?,
+            hosts: &signer.names,
+        };
+        let lifetime = Duration::from_secs(signer.lifetime_seconds);
+        let mut chain = certificates::from_pem(&identity.chain)?;
+        chain[0] = authority.issue(&subject, certificates::now(), lifetime)?;
+        Ok(Some(Identity {
+            chain: certificates::to_pem(&chain),
+            ..identity.clone()
+        }))
+    }
+}
+
+impl Identity {
+    fn certificate(&self) -> Result<Vec<u8>, String> {
+        Ok(certificates::from_pem(&self.chain)?.swap_remove(0))
+    }
+
+    fn authority(&self) -> Result<Vec<u8>, String> {
+        let newest = certificates::from_pem(&self.authorities)?.pop();
+        Ok(newest.expect("a file without certificates is an error"))
+    }
+
+    /// The name in the certificate.
+    pub fn name(&self) -> Result<Name, String> {
+        certificates::name(&self.certificate()?)
+    }
+
+    /// When the certificate is valid.
+    pub fn validity(&self) -> Result<Validity, String> {
+        certificates::validity(&self.certificate()?)
+    }
+
+    /// The pin of the newest authority.
+    pub fn pin(&self) -> Result<Pin, String> {
+        certificates::pin(&self.authority()?)
+    }
+
+    /// The `HOST:PORT` of each master.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        self.masters.iter().map(|(_, at)| at.clone()).collect()
+    }
+
+    /// What TLS needs.
+    pub fn setup(&self, key: &Key) -> Result<Setup, String> {
+        Ok(Setup {
+            authorities: certificates::from_pem(&self.authorities)?,
+            pin: None,
+            own: Some((certificates::from_pem(&self.chain)?, key.to_der())),
+            allows_plain: self.mode < Mode::Secure,
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! Makes a secure cluster before its first master runs.
+
+use super::{Folder, json};
+use crate::api::{Identity, Issued, OPERATOR, OwnAuthority, Signer};
+use crate::bytes::id_of;
+use crate::certificates::{self, Authority, Pin, Subject, key_digest};
+use crate::seal::{self, ClusterKey};
+use crate::token::{self, Terms};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tepui_core::access::{self, Change, Grant, Host, HostId, Mode, Principal, Rights};
+use tepui_core::ids::MasterId;
+use tepui_http::secure::Name;
+
+const FOUNDING: &str = "founding.json";
+
+/// The first state of a cluster.
+#[derive(Serialize, Deserialize)]
+pub struct Founding {
+    /// What the first leader stores.
+    pub changes: Vec<Change>,
+    token: String,
+}
+
+impl Folder {
+    /// The founding, until a master has stored it.
+    pub fn founding(&self) -> Result<Option<Founding>, String> {
+        self.read_json(FOUNDING)
+    }
+
+    /// Removes the founding, with the copy of the operator's token in it.
+    pub fn forget_founding(&self) {
+        // If this fails, the next start tries again.
+        let _ = std::fs::remove_file(self.path().join(FOUNDING));
+    }
+}
+
+/// A host's id follows from the digest of its key. So a repeated join finds the first one, and a
+/// host with an expired certificate is found by its key.
+#[must_use]
+pub fn host_id(key_digest: &[u8; 32]) -> HostId {
+    HostId(id_of(key_digest))
+}
+
+/// The operator's own authority, or else a new one.
+pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, String> {
+    match own {
+        Some(own) => Authority::from_pem(&own.certificate, &own.key, certificates::now()),
+        None => Authority::new(certificates::now()),
+    }
+}
+
+/// A token of the principal [`OPERATOR`], and the changes that add both.
+#[must_use]
+pub fn operator(pin: Pin) -> (Issued, [Change; 2]) {
+    let name = String::from(OPERATOR);
+    let terms = Terms::new(Grant::Principal(name.clone()), "the first token");
+    let (issued, add_token) = token::make(pin, terms);
+    let principal = Principal {
+        rights: Rights::all(),
+        password: None,
+    };
+    (
+        issued,
+        [Change::SetPrincipal { name, principal }, add_token],
+    )
+}
+
+/// Founds a cluster whose master 1 is this host, at `address`, and returns the operator's token.
+/// `names` are the host's IP addresses and DNS names. Until the master has led, another call
+/// returns the same token.
+pub fn found(
+    folder: &Folder,
+    address: &str,
+    names: &[String],
+    own: Option<&OwnAuthority>,
+    lifetime: Duration,
+) -> Result<String, String> {
+    if folder.identity()?.is_some() {
+        let path = folder.path().display();
+        let token = folder.founding()?.map(|founding| founding.token);
+        return token.ok_or_else(|| format!("{path} belongs to a cluster already"));
+    }
+    let authority = new_authority(own)?;
+    let (public_key, cluster_key) = (folder.ensure_key()?.public(), ClusterKey::generate());
+    folder.add_cluster_key(&cluster_key)?;
+    let (digest, sealed) = (key_digest(&public_key), authority.key().to_der());
+    let (id, sealed) = (host_id(&digest), cluster_key.seal(seal::AUTHORITY, &sealed));
+    let host = Host {
+        names: names.to_vec(),
+        master: Some(MasterId(1)),
+        key: digest[..].into(),
+        authority: 1,
+        joined: token::now(),
+        revoked: None,
+    };
+    let (former, key, token) = (None, cluster_key.id(), None);
+    let mut changes = vec![
+        Change::UseKey { former, key },
+        Change::AddAuthority(access::Authority {
+            number: 1,
+            certificate: authority.certificate().into(),
+            key: Some(sealed.clone()),
+            cross: None,
+        }),
+        Change::SetMode(Mode::Secure),
+        Change::Join { token, id, host },
+    ];
+    let (Issued { token, .. }, more) = operator(authority.pin());
+    changes.extend(more);
+    // A founding that the master rejects would lock everybody out.
+    let tried = access::Access::default().apply(&changes);
+    tried.map_err(|why| format!("the host's names cannot be used: {why}"))?;
+    let subject = Subject {
+        public_key: &public_key,
+        name: &Name::Master { host: id.0, id: 1 },
+        hosts: names,
+    };
+    let certificate = authority.issue(&subject, certificates::now(), lifetime)?;
+    let identity = Identity {
+        chain: certificates::to_pem(&[&certificate[..], authority.certificate()]),
+        authorities: certificates::to_pem(&[authority.certificate()]),
+        mode: Mode::Secure,
+        masters: vec![(1, address.to_owned())],
+        signer: Some(Signer {
+            key: sealed,
+            names: names.to_vec(),
+            lifetime_seconds: lifetime.as_secs(),
+        }),
+    };
+    let (founding, writer) = (Founding { changes, token }, folder.writer()?);
+    writer.write(FOUNDING, &json(&founding))?;
+    // The identity is last: without it, another call begins anew.
+    writer.identity(&identity)?;
+    Ok(founding.token)
+}

@@ -1,0 +1,193 @@
+//! Requests for an identity. They use a setup of their own, since the process may have none yet.
+
+use super::{Folder, host_id, json};
+use crate::api::{self, Identity, Join, Joined};
+use crate::bytes::hex;
+use crate::certificates::{self, Authority, Key, Subject, key_digest};
+use crate::seal::ClusterKey;
+use crate::token::Token;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Bytes;
+use hyper::{Request, Response, StatusCode, header};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+use tepui_http::Link;
+use tepui_http::secure::{Context, Expect, Name, Setup};
+
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const REDIRECTS_MAX: usize = 4;
+
+/// How long a join waits for a leader, and the pause between its attempts.
+const JOIN_PATIENCE: Duration = Duration::from_secs(30);
+const JOIN_PAUSE: Duration = Duration::from_millis(200);
+
+/// Why the masters have not granted a request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
+pub struct Refused {
+    /// The cause and the cure.
+    pub why: String,
+    /// Whether the same request would fail again.
+    pub is_final: bool,
+}
+
+/// A host's own errors are final.
+impl From<String> for Refused {
+    fn from(why: String) -> Refused {
+        let is_final = true;
+        Refused { why, is_final }
+    }
+}
+
+fn for_now(why: impl ToString) -> Refused {
+    let (why, is_final) = (why.to_string(), false);
+    Refused { why, is_final }
+}
+
+/// A key as requests name it.
+#[must_use]
+pub fn public_key(key: &Key) -> String {
+    hex(&key.public())
+}
+
+/// Posts `request` over TLS to the leader, which is found through any of `masters`.
+pub async fn ask<T: DeserializeOwned>(
+    setup: Setup,
+    masters: &[String],
+    (path, request): (&str, &impl Serialize),
+    token: Option<&Token>,
+) -> Result<T, Refused> {
+    let (context, body) = (Context::new(setup)?, Bytes::from(json(request)));
+    let mut failure: Option<Refused> = None;
+    for first in masters {
+        let mut address = first.clone();
+        let mut refused = for_now("the masters redirect in circles");
+        for _ in 0..REDIRECTS_MAX {
+            let posted = post(&context, &address, path, body.clone(), token);
+            let answer = tokio::time::timeout(TIMEOUT, posted).await;
+            match answer.unwrap_or_else(|_| Err(for_now("it does not answer"))) {
+                Ok(answer) if answer.status().is_success() => {
+                    let read = serde_json::from_slice(answer.body());
+                    return read.map_err(|_| format!("{address} sends an invalid answer").into());
+                }
+                Ok(answer) if answer.status().is_client_error() => {
+                    let why = String::from_utf8_lossy(answer.body());
+                    return Err(format!("{address} refuses: {}", why.trim()).into());
+                }
+                Ok(answer) => match leader(&answer) {
+                    Some(leader) => {
+                        address = leader;
+                        continue;
+                    }
+                    None => refused = for_now(String::from_utf8_lossy(answer.body())),
+                },
+                Err(why) => refused = why,
+            }
+            break;
+        }
+        // One master with a bad certificate must not hide that the others are only busy.
+        if failure.as_ref().is_none_or(|former| former.is_final) {
+            refused.why = format!("cannot ask {address}: {refused}");
+            failure = Some(refused);
+        }
+    }
+    Err(failure.unwrap_or_else(|| for_now("no master is known")))
+}
+
+/// Repeats a request for half a minute, unless the refusal is final.
+pub async fn patiently<T, F>(ask: impl Fn() -> F) -> Result<T, Refused>
+where
+    F: Future<Output = Result<T, Refused>>,
+{
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Err(why) if !why.is_final && began.elapsed() < JOIN_PATIENCE => {}
+            answer => return answer,
+        }
+        tokio::time::sleep(JOIN_PAUSE).await;
+    }
+}
+
+fn leader(answer: &Response<Bytes>) -> Option<String> {
+    let location = answer.headers().get(header::LOCATION)?.to_str().ok()?;
+    let address = location.split_once("//")?.1.split('/').next()?;
+    (answer.status() == StatusCode::TEMPORARY_REDIRECT).then(|| address.to_owned())
+}
+
+async fn post(
+    context: &Context,
+    address: &str,
+    path: &str,
+    body: Bytes,
+    token: Option<&Token>,
+) -> Result<Response<Bytes>, Refused> {
+    let wire = context.connect(address, &Expect::Master).await;
+    let wire = wire.map_err(|error| Refused {
+        is_final: error.kind() == ErrorKind::PermissionDenied,
+        why: error.to_string(),
+    })?;
+    let mut request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.reveal()));
+    }
+    let request = request.body(Full::new(body)).map_err(for_now)?;
+    let link = Link::over(wire, address).await.map_err(for_now)?;
+    let (head, body) = link.send(request).await.map_err(for_now)?.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+    Ok(Response::from_parts(
+        head,
+        body.map_err(for_now)?.to_bytes(),
+    ))
+}
+
+/// Joins the cluster of `token`, as a master if it is a master's token. `address` is the
+/// `HOST:PORT` of that master, and `names` are the host's IP addresses and DNS names. The caller
+/// adds a new master to the members.
+///
+/// A call after an interruption does not use the token again, and a host that has joined only
+/// reads its identity.
+pub async fn join(
+    folder: &Folder,
+    masters: &[String],
+    token: &Token,
+    address: &str,
+    names: &[String],
+) -> Result<Identity, Refused> {
+    if let Some(identity) = folder.identity()? {
+        return Ok(identity);
+    }
+    let key = folder.ensure_key()?;
+    // The handshake proves that this host has the key. For that, any signer will do.
+    let (now, public) = (certificates::now(), key.public());
+    let host = host_id(&key_digest(&public)).0;
+    let subject = Subject {
+        public_key: &public,
+        name: &Name::Agent { host },
+        hosts: &[],
+    };
+    let unsigned = Authority::new(now)?.issue(&subject, now, JOIN_PATIENCE)?;
+    let setup = Setup {
+        pin: Some(token.pin),
+        own: Some((vec![unsigned], key.to_der())),
+        ..Setup::default()
+    };
+    let request = Join {
+        token: Some(token.reveal()),
+        public_key: public_key(&key),
+        names: names.to_vec(),
+        address: address.to_owned(),
+    };
+    let request = (api::JOIN, &request);
+    let joined: Joined = patiently(|| ask(setup.clone(), masters, request, None)).await?;
+    let keys = joined.keys.keys.iter();
+    for key in keys.filter_map(|text| ClusterKey::read(text)) {
+        folder.add_cluster_key(&key)?;
+    }
+    // Another process of this host may have been faster, with the same result.
+    folder.replace(None, &joined.identity)?;
+    Ok(joined.identity)
+}

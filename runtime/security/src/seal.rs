@@ -1,0 +1,100 @@
+//! Encrypts and authenticates values with a cluster key.
+
+use crate::bytes::{digest, hex, id_of, random, unhex};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use std::fmt;
+use tepui_core::access::Sealed;
+
+/// A cluster key. `Debug` shows only its id.
+#[derive(Clone)]
+pub struct ClusterKey([u8; 32]);
+
+impl ClusterKey {
+    /// A random key.
+    #[must_use]
+    pub fn generate() -> ClusterKey {
+        ClusterKey(random())
+    }
+
+    /// The reverse of [`ClusterKey::reveal`].
+    #[must_use]
+    pub fn read(text: &str) -> Option<ClusterKey> {
+        unhex(text.trim())?.try_into().ok().map(ClusterKey)
+    }
+
+    /// The key in hexadecimal.
+    #[must_use]
+    pub fn reveal(&self) -> String {
+        hex(&self.0)
+    }
+
+    /// It follows from the key, so no sender can replace a key by another one.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        id_of(&digest(&self.0))
+    }
+
+    fn cipher(&self) -> LessSafeKey {
+        let key = UnboundKey::new(&CHACHA20_POLY1305, &self.0);
+        LessSafeKey::new(key.expect("the key has the right length"))
+    }
+
+    /// Seals `value`. It opens only with the same `context`, which names what the value is.
+    #[must_use]
+    pub fn seal(&self, context: &str, value: &[u8]) -> Sealed {
+        let (nonce, mut bytes) = (random::<NONCE_LEN>(), value.to_vec());
+        let (once, context) = (Nonce::assume_unique_for_key(nonce), Aad::from(context));
+        let cipher = self.cipher();
+        let sealed = cipher.seal_in_place_append_tag(once, context, &mut bytes);
+        sealed.expect("no value has hundreds of gigabytes");
+        Sealed {
+            key: self.id(),
+            bytes: [&nonce[..], &bytes].concat()[..].into(),
+        }
+    }
+
+    /// `None` if the key or the context is another one, or the value was changed.
+    #[must_use]
+    pub fn unseal(&self, context: &str, sealed: &Sealed) -> Option<Vec<u8>> {
+        let (nonce, bytes) = sealed.bytes.0.split_first_chunk()?;
+        let (once, mut bytes) = (Nonce::assume_unique_for_key(*nonce), bytes.to_vec());
+        let cipher = self.cipher();
+        let value = cipher.open_in_place(once, Aad::from(context), &mut bytes);
+        value.ok().map(|value| value.to_vec())
+    }
+}
+
+impl fmt::Debug for ClusterKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "cluster key {:016x}", self.id())
+    }
+}
+
+/// The context of an authority's key.
+pub const AUTHORITY: &str = "authority";
+
+/// The context of the value of the secret `name`.
+#[must_use]
+pub fn secret_context(name: &str) -> String {
+    format!("secret {name}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_opens_only_unchanged_with_its_key_and_context() {
+        let key = ClusterKey::generate();
+        let mut sealed = key.seal("a", b"value");
+        assert_ne!(sealed, key.seal("a", b"value"));
+        let stored = ClusterKey::read(&key.reveal()).unwrap();
+        assert_eq!(stored.unseal("a", &sealed).unwrap(), b"value");
+        assert_eq!(key.unseal("b", &sealed), None);
+        assert_eq!(ClusterKey::generate().unseal("a", &sealed), None);
+        while let Some((_, shorter)) = sealed.bytes.0.split_last() {
+            sealed.bytes = shorter.into();
+            assert_eq!(key.unseal("a", &sealed), None);
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Tokens, `tepui_PURPOSE_PIN_ID_SECRET`, and the passwords that people choose.
+
+use crate::api::{Issued, Purpose};
+use crate::bytes::{digest, hex, random, unhex};
+use ring::{hmac, pbkdf2};
+use std::fmt;
+use std::num::NonZero;
+use std::str::FromStr;
+use std::time::{Duration, SystemTime};
+use tepui_core::access::{self, Bytes, Change, Grant, TokenId};
+use tepui_core::time::Wall;
+use tepui_http::secure::Pin;
+
+/// How every token begins.
+pub const PREFIX: &str = "tepui_";
+
+/// How a ticket begins. A sealed value follows, which only masters can read.
+pub const TICKET_PREFIX: &str = "tepui_ticket_";
+
+const PURPOSES: [(Purpose, &str); 4] = [
+    (Purpose::Agent, "agent"),
+    (Purpose::Master, "master"),
+    (Purpose::Principal, "user"),
+    (Purpose::Login, "login"),
+];
+
+/// About 0.1 s. Each hash stores its own number, so this one can grow.
+const ROUNDS: NonZero<u32> = NonZero::new(600_000).unwrap();
+const SALT_BYTES: usize = 16;
+
+/// A token with its secret, which only [`Token::reveal`] shows.
+#[derive(Clone)]
+pub struct Token {
+    /// Only tells the client what to ask for. The masters decide by what they have stored.
+    pub purpose: Purpose,
+    /// The cluster's authority when the token was made.
+    pub pin: Pin,
+    /// Its key in the registry.
+    pub id: TokenId,
+    secret: [u8; 16],
+}
+
+/// What a new token is good for.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct Terms {
+    pub grant: Grant,
+    pub lifetime: Option<Duration>,
+    pub uses: Option<u32>,
+    pub parent: Option<TokenId>,
+    pub note: String,
+}
+
+impl Terms {
+    /// Without an end, and without a parent.
+    #[must_use]
+    pub fn new(grant: Grant, note: &str) -> Terms {
+        Terms {
+            grant,
+            lifetime: None,
+            uses: None,
+            parent: None,
+            note: note.to_owned(),
+        }
+    }
+}
+
+/// The time of this host's clock.
+#[must_use]
+pub fn now() -> Wall {
+    after(
+        Wall(0),
+        SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+    )
+}
+
+fn after(start: Wall, time: Duration) -> Wall {
+    let millis = time.as_millis().try_into().unwrap_or(i64::MAX);
+    Wall(start.0.saturating_add(millis))
+}
+
+/// Seconds since 1970.
+#[must_use]
+pub fn seconds(time: Wall) -> u64 {
+    u64::try_from(time.0 / 1_000).unwrap_or(0)
+}
+
+/// The purpose of tokens with this grant.
+#[must_use]
+pub fn purpose(grant: &Grant) -> Purpose {
+    match grant {
+        Grant::Agent => Purpose::Agent,
+        Grant::Master => Purpose::Master,
+        Grant::Principal(_) => Purpose::Principal,
+        Grant::Login(_) => Purpose::Login,
+    }
+}
+
+/// Makes a token, and the change that stores it.
+#[must_use]
+pub fn make(pin: Pin, terms: Terms) -> (Issued, Change) {
+    let made = Token {
+        purpose: purpose(&terms.grant),
+        pin,
+        id: TokenId(u64::from_be_bytes(random())),
+        secret: random(),
+    };
+    let (id, created) = (made.id, now());
+    let token = access::Token {
+        digest: digest(&made.secret)[..].into(),
+        grant: terms.grant,
+        created,
+        expires: terms.lifetime.map(|lifetime| after(created, lifetime)),
+        uses: terms.uses,
+        parent: terms.parent,
+        note: terms.note,
+    };
+    let issued = Issued {
+        id: id.to_string(),
+        token: made.reveal(),
+        expires: token.expires.map(seconds),
+    };
+    (issued, Change::AddToken { id, token })
+}
+
+impl Token {
+    /// The whole text.
+    #[must_use]
+    pub fn reveal(&self) -> String {
+        let purpose = PURPOSES.iter().find(|(one, _)| *one == self.purpose);
+        let (_, purpose) = purpose.expect("all purposes are listed");
+        let (pin, id, secret) = (self.pin, self.id, hex(&self.secret));
+        format!("{PREFIX}{purpose}_{pin}_{id}_{secret}")
+    }
+
+    /// Whether this token has the secret of the stored one. The time does not depend on either.
+    #[must_use]
+    pub fn matches(&self, stored: &access::Token) -> bool {
+        // ring compares in constant time only when it verifies a tag.
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
+        let tag = hmac::sign(&key, &stored.digest.0);
+        hmac::verify(&key, &digest(&self.secret), tag.as_ref()).is_ok()
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "token {}", self.id)
+    }
+}
+
+/// Ignores white space around the token. The error does not repeat the text.
+impl FromStr for Token {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Token, String> {
+        let read = || {
+            let mut parts = text.trim().strip_prefix(PREFIX)?.splitn(4, '_');
+            let purpose = parts.next()?;
+            Some(Token {
+                purpose: PURPOSES.iter().find(|(_, name)| *name == purpose)?.0,
+                pin: parts.next()?.parse().ok()?,
+                id: parts.next().filter(|id| id.len() == 16)?.parse().ok()?,
+                secret: unhex(parts.next()?)?.try_into().ok()?,
+            })
+        };
+        read().ok_or_else(|| {
+            String::from(
+                "that is no token, or only a part of one: a token is 'tepui_' and four more \
+                 parts, as `tepui token create` has printed it. Copy all of it",
+            )
+        })
+    }
+}
+
+/// The salted hash of a password. It is slow on purpose.
+#[must_use]
+pub fn hash_password(password: &str) -> Bytes {
+    let (salt, mut hash) = (random::<SALT_BYTES>(), [0; 32]);
+    let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+    pbkdf2::derive(algorithm, ROUNDS, &salt, password.as_bytes(), &mut hash);
+    [&ROUNDS.get().to_be_bytes()[..], &salt, &hash].concat()[..].into()
+}
+
+/// Whether [`hash_password`] has made `stored` of `password`. It is as slow.
+#[must_use]
+pub fn is_password(password: &str, stored: &Bytes) -> bool {
+    let verified = || {
+        let (rounds, rest) = stored.0.split_first_chunk()?;
+        let rounds = NonZero::new(u32::from_be_bytes(*rounds))?;
+        let (salt, hash) = rest.split_at_checked(SALT_BYTES)?;
+        let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+        pbkdf2::verify(algorithm, rounds, salt, password.as_bytes(), hash).ok()
+    };
+    verified().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_token_matches_what_is_stored() {
+        let (issued, change) = make(Pin([7; 16]), Terms::new(Grant::Agent, ""));
+        let Change::AddToken { token: stored, .. } = change else {
+            panic!("{change:?}");
+        };
+        let mut token: Token = format!("{}\n", issued.token).parse().unwrap();
+        assert_eq!(token.reveal(), issued.token);
+        assert!(token.matches(&stored));
+        assert!(!format!("{token:?}").contains(&hex(&token.secret)));
+        token.secret[15] ^= 1;
+        assert!(!token.matches(&stored));
+        for end in 0..issued.token.len() {
+            let (start, rest) = issued.token.split_at(end);
+            assert!(start.parse::<Token>().is_err(), "{end}");
+            assert!(format!("{start}é{rest}").parse::<Token>().is_err(), "{end}");
+        }
+    }
+
+    #[test]
+    fn only_the_password_matches_its_hash() {
+        let stored = hash_password("sesame");
+        assert!(is_password("sesame", &stored));
+        assert!(!is_password("Sesame", &stored));
+        assert!(!is_password("", &stored.0[..4 + SALT_BYTES].into()));
+    }
+}
