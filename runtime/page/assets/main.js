@@ -4,6 +4,9 @@
 const old = /^#\/(agents|frameworks)\/([^/?]+)/.exec(location.hash);
 if (old) location.replace(`/ui/${old[1]}/${old[2]}`);
 
+// A reader who has logged in can follow a link that logs in under another name.
+if (document.querySelector(".user")) import("./login.js");
+
 const modules = ["./settings.js", "./times.js", "./keys.js", "./search.js", "./map.js", "./tail.js",
   "./editor.js", "./live.js"];
 for (const name of modules) {

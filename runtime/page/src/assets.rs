@@ -35,6 +35,7 @@ const ALL: &[Asset] = assets! {
     "editor.js": SCRIPT,
     "keys.js": SCRIPT,
     "live.js": SCRIPT,
+    "login.js": SCRIPT,
     "map.js": SCRIPT,
     "search.js": SCRIPT,
     "settings.js": SCRIPT,

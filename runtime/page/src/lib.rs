@@ -15,6 +15,7 @@
 //! | [`schedulers`] | apps and jobs, read and changed through their schedulers' APIs |
 //! | `pages`, `templates/` | the same as HTML |
 //! | `assets/` | scripts and style, embedded into the program |
+//! | [`login`] | the form for readers who have no name yet |
 //! | [`routes`] | every address, with the right that it needs |
 //! | `sample` | made-up clusters for tests and previews, with the feature `sample` |
 
@@ -28,6 +29,7 @@ mod answer;
 pub mod assets;
 pub mod faults;
 mod html;
+pub mod login;
 pub mod model;
 mod pages;
 mod percent;

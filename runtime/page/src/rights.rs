@@ -1,5 +1,5 @@
-//! Who may do what. Every view and every action asks, so that a server can restrict both later
-//! without changes here.
+//! Who may do what. Every view and every action asks the server's [`Policy`]. Lists are filtered
+//! before that, by [`crate::model::Cluster::filtered`].
 
 use std::fmt;
 
@@ -82,7 +82,8 @@ impl Verb {
 /// What a request concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Object {
-    /// The cluster, or all things of the kind that the verb names.
+    /// The cluster, or any thing of the kind that the verb names. Lists are filtered, and a
+    /// scheduler checks each app of a group itself.
     All,
     Task {
         framework_id: String,
@@ -119,9 +120,14 @@ impl fmt::Display for Object {
 /// Decides what callers may do.
 pub trait Policy: Sync {
     fn may(&self, caller: &Caller, verb: Verb, object: &Object) -> bool;
+
+    /// Whether the caller has proved its name. Pages then show it, with a button that logs out.
+    fn is_logged_in(&self) -> bool {
+        false
+    }
 }
 
-/// Every caller may do everything, as long as a master has no accounts.
+/// Every caller may do everything, as in an open cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct AllowAll;
 

@@ -15,12 +15,12 @@ use tepui_testkit::node::Node;
 /// The scripts also read this file.
 const TASKS: &str = include_str!("../browser/tasks.json");
 
-fn scripts() -> PathBuf {
+pub fn scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/browser")
 }
 
 /// Whether the host has a browser and its driver. If not, the test is skipped.
-fn has_browser() -> bool {
+pub fn has_browser() -> bool {
     let is_whole = Command::new("chromium").arg("--version").output().is_ok();
     if !available(&["node"]) || !is_whole && !available(&["chromium-headless-shell"]) {
         return false;

@@ -22,7 +22,8 @@ use tepui_http::secure::{self, Arrival, Name};
 /// The route that lists a server's routes, as JSON.
 pub const ROUTES: &str = "/debug/routes";
 
-/// On a refusal of a caller without a name: the pin of the cluster's authority.
+/// On a refusal of a caller without a name, and on public answers without TLS: the pin of the
+/// cluster's authority.
 pub const AUTHORITY: HeaderName = HeaderName::from_static("x-tepui-authority");
 
 /// What a request needs before its handler runs.
@@ -220,7 +221,7 @@ impl Gate {
         head.extensions.insert(caller.clone());
         let hangup = head.extensions.get().cloned();
         let request = Request::from_parts(head, body);
-        let answer = match caller.is_open() {
+        let mut answer = match caller.is_open() {
             true => next.run(request).await,
             false => {
                 let mut audited = Audited(&self, &caller, &asked, StatusCode::REQUEST_TIMEOUT);
@@ -229,6 +230,10 @@ impl Gate {
                 answer
             }
         };
+        // Commands choose their token by it, without causing a refusal.
+        if need == Need::Public && !arrival.is_tls {
+            answer.headers_mut().extend(authority());
+        }
         match hangup.filter(|_| need != Need::Public) {
             Some(hangup) => streams::watched(answer, self, (caller, proof), hangup, place),
             None => answer,
@@ -328,14 +333,19 @@ impl Gate {
         let wants_page = text(header::ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
         let elsewhere = match (arrival.is_tls, text(header::HOST)) {
             (false, Some(host)) => Some(format!("https://{host}{}", head.uri)),
-            _ => self.login.map(String::from),
+            _ => self.login.map(|login| {
+                let next = head
+                    .uri
+                    .path_and_query()
+                    .map_or("/", |whole| whole.as_str());
+                format!("{login}?next={}", tepui_http::encoded(next))
+            }),
         };
         if let Some(place) = elsewhere.filter(|_| wants_page && head.method == Method::GET) {
             return (StatusCode::FOUND, [(header::LOCATION, place)]).into_response();
         }
         let headers = answer.headers_mut();
-        let pin = secure::pin().and_then(|pin| HeaderValue::try_from(pin.to_string()).ok());
-        headers.extend(pin.map(|pin| (AUTHORITY, pin)));
+        headers.extend(authority());
         // A browser would show its dialog, and then send the password with requests of other sites.
         let scheme = match head.headers.contains_key("sec-fetch-mode") {
             true => "Bearer realm=\"tepui\"",
@@ -361,6 +371,10 @@ impl Drop for Audited<'_> {
             is_refused.then_some("The request was refused."),
         );
     }
+}
+
+fn authority() -> Option<(HeaderName, HeaderValue)> {
+    Some((AUTHORITY, secure::pin()?.to_string().try_into().ok()?))
 }
 
 fn is_sent_on(status: StatusCode) -> bool {

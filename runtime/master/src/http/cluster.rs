@@ -2,7 +2,8 @@
 //!
 //! They are computed on a separate thread. Taking the snapshot costs the node next to nothing.
 
-use std::collections::{BTreeSet, HashMap};
+use super::roles::RoleSums;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tepui_core::ids::{AgentId, FrameworkId, MasterId};
 use tepui_core::master::leading::{AgentPart, FrameworkPart, Snapshot};
 use tepui_core::model::{ExecutorInfo, MasterInfo, TaskState};
@@ -20,6 +21,8 @@ pub struct Cluster {
     pub agents: Vec<UsageSums>,
     /// The sums of each framework, in the snapshot's order.
     pub frameworks: Vec<UsageSums>,
+    /// The sums of roles, if the snapshot is filtered and so lacks a part of them.
+    pub roles: Option<BTreeMap<Role, RoleSums>>,
     places: HashMap<AgentId, usize>,
     /// The executors of each framework: the agent's index in the snapshot, and the executor's index
     /// on that agent.
@@ -71,6 +74,7 @@ impl Cluster {
             frameworks: vec![UsageSums::default(); snapshot.frameworks.len()],
             snapshot,
             settings,
+            roles: None,
             executors: HashMap::new(),
         };
         let frameworks = std::mem::take(&mut cluster.snapshot.frameworks);

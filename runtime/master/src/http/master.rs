@@ -11,6 +11,7 @@ use axum::response::Response;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tepui_base::access::Caller;
 use tepui_base::driver::{Clock, Handle};
 use tepui_base::http::body::Bodies;
 use tepui_base::http::ending;
@@ -64,6 +65,10 @@ pub struct MasterHttp {
     pub logging: Verbosity,
     /// How large the registry is.
     pub registry_size: RegistrySize,
+    /// Hosts, principals, tokens and the cluster keys.
+    pub security: crate::security::Keeper,
+    /// The connections of masters, agents and schedulers.
+    pub connections: crate::peers::Connections,
     /// Reads the bodies of requests.
     pub bodies: Bodies,
 }
@@ -87,10 +92,14 @@ impl Taken {
         })
     }
 
-    /// Computes the sums, which takes time.
+    /// Computes the sums of what `caller` may see, which takes time.
     #[must_use]
-    pub fn sums(self) -> Cluster {
-        Cluster::new(self.snapshot, self.settings)
+    pub fn sums(self, caller: &Caller) -> Cluster {
+        let whole = Cluster::new(self.snapshot, self.settings);
+        match caller.sees_all() {
+            true => whole,
+            false => super::visible::filtered(caller.rights(), whole),
+        }
     }
 }
 

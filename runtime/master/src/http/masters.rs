@@ -10,10 +10,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::disk::replaced;
 use tepui_base::format;
 use tepui_base::http::ending;
 use tepui_base::http::reply::{json, method_not_allowed, text};
+use tepui_core::access::{Action, Object};
 use tepui_core::ids::MasterId;
 use tepui_core::log::{Change, ChangeState, Snapshot, Write};
 use tepui_core::master::{Input, MasterNode};
@@ -132,7 +134,7 @@ pub fn router(master: MasterHttp) -> Router {
         .with_state(master)
 }
 
-async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
+async fn serve(State(master): State<MasterHttp>, caller: Caller, request: Request) -> Response {
     if let Some(elsewhere) = master.elsewhere("/masters") {
         return elsewhere;
     }
@@ -141,7 +143,7 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
             Some(masters) => json(&masters, None),
             None => ending(),
         },
-        Method::POST => change(&master, request).await,
+        Method::POST => change(&master, &caller, request).await,
         _ => method_not_allowed(request.method(), &["GET", "POST"]),
     }
 }
@@ -178,7 +180,7 @@ async fn registry(State(master): State<MasterHttp>) -> Response {
     }
 }
 
-async fn change(master: &MasterHttp, request: Request) -> Response {
+async fn change(master: &MasterHttp, caller: &Caller, request: Request) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);
     if kind.is_none_or(|kind| kind.as_bytes() != b"application/json") {
         // Browsers let any web page send other content types without a preflight request.
@@ -204,6 +206,9 @@ async fn change(master: &MasterHttp, request: Request) -> Response {
             return text(StatusCode::BAD_REQUEST, why);
         }
     };
+    if let Err(refused) = caller.require(Action::Administer, &Object::CLUSTER) {
+        return refused;
+    }
     let Some(mut expected) = master.changes.expect_answer() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "Too many requests wait.");
     };

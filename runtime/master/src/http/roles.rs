@@ -36,6 +36,9 @@ impl RoleSums {
 /// these.
 #[must_use]
 pub fn all(cluster: &Cluster) -> BTreeMap<Role, RoleSums> {
+    if let Some(filtered) = &cluster.roles {
+        return filtered.clone();
+    }
     let mut roles: BTreeMap<Role, RoleSums> = BTreeMap::new();
     for framework in &cluster.snapshot.frameworks {
         for role in &framework.info.roles {

@@ -132,6 +132,16 @@ impl Act {
     /// What the change concerns. The right is needed for each.
     #[must_use]
     pub fn objects(&self) -> Vec<Object> {
+        let named = self.named();
+        // A schedule without machines is a change too: it cancels all maintenance.
+        if named.is_empty() {
+            vec![Object::All]
+        } else {
+            named
+        }
+    }
+
+    fn named(&self) -> Vec<Object> {
         let agents = |ids: &[String]| ids.iter().cloned().map(Object::Agent).collect();
         let machines = |all: &[MachineName]| {
             all.iter()

@@ -34,6 +34,9 @@ const NAMED: usize = 3;
 /// The notes for which the masters need no scheduler.
 #[must_use]
 pub fn find(cluster: &Cluster) -> Vec<Fault> {
+    if cluster.about.is_secure {
+        return Vec::new();
+    }
     // Nodes of earlier releases do not report it, but their addresses mostly show it.
     let is_exposed = |address: &str| {
         let reported = cluster

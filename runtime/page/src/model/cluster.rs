@@ -27,6 +27,16 @@ pub struct About {
     pub elected_at: Moment,
     /// How many masters must answer before a change is durable.
     pub quorum: u32,
+    /// Whether every caller must use TLS and prove its name.
+    pub is_secure: bool,
+}
+
+impl About {
+    /// The scheme of the masters' addresses.
+    #[must_use]
+    pub const fn scheme(&self) -> &'static str {
+        if self.is_secure { "https" } else { "http" }
+    }
 }
 
 /// Sums over all agents.

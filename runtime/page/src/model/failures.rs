@@ -92,6 +92,17 @@ impl Failures {
         }
     }
 
+    /// The applications for whose framework and newest failed task `is_visible` returns true.
+    pub(super) fn filtered(&self, is_visible: &dyn Fn(&str, &str) -> bool) -> Failures {
+        let all = self.0.iter();
+        let own =
+            all.filter(|((framework_id, _), recent)| is_visible(framework_id, &recent.task_id));
+        Failures(
+            own.map(|(key, recent)| (key.clone(), recent.clone()))
+                .collect(),
+        )
+    }
+
     /// Applications with at least `least` failures within [`WINDOW`], the worst first.
     #[must_use]
     pub fn at_least(&self, least: usize, now: Moment) -> Vec<Failing<'_>> {

@@ -138,6 +138,11 @@ impl TaskState {
 pub trait Describe: Send + Sync {
     /// The description as JSON.
     fn json(&self) -> serde_json::Value;
+
+    /// The user that the description names.
+    fn user(&self) -> Option<&str> {
+        None
+    }
 }
 
 impl fmt::Debug for dyn Describe {

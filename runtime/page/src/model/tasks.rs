@@ -124,6 +124,10 @@ impl Tasks {
         &self.failures
     }
 
+    pub(super) const fn failures_mut(&mut self) -> &mut Failures {
+        &mut self.failures
+    }
+
     /// How many statuses were not acknowledged since `before` or longer, and since when the oldest.
     #[must_use]
     pub fn unacknowledged(&self, before: Moment) -> (usize, Option<Moment>) {

@@ -1,4 +1,4 @@
-use crate::answer::Context;
+use crate::answer::{Context, Request};
 use crate::assets;
 use crate::html::link;
 use crate::model::{About, Cluster};
@@ -6,6 +6,7 @@ use crate::query::{Asked, Problem};
 use crate::rights::{Object, Verb};
 use crate::time::Moment;
 use askama::filters::Safe;
+use std::borrow::Borrow;
 use std::sync::LazyLock;
 
 static NOTHING: LazyLock<Cluster> = LazyLock::new(Cluster::default);
@@ -30,6 +31,7 @@ pub struct Frame<'a> {
     pub assets: &'static str,
     /// Addresses of all masters: each shows the same pages.
     pub masters: Vec<&'a str>,
+    request: &'a Request<'a>,
 }
 
 impl<'a> Frame<'a> {
@@ -69,7 +71,20 @@ impl<'a> Frame<'a> {
                 .iter()
                 .map(|master| &*master.address)
                 .collect(),
+            request,
         }
+    }
+
+    /// The name of the reader who has logged in.
+    pub fn user(&self) -> Option<&str> {
+        let name = self.request.caller.name.as_deref();
+        name.filter(|_| self.request.policy.is_logged_in())
+    }
+
+    /// Whether the reader has this right for anything.
+    pub fn may(&self, verb: impl Borrow<Verb>) -> bool {
+        let Request { policy, caller, .. } = self.request;
+        policy.may(caller, *verb.borrow(), &Object::All)
     }
 
     /// Adds the page above this one.
@@ -89,12 +104,12 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A button that leads to the form of a change. What the reader may not do is shown, but disabled.
+/// A button that leads to the form of a change.
 pub struct Button {
     pub label: &'static str,
     pub address: Safe<String>,
-    /// The right that is missing.
-    pub missing: Option<&'static str>,
+    /// Other buttons are not shown.
+    pub is_allowed: bool,
 }
 
 impl Button {
@@ -117,11 +132,10 @@ impl Context<'_> {
             address.push_str(if index == 0 { "?" } else { "&amp;" });
             address.push_str(&format!("{key}={}", link::encoded(value)));
         }
-        let missing = (!self.may(verb, object)).then_some(verb.name());
         Button {
             label,
             address: Safe(address),
-            missing,
+            is_allowed: self.may(verb, object),
         }
     }
 }

@@ -56,6 +56,7 @@ pub fn cluster(size: Size) -> Cluster {
     let mut random = Random(7);
     let mut cluster = Cluster::default();
     cluster.about = About {
+        is_secure: false,
         name: Arc::from(if size == Size::Full { "prod-eu" } else { "" }),
         colour: Arc::from(if size == Size::Full { "#9b0808" } else { "" }),
         version: Arc::from("0.2.0"),

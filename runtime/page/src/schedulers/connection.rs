@@ -298,7 +298,8 @@ impl<'a> Connection<'a> {
 /// The `host:port` of a URL without a path. With a path, a framework could direct the master's
 /// requests to any resource of any server.
 fn address(url: &str) -> Option<&str> {
-    let address = url.strip_prefix("http://")?.trim_end_matches('/');
+    let address = url.strip_prefix("http://").or(url.strip_prefix("https://"));
+    let address = address?.trim_end_matches('/');
     let (host, port) = address.rsplit_once(':')?;
     let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_.:[]".contains(c);
     let is_valid = !host.is_empty() && host.chars().all(is_valid) && port.parse::<u16>().is_ok();

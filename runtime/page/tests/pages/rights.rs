@@ -3,10 +3,11 @@
 use crate::{Asked, text};
 use std::sync::Mutex;
 use tepui_page::act::Act;
-use tepui_page::rights::{Caller, DenyAll, Object, Policy, Verb};
+use tepui_page::model::{Framework, Task, Visible};
+use tepui_page::rights::{AllowAll, Caller, DenyAll, Object, Policy, Verb};
 use tepui_page::routes::ROUTES;
 use tepui_page::sample::{self, Size};
-use tepui_page::{Answer, Need};
+use tepui_page::{Answer, Need, POLICY, login};
 
 #[test]
 fn a_policy_that_denies_all_gives_403_everywhere() {
@@ -66,14 +67,95 @@ fn changes_ask_for_the_right_to_each_thing() {
         asked_for,
         [(Verb::DrainAgents, Object::Agent("d3f1-S1".to_string()))]
     );
-    // What one may not do is shown, but leads nowhere.
-    let asked = Asked {
-        policy: &policy,
-        ..Asked::get("/ui/agents/d3f1-S1")
+    let cancel_all = Asked {
+        body: r#"{"do":"schedule","windows":[]}"#,
+        ..asked
     };
-    let page = text(&asked.answer(&cluster));
-    assert!(page.contains("You need the right drain_agents"));
-    assert!(!page.contains("do=drain"));
+    assert_eq!(cancel_all.answer(&cluster).status, 403);
+}
+
+#[test]
+fn buttons_that_would_be_refused_are_hidden() {
+    let cluster = sample::cluster(Size::Small);
+    let has_button = |address, policy| {
+        let asked = Asked {
+            policy,
+            ..Asked::get(address)
+        };
+        let page = text(&asked.answer(&cluster));
+        page.contains("?do=") || page.contains(r#"name="do""#)
+    };
+    let policy = LookOnly::default();
+    for address in [
+        "/ui/agents/d3f1-S1",
+        "/ui/agents",
+        "/ui/tasks",
+        "/ui/offers",
+    ] {
+        assert!(has_button(address, &AllowAll), "{address}");
+        assert!(!has_button(address, &policy), "{address}");
+    }
+}
+
+/// Sees one framework, and no role.
+struct OneFramework<'a>(&'a str);
+
+impl Visible for OneFramework<'_> {
+    fn role(&self, _: &str) -> bool {
+        false
+    }
+
+    fn framework(&self, framework: &Framework) -> bool {
+        *framework.id == *self.0
+    }
+
+    fn task(&self, _: &Framework, _: &str, _: Option<&Task>) -> bool {
+        true
+    }
+
+    fn is_own(&self, _: &str) -> bool {
+        false
+    }
+}
+
+#[test]
+fn no_page_of_a_filtered_cluster_names_what_is_hidden() {
+    let whole = sample::cluster(Size::Small);
+    let own = whole.filtered(&OneFramework("d3f1-0001"));
+    assert_eq!(own.tally("d3f1-0001"), whole.tally("d3f1-0001"));
+    assert!(!own.tasks().is_empty() && own.tasks().len() < whole.tasks().len());
+    assert_eq!(own.totals(), whole.totals());
+    let hidden = whole.frameworks().keys().filter(|id| &***id != "d3f1-0001");
+    let hidden: Vec<_> = hidden.collect();
+    let lists = ROUTES.iter().filter(|route| !route.path.contains('*'));
+    let agents = whole.agents().keys().map(|id| format!("agents/{id}"));
+    let paths: Vec<_> = lists.map(|one| one.path.into()).chain(agents).collect();
+    let names_hidden = |cluster, path: &str| {
+        let address = format!("/tepui/v1/{path}");
+        let page = text(&Asked::get(&address).answer(cluster));
+        hidden.iter().any(|id| page.contains(&***id))
+    };
+    assert!(paths.iter().any(|path| names_hidden(&whole, path)));
+    for path in &paths {
+        assert!(!names_hidden(&own, path), "{path}");
+    }
+}
+
+#[test]
+fn the_login_leads_only_to_pages_of_this_server() {
+    assert_eq!(login::own_page("/ui/tasks?q=a"), "/ui/tasks?q=a");
+    for next in [
+        "//example.org",
+        "https://example.org/ui/",
+        "/ui/\r\nx: y",
+        "/ui/logout",
+        "",
+    ] {
+        assert_eq!(login::own_page(next), "/ui/", "{next}");
+    }
+    let form = login::form("/ui/\"><script>", Some("<script>"), false);
+    assert_eq!(form.header("content-security-policy"), Some(POLICY));
+    assert!(!text(&form).contains("<script>"));
 }
 
 #[test]

@@ -4,11 +4,13 @@
 use super::tasks::List;
 use crate::http::master::MasterHttp;
 use crate::http::operator::{calls, settings};
+use crate::http::visible;
 use axum::extract::{Request as Asked, State};
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Answered, Parameters, json, method_not_allowed};
 use tepui_core::master::MasterNode;
@@ -74,7 +76,8 @@ impl Form {
         page: impl FnOnce(&OperatorState, Option<&str>) -> Response,
     ) -> Answered {
         let read = |node: &MasterNode| node.leading().map(|_| node.registry().operator().clone());
-        let state = master.read_as_leader(&self.whole, read).await?;
+        let mut state = master.read_as_leader(&self.whole, read).await?;
+        visible::filter_settings(Caller::in_head(&self.head).rights(), &mut state);
         Ok(page(&state, self.asked.jsonp()))
     }
 }
@@ -164,7 +167,8 @@ pub async fn schedule(State(master): State<MasterHttp>, asked: Asked) -> Answere
 /// `/maintenance/status`
 pub async fn machines(State(master): State<MasterHttp>, asked: Asked) -> Answered {
     let form = form(&master, asked, &["GET"]).await?;
-    let read = |node: &MasterNode| Some(node.leading()?.maintenance_status());
+    let caller = Caller::in_head(&form.head);
+    let read = move |node: &MasterNode| Some(visible::maintenance(&caller, node.leading()?));
     let status = master.read_as_leader(&form.whole, read).await?;
     let shown = settings::machines(&status);
     Ok(json(&Shown(&shown), form.asked.jsonp()))

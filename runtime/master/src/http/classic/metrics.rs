@@ -4,7 +4,7 @@ mod leader;
 mod placement;
 
 use crate::http::master::MasterHttp;
-use crate::http::ui;
+use crate::http::{ui, visible};
 use axum::extract::State;
 use axum::response::Response;
 use serde::Serialize;
@@ -12,10 +12,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::SystemTime;
+use tepui_base::access::Caller;
 use tepui_base::histogram::OF_MASTER;
 use tepui_base::http::metrics::{amount, of_host};
 use tepui_base::http::reply::{Parameters, json};
 use tepui_base::http::{ending, prometheus};
+use tepui_core::access::{Action, Object, Verb};
 use tepui_core::allocator::Figures;
 use tepui_core::ids::AgentId;
 use tepui_core::log::Status;
@@ -27,20 +29,36 @@ use tepui_core::registry::Registrar;
 use tepui_core::resources::Role;
 use tepui_core::wire;
 
+/// The metrics in any form. Mesos' ACLs know them by this path.
+pub const METRICS: Object<'static> = Object {
+    path: Some("/metrics/snapshot"),
+    ..Object::CLUSTER
+};
+
 /// Answers `/metrics/snapshot`.
-pub async fn snapshot(State(master): State<MasterHttp>, asked: Parameters) -> Response {
+pub async fn snapshot(
+    State(master): State<MasterHttp>,
+    caller: Caller,
+    asked: Parameters,
+) -> Response {
+    if let Err(refused) = caller.require(Action::GetEndpoints, &METRICS) {
+        return refused;
+    }
     if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
         return refused;
     }
-    match all(&master).await {
+    match all(&master, &caller).await {
         Some(metrics) => json(&metrics, asked.jsonp()),
         None => ending(),
     }
 }
 
 /// Answers `/metrics`.
-pub async fn for_prometheus(State(master): State<MasterHttp>) -> Response {
-    match all(&master).await {
+pub async fn for_prometheus(State(master): State<MasterHttp>, caller: Caller) -> Response {
+    if let Err(refused) = caller.require(Action::GetEndpoints, &METRICS) {
+        return refused;
+    }
+    match all(&master, &caller).await {
         Some(metrics) => prometheus::answer(&metrics, &OF_MASTER, &ui::faults(&master).await),
         None => ending(),
     }
@@ -197,7 +215,7 @@ fn add_bytes<'a, V, S: Serialize>(
 }
 
 /// Every metric by its name. `None` when the node has ended.
-pub async fn all(master: &MasterHttp) -> Option<BTreeMap<String, f64>> {
+pub async fn all(master: &MasterHttp, caller: &Caller) -> Option<BTreeMap<String, f64>> {
     let mut seen = master.node.inspect(see).await?;
     seen.agents = in_parts(master, add_agents).await?;
     let leads = |node: &MasterNode| node.leading().is_some();
@@ -207,6 +225,17 @@ pub async fn all(master: &MasterHttp) -> Option<BTreeMap<String, f64>> {
         seen = master.node.inspect(see).await?;
     }
     seen.registry_bytes = registry_bytes(master, seen.registry_version).await?;
+    let rights = caller.rights();
+    // Monitoring has this verb. Others read metrics as a part of their view.
+    if !rights.may.contains(&Verb::Metrics) && !rights.sees_all() {
+        seen.frameworks
+            .retain(|one| visible::framework(rights, &one.info));
+        seen.allocator
+            .roles
+            .retain(|one| visible::role(rights, &one.role));
+        seen.quotas
+            .retain(|role, _| rights.allows(Action::GetQuotas, &Object::role(role.as_str())));
+    }
     let master = master.clone();
     let adding = tokio::task::spawn_blocking(move || {
         let mut metrics = BTreeMap::new();

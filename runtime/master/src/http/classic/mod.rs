@@ -18,9 +18,12 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodRouter, any};
 use serde_json::json as value;
+use std::sync::Arc;
+use tepui_base::access::Caller;
 use tepui_base::http::metrics::system_page;
 use tepui_base::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
 use tepui_base::http::{ending, version};
+use tepui_core::access::{Action, Object};
 use tepui_mesos::duration;
 
 /// Mesos' prefix for a master's endpoints.
@@ -91,11 +94,18 @@ fn with_old_name(path: &str, page: MethodRouter<MasterHttp>) -> Router<MasterHtt
 type Write = fn(&About, &Cluster, &Parameters) -> Vec<u8>;
 
 fn of_leader(write: Write) -> MethodRouter<MasterHttp> {
-    any(move |State(master): State<MasterHttp>, request| leader_page(master, request, write))
+    any(move |State(master): State<MasterHttp>, caller, request| {
+        leader_page(master, caller, request, write)
+    })
 }
 
 /// Answers with a page of the leader, which is built on a separate thread.
-async fn leader_page(master: MasterHttp, request: Request, write: Write) -> Response {
+async fn leader_page(
+    master: MasterHttp,
+    caller: Caller,
+    request: Request,
+    write: Write,
+) -> Response {
     let uri = request.uri();
     let asked = Parameters::read(uri.query().unwrap_or_default());
     let path = uri.path_and_query().map_or("/", |whole| whole.as_str());
@@ -103,9 +113,12 @@ async fn leader_page(master: MasterHttp, request: Request, write: Write) -> Resp
         Ok(taken) => taken,
         Err(elsewhere) => return elsewhere,
     };
-    let about = master.about.clone();
+    let mut about = master.about.clone();
+    if !caller.may(Action::ViewFlags, &Object::CLUSTER) {
+        Arc::make_mut(&mut about).flags.clear();
+    }
     let writing = tokio::task::spawn_blocking(move || {
-        let body = write(&about, &taken.sums(), &asked);
+        let body = write(&about, &taken.sums(&caller), &asked);
         written(body, asked.jsonp())
     });
     writing.await.unwrap_or_else(|_| ending())

@@ -8,15 +8,17 @@
 use super::lists;
 use crate::http::classic::tasks::Task;
 use crate::http::cluster::{Cluster, UsageSums};
+use crate::http::visible;
 use hyper::body::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tepui_base::driver::Clock;
+use tepui_core::access::Rights;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::master::leading::{AgentPart, FrameworkPart, KnownTask, Leading, Notice as Of};
 use tepui_core::master::{MasterNode, Notice};
-use tepui_core::model::{FrameworkInfo, Reason, Source, TaskState, TaskStatus};
+use tepui_core::model::{FrameworkInfo, Reason, Source, TaskInfo, TaskState, TaskStatus};
 use tepui_core::registry::OperatorState;
 use tepui_mesos::convert::{framework, ids, status, task};
 use tepui_mesos::media::Codec;
@@ -42,6 +44,8 @@ pub struct Events(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     listeners: AtomicUsize,
+    /// Whether a listener with limited rights has joined, so that events need their [`Subject`].
+    is_filtered: AtomicBool,
     writer: Mutex<Option<mpsc::Sender<Item>>>,
     /// Notices of the input that the node is handling.
     noticed: Mutex<Vec<Of>>,
@@ -52,12 +56,17 @@ struct Shared {
 #[derive(Debug)]
 enum Item {
     Joined(Listener),
-    Happened(Box<Happened>),
+    Happened(Box<Happened>, Option<Subject>),
 }
+
+/// The task of an event, and its framework.
+type Subject = (Arc<FrameworkInfo>, Arc<TaskInfo>);
 
 /// A client that subscribed to events.
 #[derive(Debug)]
 pub struct Listener {
+    /// Its rights, unless it sees everything.
+    pub limited: Option<Arc<Rights>>,
     /// The codec of its records.
     pub codec: Codec,
     /// The queue of records for this listener.
@@ -112,6 +121,8 @@ impl Events {
         // If the last listener left while an input was handled, notices of that input remain. They
         // are older than this listener.
         self.0.noticed.lock().clear();
+        let is_limited = listener.limited.is_some();
+        self.0.is_filtered.fetch_or(is_limited, Ordering::Relaxed);
         self.hand_over(Item::Joined(listener));
     }
 
@@ -145,7 +156,9 @@ impl Events {
                 continue;
             }
             if let Some(happened) = happened(leading, node, notice) {
-                self.hand_over(Item::Happened(Box::new(happened)));
+                let is_filtered = self.0.is_filtered.load(Ordering::Relaxed);
+                let subject = is_filtered.then(|| subject(leading, &happened)).flatten();
+                self.hand_over(Item::Happened(Box::new(happened), subject));
             }
         }
     }
@@ -253,6 +266,15 @@ fn happened(leading: &Leading, node: &MasterNode, notice: Of) -> Option<Happened
     })
 }
 
+fn subject(leading: &Leading, happened: &Happened) -> Option<Subject> {
+    let (id, task) = match happened {
+        Happened::TaskAdded(id, known) => (id, Arc::clone(&known.info)),
+        Happened::TaskUpdated(id, status, _) => (id, leading.known_task(id, &status.task_id)?.info),
+        _ => return None,
+    };
+    Some((leading.framework_info(id)?, task))
+}
+
 /// The status to send when a task enters `state`: the latest one with this state, from the agent or
 /// the master. If there is none and no `reason` is given, the agent's update was about an older
 /// state, and the newest status is returned. Otherwise `None`.
@@ -289,17 +311,43 @@ async fn write(mut items: mpsc::Receiver<Item>) {
                 listeners.retain(|listener| !listener.records.is_closed());
                 listeners.push(listener);
             }
-            Item::Happened(happened) => tell(&mut listeners, &to_v1(*happened)),
+            Item::Happened(happened, subject) => tell(&mut listeners, &happened, subject.as_ref()),
         }
     }
 }
 
-fn tell(listeners: &mut Vec<Listener>, event: &Event) {
+fn is_visible(rights: &Rights, happened: &Happened, subject: Option<&Subject>) -> bool {
+    match happened {
+        Happened::TaskAdded(..) | Happened::TaskUpdated(..) => subject.is_some_and(|(of, task)| {
+            visible::framework(rights, of) && visible::task(rights, of, task)
+        }),
+        Happened::FrameworkAdded(FrameworkPart { info, .. })
+        | Happened::FrameworkUpdated(FrameworkPart { info, .. })
+        | Happened::FrameworkRemoved(info) => visible::framework(rights, info),
+        Happened::AgentAdded(..) | Happened::AgentRemoved(_) => true,
+    }
+}
+
+fn tell(listeners: &mut Vec<Listener>, happened: &Happened, subject: Option<&Subject>) {
+    let event = to_v1(happened);
     let mut written: [Option<Bytes>; 2] = [None, None];
     listeners.retain(|listener| {
         let place = usize::from(listener.codec == Codec::Protobuf);
-        let record = written[place].get_or_insert_with(|| record(listener.codec, event));
-        match listener.records.try_send(record.clone()) {
+        let record = match (&listener.limited, happened) {
+            (Some(rights), _) if !is_visible(rights, happened, subject) => return true,
+            (Some(rights), Happened::AgentAdded(part, settings)) => {
+                let mut own = part.clone();
+                visible::filter_agent(rights, &mut own);
+                record(
+                    listener.codec,
+                    &to_v1(&Happened::AgentAdded(own, settings.clone())),
+                )
+            }
+            _ => written[place]
+                .get_or_insert_with(|| record(listener.codec, &event))
+                .clone(),
+        };
+        match listener.records.try_send(record) {
             Ok(()) => true,
             Err(mpsc::error::TrySendError::Closed(_)) => false,
             Err(mpsc::error::TrySendError::Full(_)) => {
@@ -317,12 +365,12 @@ pub fn record(codec: Codec, event: &Event) -> Bytes {
     Bytes::from(recordio::encode(&codec.encode(event)))
 }
 
-fn to_v1(happened: Happened) -> Event {
+fn to_v1(happened: &Happened) -> Event {
     let mut out = Event::default();
     out.r#type = Some(match happened {
         Happened::TaskAdded(framework_id, known) => {
             let shown = Task {
-                framework_id: &framework_id,
+                framework_id,
                 info: &known.info,
                 state: TaskState::Staging,
                 statuses: known.statuses(),
@@ -333,35 +381,35 @@ fn to_v1(happened: Happened) -> Event {
         }
         Happened::TaskUpdated(framework_id, said, state) => {
             out.task_updated = Some(event::TaskUpdated {
-                framework_id: Some(ids::framework_id_to_v1(&framework_id)),
-                state: Some(task::state_to_v1(state)),
-                status: Some(status::to_v1(&said)),
+                framework_id: Some(ids::framework_id_to_v1(framework_id)),
+                state: Some(task::state_to_v1(*state)),
+                status: Some(status::to_v1(said)),
             });
             event::Type::TaskUpdated
         }
         Happened::FrameworkAdded(part) => {
-            let framework = Some(framework_event(&part));
+            let framework = Some(framework_event(part));
             out.framework_added = Some(event::FrameworkAdded { framework });
             event::Type::FrameworkAdded
         }
         Happened::FrameworkUpdated(part) => {
-            let framework = Some(framework_event(&part));
+            let framework = Some(framework_event(part));
             out.framework_updated = Some(event::FrameworkUpdated { framework });
             event::Type::FrameworkUpdated
         }
         Happened::FrameworkRemoved(info) => {
-            let framework_info = Some(framework::to_v1(&info));
+            let framework_info = Some(framework::to_v1(info));
             out.framework_removed = Some(event::FrameworkRemoved { framework_info });
             event::Type::FrameworkRemoved
         }
         Happened::AgentAdded(part, settings) => {
             out.agent_added = Some(event::AgentAdded {
-                agent: Some(agent_event(part, settings)),
+                agent: Some(agent_event(part.clone(), settings.clone())),
             });
             event::Type::AgentAdded
         }
         Happened::AgentRemoved(id) => {
-            let agent_id = Some(ids::agent_id_to_v1(&id));
+            let agent_id = Some(ids::agent_id_to_v1(id));
             out.agent_removed = Some(event::AgentRemoved { agent_id });
             event::Type::AgentRemoved
         }
@@ -400,6 +448,7 @@ mod tests {
         drop(former);
         let (records, _queue) = mpsc::channel(1);
         events.join(Listener {
+            limited: None,
             codec: Codec::Json,
             records,
             cut: Arc::default(),

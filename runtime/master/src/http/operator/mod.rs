@@ -8,6 +8,7 @@ pub mod document;
 pub mod events;
 pub mod lists;
 pub mod requests;
+mod rights;
 pub mod settings;
 mod stream;
 
@@ -19,6 +20,7 @@ use super::cluster::Cluster;
 use super::leader::to_leader;
 use super::master::MasterHttp;
 use super::ui::audit;
+use super::visible;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -28,6 +30,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use document::Document;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::body::Bodies;
 use tepui_base::http::file_query::Portion;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
@@ -104,6 +107,11 @@ async fn answer(
     kind: Type,
     codec: Codec,
 ) -> Response {
+    if let Some((action, object)) = rights::of_call(kind)
+        && let Err(refused) = Caller::in_head(head).require(action, &object)
+    {
+        return refused;
+    }
     match calls::request(&call) {
         Err(refusal) => refusal.into_answer(),
         Ok(Some(request)) => master.ask(request, head).await,
@@ -141,7 +149,7 @@ async fn answer_here(
         Type::GetLoggingLevel => encoded(codec, T::GetLoggingLevel, |answer| {
             answer.get_logging_level = Some(process::logging_level(&master.logging));
         }),
-        Type::GetMetrics => metrics(master, codec).await,
+        Type::GetMetrics => metrics(master, head, codec).await,
         Type::GetMaster
         | Type::GetWeights
         | Type::GetQuota
@@ -206,8 +214,8 @@ async fn read_file(master: &MasterHttp, call: Call, codec: Codec) -> Response {
     }
 }
 
-async fn metrics(master: &MasterHttp, codec: Codec) -> Response {
-    let Some(metrics) = classic::metrics::all(master).await else {
+async fn metrics(master: &MasterHttp, head: &Parts, codec: Codec) -> Response {
+    let Some(metrics) = classic::metrics::all(master, &Caller::in_head(head)).await else {
         return ending();
     };
     encoded(codec, T::GetMetrics, |answer| {
@@ -220,7 +228,12 @@ async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response
     match master.read_as_leader(path_and_query(head), read).await {
         Err(elsewhere) => elsewhere,
         Ok(reports) => encoded(codec, T::GetOperations, |answer| {
-            let operations = reports.iter().map(operation::report_to_v1).collect();
+            let caller = Caller::in_head(head);
+            let own = reports.iter().filter(|report| {
+                let mut items = rights::resources_of(&report.operation).iter();
+                items.all(|item| visible::resource(caller.rights(), item))
+            });
+            let operations = own.map(operation::report_to_v1).collect();
             answer.get_operations = Some(response::GetOperations { operations });
         }),
     }
@@ -228,7 +241,7 @@ async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response
 
 /// Answers calls about the operators' settings and about the leader.
 async fn of_settings(master: &MasterHttp, head: &Parts, kind: Type, codec: Codec) -> Response {
-    let start_time = master.about.started_at;
+    let (start_time, caller) = (master.about.started_at, Caller::in_head(head));
     let read = master.read_as_leader(path_and_query(head), move |node| {
         let leading = node.leading()?;
         let about_leader = response::GetMaster {
@@ -236,8 +249,9 @@ async fn of_settings(master: &MasterHttp, head: &Parts, kind: Type, codec: Codec
             start_time: Some(start_time),
             elected_time: Some(wall_to_seconds(leading.elected_at())),
         };
-        let status = leading.maintenance_status();
-        Some((about_leader, node.registry().operator().clone(), status))
+        let mut state = node.registry().operator().clone();
+        visible::filter_settings(caller.rights(), &mut state);
+        Some((about_leader, state, visible::maintenance(&caller, leading)))
     });
     match read.await {
         Err(elsewhere) => elsewhere,
@@ -294,9 +308,9 @@ async fn of_cluster(master: &MasterHttp, head: &Parts, codec: Codec, list: List)
         Ok(taken) => taken,
         Err(elsewhere) => return elsewhere,
     };
-    let (kind, number, write) = list;
+    let ((kind, number, write), caller) = (list, Caller::in_head(head));
     let writing = tokio::task::spawn_blocking(move || {
-        let cluster = taken.sums();
+        let cluster = taken.sums(&caller);
         // The field has the same name as the type, in lower case.
         let name = kind.name().to_lowercase();
         let body = Document::write(codec, |document| {
@@ -322,8 +336,12 @@ impl MasterHttp {
         found.ok_or_else(|| to_leader(None, path))
     }
 
-    /// Sends a change to the node and waits until it is durable or rejected.
+    /// Sends a change to the node if the caller may make it, and waits until it is durable or
+    /// rejected.
     pub async fn ask(&self, request: operator::Request, head: &Parts) -> Response {
+        if let Err(why) = self.authorize(&Caller::in_head(head), &request).await {
+            return text(StatusCode::FORBIDDEN, format!("{why}\n"));
+        }
         let Some(mut expected) = self.requests.expect_answer() else {
             let why = "Too many requests wait; try again";
             return text(StatusCode::SERVICE_UNAVAILABLE, why);

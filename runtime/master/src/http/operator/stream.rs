@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use hyper::body::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::ending;
 use tepui_base::http::hangup::Hangup;
 use tepui_base::http::records::Records;
@@ -36,7 +37,9 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     };
     let (records, queue) = mpsc::channel(RECORDS_MAX);
     let cut = Arc::new(Notify::new());
+    let caller = Caller::in_head(head);
     let listener = Listener {
+        limited: (!caller.sees_all()).then(|| Arc::clone(&caller.known().rights)),
         codec,
         records,
         cut: Arc::clone(&cut),
@@ -57,7 +60,7 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
     tokio::spawn(async move {
         let _place = place;
         tokio::select! {
-            () = feed(taken, codec, queue, out) => {}
+            () = feed((taken, caller), codec, queue, out) => {}
             // Do not wait for a client that does not read: close its connection.
             () = cut.notified() => {
                 if let Some(hangup) = hangup {
@@ -71,8 +74,8 @@ pub async fn subscribe(master: &MasterHttp, head: &Parts, codec: Codec) -> Respo
 }
 
 /// The first event, which contains the cluster's whole state.
-fn subscribed(taken: Taken, codec: Codec) -> Bytes {
-    let cluster = taken.sums();
+fn subscribed(taken: Taken, caller: &Caller, codec: Codec) -> Bytes {
+    let cluster = taken.sums(caller);
     let kind = event::Type::Subscribed;
     let event = Document::write(codec, |document| {
         document.enumeration(("type", 1), (kind.name(), kind as i32));
@@ -94,12 +97,12 @@ fn heartbeat(codec: Codec) -> Bytes {
 
 /// Sends records to a listener until it disconnects or its queue is closed.
 async fn feed(
-    taken: Taken,
+    (taken, caller): (Taken, Caller),
     codec: Codec,
     mut queue: mpsc::Receiver<Bytes>,
     out: mpsc::Sender<Bytes>,
 ) {
-    let first = tokio::task::spawn_blocking(move || subscribed(taken, codec)).await;
+    let first = tokio::task::spawn_blocking(move || subscribed(taken, &caller, codec)).await;
     let Ok(first) = first else { return };
     if out.send(first).await.is_err() || out.send(heartbeat(codec)).await.is_err() {
         return;

@@ -7,6 +7,7 @@ use crate::http::leader::LeaderView;
 use crate::http::master::MasterHttp;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_core::access::Mode;
 use tepui_page::model::{Cluster, Release};
 use tepui_page::view;
 use tokio::sync::watch;
@@ -95,6 +96,7 @@ pub(super) async fn cluster(master: &MasterHttp) -> Option<Cluster> {
     let mut cluster = master.node.inspect(copy::without_leader).await?;
     add(&master.absence.0.borrow().answers, &mut cluster);
     cluster.about.name = Arc::from(master.about.cluster.as_str());
+    cluster.about.is_secure = master.security.access().mode == Mode::Secure;
     // Since when none leads is not stored. It is at least this long.
     cluster.about.elected_at = cluster.as_of;
     cluster.about.elected_at.0 -= FIRST_PAUSE.as_millis() as u64;

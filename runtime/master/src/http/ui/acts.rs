@@ -1,7 +1,7 @@
 //! Carries out what operators ask for on a page.
 
-use super::audit;
 use super::mirror::copy::host_alone;
+use super::{Asked, audit};
 use crate::http::master::MasterHttp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,6 @@ use tepui_core::model::{DrainConfig, MachineId, Unavailability, Window};
 use tepui_core::resources::Role;
 use tepui_page::act::{Act, MachineName, Planned};
 use tepui_page::model::{Amounts, Limit};
-use tepui_page::rights::Caller;
 use tepui_page::time::Moment;
 
 /// How long a framework is not offered the same again that was taken back, so that others are.
@@ -23,7 +22,7 @@ const OTHERS_FIRST: Duration = Duration::from_secs(5);
 const KNOWN: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
 
 /// Lets the leader do it. Returns what was done, in one sentence.
-pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Result<String, String> {
+pub async fn carry_out(master: &MasterHttp, asked: &Asked, act: &Act) -> Result<String, String> {
     let requests = match act {
         Act::Rescind { offers } => rescind(master, offers)?,
         Act::ForgetScheduler { name } => vec![remove_scheduler(master, name).await?],
@@ -34,6 +33,10 @@ pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Resul
         }
         act => requests(act)?,
     };
+    // The page has asked too, but about a copy that may be older.
+    for request in &requests {
+        master.authorize(&asked.caller, request).await?;
+    }
     let count = requests.len();
     let done = audit::summary(&requests);
     let mut failures = Vec::new();
@@ -47,7 +50,7 @@ pub async fn carry_out(master: &MasterHttp, caller: &Caller, act: &Act) -> Resul
         failed if failed == count => return Err(failures.join(" ")),
         failed => format!("{done} {failed} of {count} failed: {}", failures.join(" ")),
     };
-    audit::record(&master.mirror, caller, &outcome);
+    audit::record(&master.mirror, &asked.actor, &outcome);
     master.mirror.catch_up().await;
     Ok(outcome)
 }

@@ -6,9 +6,11 @@ use axum::http::HeaderName;
 use axum::http::request::Parts;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use tepui_base::access;
 use tepui_base::http::client::USER;
 use tepui_core::message::operator::{Amount, QuotaConfig, Request};
 use tepui_core::model::MachineId;
+use tepui_http::secure::Name;
 use tepui_page::model::{Event, EventKind};
 use tepui_page::rights::Caller;
 
@@ -21,9 +23,24 @@ const NAME_CHARS_MAX: usize = 64;
 /// A sentence names at most this many things of one request.
 const NAMED_MAX: usize = 5;
 
-/// Who sent a request. There are no accounts yet, so a client can claim any name and address.
+/// Whether the client has proved a name.
+pub(super) fn is_proven(head: &Parts) -> bool {
+    let caller = access::Caller::in_head(head);
+    // While a cluster is being secured, a master passes on plain clients with its own certificate.
+    let is_master = matches!(caller.node(), Some(Name::Master { .. }));
+    !(caller.is_open() || is_master && head.headers.contains_key(PASSED_ON))
+}
+
+/// Who sent a request. In an open cluster, a client can claim any name and address.
 #[must_use]
 pub fn caller(head: &Parts) -> Caller {
+    if is_proven(head) {
+        let proven = access::Caller::in_head(head);
+        return Caller {
+            name: proven.name().map(str::to_owned),
+            address: proven.address().to_string(),
+        };
+    }
     let text = |name: &HeaderName| head.headers.get(name)?.to_str().ok();
     let behind = text(&PASSED_ON).and_then(|address| address.parse::<IpAddr>().ok());
     let peer = head.extensions.get::<ConnectInfo<SocketAddr>>();
@@ -78,6 +95,7 @@ pub fn describe(request: &Request) -> String {
         Request::DeactivateAgent { agent_id } => format!("Deactivated agent {agent_id}."),
         Request::ReactivateAgent { agent_id } => format!("Reactivated agent {agent_id}."),
         Request::Teardown { framework_id } => format!("Ended framework {framework_id}."),
+        Request::ChangeAccess(_) => String::from("Changed who has access."),
         Request::RemoveScheduler { name, .. } => format!("Deleted the state of scheduler {name}."),
         Request::Operate {
             agent_id,

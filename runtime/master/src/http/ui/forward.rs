@@ -43,16 +43,17 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
     let mut request = Request::builder().method(&head.method).uri(path);
     request = request
         .header(header::HOST, &leader.address)
-        .header(PASSED_ON, &asked.caller.address);
+        .header(PASSED_ON, &asked.actor.address);
     for name in KEPT {
         if let Some(value) = head.headers.get(&name) {
             request = request.header(name, value);
         }
     }
-    let request = match request.body(Full::new(asked.body.clone())) {
+    let mut request = match request.body(Full::new(asked.body.clone())) {
         Ok(request) => request,
         Err(error) => return unavailable(format!("{error}\n")),
     };
+    asked.caller.pass_on(request.headers_mut());
     let answer = client::send(None, &leader.address, request);
     let mut leaders = view.subscribe();
     let same = LeaderView::Other(leader.clone());

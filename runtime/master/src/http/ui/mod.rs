@@ -12,10 +12,12 @@ pub mod audit;
 mod disks;
 mod files;
 mod forward;
+mod login;
 mod mirror;
 mod questions;
 mod reasons;
 pub mod releases;
+mod rights;
 mod sandboxes;
 mod schedulers;
 mod stream;
@@ -35,20 +37,25 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
+use rights::CallerPolicy;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tepui_base::access::Caller;
 use tepui_base::http::ending;
 use tepui_base::http::reply::{Parameters, json, method_not_allowed};
+use tepui_core::access::{Action, Object};
 use tepui_http::server::prometheus;
 use tepui_page::faults::Severity;
 use tepui_page::model::Cluster;
-use tepui_page::rights::{AllowAll, Caller};
 use tepui_page::time::Moment;
 use tepui_page::{Answer, Given, Need, assets, routes};
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// The same for requests that need no name.
+const NAMELESS_BYTES_MAX: usize = 8 << 10;
 
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,6 +75,8 @@ pub fn router(master: MasterHttp) -> Router {
     Router::new()
         .route("/ui", any(serve))
         .route("/ui/{*path}", any(serve))
+        .route(tepui_page::login::LOGIN, any(login::answer))
+        .route(tepui_page::login::LOGOUT, any(login::answer))
         .route(timeline::HISTORY, get(history))
         .route(disks::PATH, get(disks::own))
         .route("/tepui/v1/leads", get(leads))
@@ -137,30 +146,25 @@ struct Asked {
     head: Arc<Parts>,
     method: routes::Method,
     body: Bytes,
-    caller: Arc<Caller>,
+    caller: Caller,
+    /// The name and address for pages and the timeline.
+    actor: Arc<tepui_page::rights::Caller>,
 }
 
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
-    let method = match *request.method() {
-        Method::GET | Method::HEAD => routes::Method::Get,
-        Method::POST => routes::Method::Post,
-        _ => return method_not_allowed(request.method(), &["GET", "POST"]),
+    let is_asset = request.uri().path().starts_with(assets::FOLDER);
+    // Assets are for callers without a name too.
+    let bytes_max = if is_asset {
+        NAMELESS_BYTES_MAX
+    } else {
+        BODY_BYTES_MAX
     };
-    let (head, body) = request.into_parts();
-    let body = master
-        .bodies
-        .read_within(body, BODY_BYTES_MAX, BODY_TIMEOUT);
-    let body = match body.await {
-        Ok(body) => body,
+    let asked = match Asked::read(&master, request, bytes_max).await {
+        Ok(asked) => asked,
         Err(refused) => return refused,
     };
-    let asked = Asked {
-        caller: Arc::new(audit::caller(&head)),
-        head: Arc::new(head),
-        method,
-        body,
-    };
-    if asked.head.uri.path().starts_with(assets::FOLDER) {
+    // A refusal needs no leader, and no copy of the cluster.
+    if is_asset || !asked.caller.may(Action::ViewCluster, &Object::CLUSTER) {
         return match asked.answer(&Cluster::default(), None) {
             Answer::Done(response) => sent(response),
             Answer::Needs(_) => ending(),
@@ -185,10 +189,36 @@ async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -
 }
 
 impl Asked {
-    fn answer(&self, cluster: &Cluster, given: Option<&Given>) -> Answer {
+    async fn read(
+        master: &MasterHttp,
+        request: Request,
+        bytes_max: usize,
+    ) -> Result<Asked, Response> {
+        let method = match *request.method() {
+            Method::GET | Method::HEAD => routes::Method::Get,
+            Method::POST => routes::Method::Post,
+            _ => return Err(method_not_allowed(request.method(), &["GET", "POST"])),
+        };
+        let (head, body) = request.into_parts();
+        Ok(Asked {
+            body: master
+                .bodies
+                .read_within(body, bytes_max, BODY_TIMEOUT)
+                .await?,
+            caller: Caller::in_head(&head),
+            actor: Arc::new(audit::caller(&head)),
+            head: Arc::new(head),
+            method,
+        })
+    }
+
+    fn answer(&self, whole: &Cluster, given: Option<&Given>) -> Answer {
+        let own = rights::filtered(&self.caller, whole);
+        let cluster = own.as_ref().unwrap_or(whole);
+        let policy = CallerPolicy::new(&self.caller, cluster, audit::is_proven(&self.head));
         let accepted = self.head.headers.get(header::ACCEPT);
         let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
-        tepui_page::answer(
+        let answer = tepui_page::answer(
             cluster,
             &tepui_page::Request {
                 method: self.method,
@@ -197,11 +227,15 @@ impl Asked {
                 body: std::str::from_utf8(&self.body).unwrap_or_default(),
                 accept_json: accepted.is_some_and(|kind| kind.starts_with("application/json")),
                 now: now(),
-                caller: &self.caller,
-                policy: &AllowAll,
+                caller: &self.actor,
+                policy: &policy,
                 given,
             },
-        )
+        );
+        if matches!(&answer, Answer::Done(response) if response.status == 403) {
+            policy.audit_refusal();
+        }
+        answer
     }
 }
 
@@ -246,14 +280,14 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
                 Given::Part(files::read(&master.mirror, &file, part).await)
             }
             Need::Sandboxes(sought) => {
-                Given::Recalled(sandboxes::recall(&master.mirror, &sought).await)
+                Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
             Need::Act(act) => {
-                let (master, caller) = (master.clone(), Arc::clone(&asked.caller));
+                let (master, asked) = (master.clone(), asked.clone());
                 let turn = turn.take();
                 // It goes on if the client leaves: half a change is worse than all of it.
                 let acting = tokio::spawn(async move {
-                    let done = acts::carry_out(&master, &caller, &act).await;
+                    let done = acts::carry_out(&master, &asked, &act).await;
                     drop(turn);
                     done
                 });
@@ -266,7 +300,9 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
                 replies.extend(schedulers::call(&master.mirror, asked, calls).await);
                 Given::Replies(replies.clone())
             }
-            Need::Why(question) => Given::Why(questions::why(master, &question).await),
+            Need::Why(question) => {
+                Given::Why(questions::why(master, &asked.caller, &question).await)
+            }
             Need::Fit(shape) => Given::Fit(questions::fit(master, &shape).await),
         });
     }

@@ -1,5 +1,6 @@
 //! Questions that take a while to answer: why something waits, and how much more fits.
 
+mod limited;
 mod remedies;
 mod shape;
 
@@ -7,6 +8,7 @@ use crate::http::master::MasterHttp;
 use shape::{like, of_resources, of_text};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::client;
 use tepui_core::allocator::{Cause as CoreCause, Explanation, Finding, Wanted};
 use tepui_core::ids::FrameworkId;
@@ -37,9 +39,14 @@ struct Understood {
 }
 
 /// Why something waits.
-pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, String> {
+pub async fn why(
+    master: &MasterHttp,
+    caller: &Caller,
+    question: &WhyQuestion,
+) -> Result<Why, String> {
     let lost = || String::from("No master leads. Try again in a moment.");
-    let read = master.mirror.read(|cluster| understand(cluster, question));
+    let seen = limited::Seen::new(&master.mirror, caller, question).await?;
+    let read = seen.read(|cluster| understand(cluster, question));
     let Understood {
         waiting,
         asked,
@@ -70,7 +77,7 @@ pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, Str
     let explanation = explanation.ok_or("This framework has ended.")?;
     let is_content = matches!(explanation.main().cause, CoreCause::Suppressed { .. });
     if let Some(framework) = framework.as_ref().filter(|_| is_content)
-        && let Some(cause) = master.mirror.read(|all| has_all(framework, all)).flatten()
+        && let Some(cause) = seen.read(|all| has_all(framework, all)).flatten()
     {
         causes.push(cause);
         return Ok(Why {
@@ -85,7 +92,8 @@ pub async fn why(master: &MasterHttp, question: &WhyQuestion) -> Result<Why, Str
         causes.push(would_start(newest.is_some(), ready, agents));
     } else {
         let shown = |all: &Cluster| in_order(&explanation, framework.as_ref(), has_shape, all, now);
-        causes.extend(master.mirror.read(shown).ok_or_else(lost)?);
+        let found = seen.read(shown).ok_or_else(lost)?;
+        causes.extend(found.into_iter().map(|cause| seen.without_others(cause)));
     }
     let offers = framework.as_ref().map(|framework| &framework.offers);
     Ok(Why {

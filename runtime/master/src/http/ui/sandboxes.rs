@@ -2,12 +2,14 @@
 //! sandboxes still exist.
 
 use super::mirror::Mirror;
+use super::rights::Limits;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tepui_base::access::Caller;
 use tepui_base::http::client;
-use tepui_page::model::{AgentState, Sandbox};
+use tepui_page::model::{AgentState, Sandbox, Visible};
 use tepui_page::{Sought, encoded};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -52,8 +54,8 @@ fn rest(sought: &Sought, agents: usize) {
     }
 }
 
-/// Adds what the agents find to the mirror. Returns how many tasks are new.
-pub async fn recall(mirror: &Mirror, sought: &Sought) -> usize {
+/// Adds what the agents find to the mirror. Returns how many tasks are new to `caller`.
+pub async fn recall(mirror: &Mirror, caller: &Caller, sought: &Sought) -> usize {
     if is_resting(sought) {
         return 0;
     }
@@ -64,11 +66,16 @@ pub async fn recall(mirror: &Mirror, sought: &Sought) -> usize {
         rest(sought, mirror.read(|all| all.agents().len()).unwrap_or(0));
         return 0;
     }
-    let mirror = mirror.clone();
+    let (mirror, caller) = (mirror.clone(), caller.clone());
     let adding = tokio::task::spawn_blocking(move || {
         mirror.write(|cluster| {
             let each = found.into_iter();
-            let each = each.map(|sandbox| cluster.recall(sandbox));
+            let each = each.map(|sandbox| {
+                let framework = cluster.framework(&sandbox.framework_id);
+                let is_own = |of| Limits(&caller).task(of, &sandbox.task_id, None);
+                let is_visible = caller.sees_all() || framework.is_some_and(is_own);
+                cluster.recall(sandbox) && is_visible
+            });
             each.filter(|is_new| *is_new).count()
         })
     });
@@ -111,7 +118,7 @@ async fn search(mirror: &Mirror, sought: &Sought, found: &mut Vec<Sandbox>) {
 async fn ask(id: Arc<str>, address: Arc<str>, path: String) -> Option<Vec<Sandbox>> {
     let answer = timeout(
         PATIENCE,
-        client::get_start(&address, &path, ANSWER_BYTES_MAX),
+        client::Expect::Agent.get_start(&address, &path, ANSWER_BYTES_MAX),
     )
     .await;
     let found: Vec<Sandbox> = serde_json::from_slice(&answer.ok()?.ok()?.body).ok()?;

@@ -3,7 +3,8 @@
 //! A scheduler can name any address. So redirects are not followed, and the time, the size and the
 //! number of answers are bounded.
 //!
-//! Masters have no accounts. If they had a scheduler's password, all their clients could use it. So
+//! In a secure cluster a scheduler receives the caller's name and rights, never a credential. Open
+//! masters have no accounts: if they had a scheduler's password, all their clients could use it. So
 //! a scheduler that requires one receives the client's own `Authorization`, and no other header.
 
 use super::{Asked, Mirror, audit};
@@ -11,6 +12,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::client;
 use tepui_page::schedulers::{Call, Calls, Reply};
 use tokio::sync::Semaphore;
@@ -32,11 +34,14 @@ static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
 /// Sends one call after another, and adds those that changed something to the timeline.
 pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Reply, String>> {
-    let (mirror, caller, count) = (mirror.clone(), asked.caller.clone(), calls.calls.len());
+    let (mirror, actor, count) = (mirror.clone(), asked.actor.clone(), calls.calls.len());
+    let caller = asked.caller.clone();
     // Any client of the masters can start a scheduler. It must not receive the password of every
     // user who opens the overview.
     let login = asked.head.headers.get(header::AUTHORIZATION);
-    let login = login.filter(|_| !calls.is_optional).cloned();
+    let login = login
+        .filter(|_| !calls.is_optional && caller.is_open())
+        .cloned();
     // It goes on if the client leaves, so that the timeline does not miss a change.
     let calling = tokio::spawn(async move {
         let timeout = match calls.is_optional {
@@ -46,8 +51,8 @@ pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Re
         let end = tokio::time::Instant::now() + timeout;
         let mut replies = Vec::new();
         for call in &calls.calls {
-            let reply =
-                tokio::time::timeout_at(end, exchange(&calls.address, call, login.as_ref())).await;
+            let reply = exchange(&calls.address, &caller, call, login.as_ref());
+            let reply = tokio::time::timeout_at(end, reply).await;
             let reply = reply.unwrap_or_else(|_| Err(format!("{} is silent", calls.address)));
             let succeeded = matches!(
                 reply,
@@ -57,7 +62,7 @@ pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Re
                 })
             );
             if let Some(done) = call.done.as_ref().filter(|_| succeeded) {
-                audit::record(&mirror, &caller, done);
+                audit::record(&mirror, &actor, done);
             }
             replies.push(reply);
         }
@@ -70,16 +75,22 @@ pub async fn call(mirror: &Mirror, asked: &Asked, calls: Calls) -> Vec<Result<Re
 /// `login` is sent only on request: it may be meant for a proxy in front of the masters.
 async fn exchange(
     address: &str,
+    caller: &Caller,
     call: &Call,
     login: Option<&HeaderValue>,
 ) -> Result<Reply, String> {
-    match send(address, call, None).await? {
-        Reply { status: 401, .. } if login.is_some() => send(address, call, login).await,
+    match send(address, caller, call, None).await? {
+        Reply { status: 401, .. } if login.is_some() => send(address, caller, call, login).await,
         reply => Ok(reply),
     }
 }
 
-async fn send(address: &str, call: &Call, login: Option<&HeaderValue>) -> Result<Reply, String> {
+async fn send(
+    address: &str,
+    caller: &Caller,
+    call: &Call,
+    login: Option<&HeaderValue>,
+) -> Result<Reply, String> {
     let _turn = REQUESTS.acquire().await;
     let mut request = Request::builder();
     if let Some(login) = login {
@@ -92,8 +103,12 @@ async fn send(address: &str, call: &Call, login: Option<&HeaderValue>) -> Result
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::CONNECTION, "close")
         .body(Full::new(Bytes::from(call.body.clone())));
-    let request = request.map_err(|error| error.to_string())?;
-    let (head, body) = client::send(None, address, request).await?.into_parts();
+    let mut request = request.map_err(|error| error.to_string())?;
+    caller.pass_on(request.headers_mut());
+    let (head, body) = client::Expect::Scheduler
+        .send(address, request)
+        .await?
+        .into_parts();
     let body = Limited::new(body, BYTES_MAX).collect().await;
     let body = body.map_err(|error| format!("cannot read the answer of {address}: {error}"))?;
     let total = head.headers.get("x-total-count");

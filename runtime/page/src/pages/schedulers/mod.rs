@@ -130,7 +130,7 @@ impl<'a> Links<'a> {
         Button {
             label,
             address: self.with(path, parameters),
-            missing: (!self.context.may(verb, object)).then_some(verb.name()),
+            is_allowed: self.context.may(verb, object),
         }
     }
 

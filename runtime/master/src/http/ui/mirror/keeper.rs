@@ -150,11 +150,16 @@ impl Keeper {
         true
     }
 
+    fn is_secure(&self) -> bool {
+        self.master.security.access().mode == tepui_core::access::Mode::Secure
+    }
+
     fn about(&self, everything: &Everything) -> model::About {
         let about = &self.master.about;
         let leader = &everything.snapshot.leader;
         let id = Arc::from(leader.id.0.to_string());
         model::About {
+            is_secure: self.is_secure(),
             name: Arc::from(about.cluster.as_str()),
             colour: Arc::from(""),
             version: Arc::from(env!("CARGO_PKG_VERSION")),
@@ -464,6 +469,7 @@ impl Keeper {
             schedulers,
         } = settled;
         cluster.schedulers = schedulers;
+        cluster.about.is_secure = self.is_secure();
         self.disks.describe(&mut masters);
         self.update.agents += self.usage.update(cluster);
         let is_new = cluster.masters != masters || cluster.maintenance != maintenance;

@@ -25,6 +25,10 @@ impl Describe for Description {
     fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&json::encode(&public(&self.0))).unwrap_or_default()
     }
+
+    fn user(&self) -> Option<&str> {
+        tepui_base::http::amounts::user_of(&self.0).map(String::as_str)
+    }
 }
 
 /// A task, running or ended.

@@ -1,0 +1,169 @@
+//! Whom frameworks, tasks and executors belong to, as the objects of rights.
+//!
+//! A task of `tepui service` or `tepui cron` belongs to the app or job that its id names. Every
+//! other task belongs to its role, whatever its id is.
+
+use crate::http::amounts::{role_of, user_of};
+use tepui_core::access::{Action, Object, Rights};
+use tepui_core::model::{ExecutorInfo, FrameworkInfo, TaskInfo};
+use tepui_core::resources::Role;
+
+/// What rights need of a framework.
+#[derive(Clone, Copy, Debug)]
+pub struct Owner<'a> {
+    /// The user of tasks that name none.
+    pub user: &'a str,
+    /// Unless the cluster is open, the leader gives `service/NAME` and `cron/NAME` only to elected
+    /// schedulers. So no other framework can pose as one of them.
+    pub principal: Option<&'a str>,
+}
+
+/// The object of a task or an executor. An app's id is not a part of any text that is stored.
+#[derive(Clone, Debug)]
+pub struct Work<'a> {
+    app: Option<String>,
+    rest: Object<'a>,
+}
+
+impl Work<'_> {
+    /// What rights decide on.
+    #[must_use]
+    pub fn object(&self) -> Object<'_> {
+        Object {
+            app: self.app.as_deref(),
+            ..self.rest
+        }
+    }
+}
+
+impl<'a> Owner<'a> {
+    /// Of a description that the leader has accepted.
+    #[must_use]
+    pub fn stamped(info: &'a FrameworkInfo) -> Owner<'a> {
+        Owner {
+            user: &info.user,
+            principal: info.principal.as_deref(),
+        }
+    }
+
+    fn is(self, prefix: &str) -> bool {
+        self.principal.is_some_and(|name| name.starts_with(prefix))
+    }
+
+    /// Whether the framework's tasks belong to apps or jobs.
+    #[must_use]
+    pub fn is_built_in(self) -> bool {
+        self.is("service/") || self.is("cron/")
+    }
+
+    /// A task by its id. Without a role, that of a foreign framework needs rights to
+    /// the whole cluster.
+    #[must_use]
+    pub fn work(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
+        let flat = id.rsplit_once('.').filter(|_| self.is("service/"));
+        let run = id.strip_prefix("ct:").filter(|_| self.is("cron/"));
+        Work {
+            app: flat.map(|(flat, _)| format!("/{}", flat.replace('_', "/"))),
+            rest: Object {
+                job: run.and_then(|run| run.split(':').nth(2)),
+                role: role.filter(|_| !self.is_built_in()),
+                user: user.or(Some(self.user)),
+                principal: self.principal,
+                ..Object::CLUSTER
+            },
+        }
+    }
+
+    /// One of the framework's tasks.
+    #[must_use]
+    pub fn task(self, task: &'a TaskInfo) -> Work<'a> {
+        let user = user_of(task).map(String::as_str);
+        self.work(task.task_id.as_str(), role_of(&task.resources), user)
+    }
+
+    /// One of the framework's executors. Its tasks are more exact, if they are known.
+    #[must_use]
+    pub fn executor(self, executor: &'a ExecutorInfo) -> Work<'a> {
+        let (id, user) = (executor.executor_id.as_str(), &executor.command.user);
+        self.sandbox(id, role_of(&executor.resources), user.as_deref())
+    }
+
+    /// As [`Owner::work`], for an id that may be that of an executor. Executors of apps and jobs
+    /// have the ids of their tasks.
+    #[must_use]
+    pub fn sandbox(self, id: &'a str, role: Option<&'a str>, user: Option<&'a str>) -> Work<'a> {
+        let mut work = self.work(id, role, user);
+        // This starts the id of an app's custom executor, but an app's name may start so too.
+        work.app.take_if(|_| id.starts_with("marathon-"));
+        work
+    }
+
+    /// The framework as a whole, once for each of its roles; never nothing. A change needs the
+    /// right to each. The built-in schedulers serve all teams, so their roles do not count.
+    pub fn objects(self, roles: impl IntoIterator<Item = &'a str>) -> Vec<Object<'a>> {
+        let whole = Object {
+            user: Some(self.user),
+            principal: self.principal,
+            ..Object::CLUSTER
+        };
+        let roles = roles.into_iter().filter(|_| !self.is_built_in());
+        let each = roles.map(|role| Object {
+            role: Some(role),
+            ..whole
+        });
+        let each = Vec::from_iter(each);
+        if each.is_empty() { vec![whole] } else { each }
+    }
+
+    /// Whether the framework may be viewed: for one of its roles, or for one of its apps or jobs.
+    pub fn is_visible(self, rights: &Rights, roles: impl IntoIterator<Item = &'a str>) -> bool {
+        let has = |action, names: &[String]| !names.is_empty() && rights.allows_some(action);
+        let may_view = |object: &Object<'_>| rights.allows(Action::ViewFrameworks, object);
+        self.is("service/") && has(Action::ViewApps, &rights.apps)
+            || self.is("cron/") && has(Action::ViewJobs, &rights.jobs)
+            || self.objects(roles).iter().any(may_view)
+    }
+}
+
+/// The names of a framework's roles.
+pub fn roles_of(info: &FrameworkInfo) -> impl Iterator<Item = &str> {
+    info.roles.iter().map(Role::as_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::access::Verb;
+
+    #[test]
+    fn only_the_built_in_schedulers_have_apps_and_jobs() {
+        let rights = |[roles, apps, jobs]: [&[&str]; 3]| Rights {
+            may: vec![Verb::View],
+            roles: roles.iter().map(ToString::to_string).collect(),
+            apps: apps.iter().map(ToString::to_string).collect(),
+            jobs: jobs.iter().map(ToString::to_string).collect(),
+            ..Rights::default()
+        };
+        let shop = rights([&[], &["/shop/%"], &["shop-%"]]);
+        let web = rights([&["web"], &[], &[]]);
+        for (principal, id, expected) in [
+            ("service/marathon", "shop_v1.2.uuid", [true, false]),
+            ("service/marathon", "shopping_web.uuid", [false, false]),
+            ("service/marathon", "ct:1:0:shop-a:", [false, false]),
+            ("cron/chronos", "ct:1:0:shop-a:x.y", [true, false]),
+            ("cron/chronos", "ct:1:0:bank:shop-a", [false, false]),
+            ("marathon", "shop_web.uuid", [false, true]),
+            ("scheduler/own", "ct:1:0:shop-a:", [false, true]),
+        ] {
+            let owner = Owner {
+                user: "nobody",
+                principal: Some(principal),
+            };
+            let work = owner.work(id, Some("web"), None);
+            let seen = [&shop, &web].map(|own| own.allows(Action::ViewTasks, &work.object()));
+            assert_eq!(seen, expected, "{id} of {principal}");
+            assert_eq!(owner.is_visible(&shop, ["web"]), owner.is_built_in());
+            assert_eq!(owner.is_visible(&web, ["web"]), !owner.is_built_in());
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What each route of a master needs before its handler runs. Routes that are not named here are
+//! for administrators: flags, logs, the registry, everything below `/debug`, and every new route.
+
+use axum::http::Method;
+use axum::http::request::Parts;
+use tepui_base::access::Need;
+use tepui_core::access::Action;
+use tepui_page::{assets, login, routes};
+
+/// The master's table for its gate.
+#[must_use]
+pub fn need(head: &Parts) -> Option<Need> {
+    let path = head.uri.path();
+    if path.starts_with("/security/") {
+        return crate::security::need(head);
+    }
+    of_page(path).or_else(|| of_mesos(&head.method, path))
+}
+
+/// The routes that the page's one handler serves, for the gate's list.
+pub fn pages() -> impl Iterator<Item = String> {
+    let paths = routes::ROUTES.iter();
+    let paths = paths.map(|route| route.path.replace('*', "{name}"));
+    paths.flat_map(|path| ["/ui", "/tepui/v1"].map(|prefix| format!("{prefix}/{path}")))
+}
+
+fn of_page(path: &str) -> Option<Need> {
+    Some(match path {
+        login::LOGIN | login::LOGOUT => Need::Anybody,
+        _ if path.starts_with(assets::FOLDER) => Need::Anybody,
+        // For load balancers. They tell no more than `/redirect`.
+        "/tepui/v1/leads" | "/tepui/v1/ready" => Need::Anybody,
+        // Each page checks its own right, and refuses with a button that logs out.
+        "/" | "/master/" => Need::Named,
+        _ if path.starts_with("/ui/") || !routes::methods(path).is_empty() => Need::Named,
+        _ => return None,
+    })
+}
+
+fn of_mesos(method: &Method, path: &str) -> Option<Need> {
+    let bare = path
+        .strip_prefix("/master")
+        .filter(|rest| rest.starts_with('/'));
+    let bare = bare.unwrap_or(path);
+    let is_read = matches!(*method, Method::GET | Method::HEAD);
+    // The handlers of changes check each object.
+    let change = |action| match is_read {
+        true => Need::Whole(Action::ViewCluster),
+        false => Need::Partly(action),
+    };
+    Some(match bare.strip_suffix(".json").unwrap_or(bare) {
+        "/health" | "/version" | "/redirect" => Need::Public,
+        // Each call of these has its own action.
+        "/api/v1" | "/api/v1/" | "/api/v1/operator" | "/api/v1/scheduler" => Need::Named,
+        // Agents ask for the masters too.
+        "/masters" if is_read => Need::Named,
+        "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {
+            Need::Whole(Action::ViewCluster)
+        }
+        "/metrics" | "/metrics/snapshot" | "/system/stats" => Need::Partly(Action::GetEndpoints),
+        "/quota" => change(Action::UpdateQuotas),
+        "/weights" => change(Action::UpdateWeights),
+        "/maintenance/schedule" if is_read => Need::Whole(Action::GetMaintenanceSchedules),
+        "/maintenance/schedule" => change(Action::UpdateMaintenanceSchedules),
+        "/maintenance/status" => Need::Whole(Action::GetMaintenanceStatuses),
+        "/machine/down" => Need::Partly(Action::StartMaintenances),
+        "/machine/up" => Need::Partly(Action::StopMaintenances),
+        "/teardown" => Need::Partly(Action::TeardownFrameworks),
+        "/reserve" => Need::Partly(Action::ReserveResources),
+        "/unreserve" => Need::Partly(Action::UnreserveResources),
+        "/create-volumes" => Need::Partly(Action::CreateVolumes),
+        "/destroy-volumes" => Need::Partly(Action::DestroyVolumes),
+        "/flags" => Need::Whole(Action::ViewFlags),
+        "/files/browse" | "/files/read" | "/files/download" => Need::Whole(Action::AccessMesosLogs),
+        "/logging/toggle" => Need::Whole(Action::SetLogLevel),
+        _ if bare.starts_with("/quota/") => change(Action::UpdateQuotas),
+        // The files of Mesos' own web interface.
+        _ if bare.starts_with("/app/") || bare.starts_with("/assets/") => {
+            Need::Whole(Action::ViewCluster)
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,240 @@
+//! The right that each call and each change needs. Both matches name every variant, so a new one
+//! does not compile without a decision.
+
+use crate::http::classic::metrics::METRICS;
+use crate::http::master::MasterHttp;
+use std::sync::Arc;
+use tepui_base::access::Caller;
+use tepui_base::access::objects::{Owner, roles_of};
+use tepui_core::access::{Action, Object};
+use tepui_core::ids::{FrameworkId, TaskId};
+use tepui_core::message::operator::Request;
+use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
+use tepui_core::resources::{Reservation, Resource, Resources};
+use tepui_mesos::v1::master::call::Type;
+
+/// The right that a call needs. `None` for a change: [`MasterHttp::authorize`] checks its objects.
+/// Views of roles, frameworks and tasks are filtered afterwards.
+pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
+    let action = match kind {
+        Type::GetMetrics => return Some((Action::GetEndpoints, METRICS)),
+        Type::Unknown
+        | Type::GetHealth
+        | Type::GetVersion
+        | Type::GetLoggingLevel
+        | Type::GetMaster
+        | Type::GetState
+        | Type::GetAgents
+        | Type::GetFrameworks
+        | Type::GetExecutors
+        | Type::GetOperations
+        | Type::GetTasks
+        | Type::GetRoles
+        | Type::GetWeights
+        | Type::GetQuota
+        | Type::Subscribe => Action::ViewCluster,
+        Type::GetFlags => Action::ViewFlags,
+        Type::SetLoggingLevel => Action::SetLogLevel,
+        Type::ListFiles | Type::ReadFile => Action::AccessMesosLogs,
+        Type::GetMaintenanceSchedule => Action::GetMaintenanceSchedules,
+        Type::GetMaintenanceStatus => Action::GetMaintenanceStatuses,
+        Type::UpdateWeights
+        | Type::ReserveResources
+        | Type::UnreserveResources
+        | Type::CreateVolumes
+        | Type::DestroyVolumes
+        | Type::GrowVolume
+        | Type::ShrinkVolume
+        | Type::UpdateMaintenanceSchedule
+        | Type::StartMaintenance
+        | Type::StopMaintenance
+        | Type::DrainAgent
+        | Type::DeactivateAgent
+        | Type::ReactivateAgent
+        | Type::UpdateQuota
+        | Type::SetQuota
+        | Type::RemoveQuota
+        | Type::Teardown
+        | Type::MarkAgentGone => return None,
+    };
+    Some((action, Object::CLUSTER))
+}
+
+/// The sentence for a caller who lacks a right.
+type Decided = Result<(), String>;
+
+impl MasterHttp {
+    /// Checks the right to each object of a change, and notes the result for the audit log.
+    ///
+    /// # Errors
+    /// The sentence for the caller.
+    pub async fn authorize(&self, caller: &Caller, request: &Request) -> Decided {
+        if caller.is_open() {
+            return Ok(());
+        }
+        let whole = |action| caller.decide(action, &Object::CLUSTER);
+        match request {
+            Request::UpdateQuota { configs, .. } => {
+                let roles = configs.iter().map(|one| Object::role(&one.role));
+                each(caller, Action::UpdateQuotas, roles.collect())
+            }
+            Request::SetQuota { role, .. } | Request::RemoveQuota { role, .. } => {
+                caller.decide(Action::UpdateQuotas, &Object::role(role))
+            }
+            Request::UpdateWeights { weights } => {
+                let roles = weights.iter().map(|one| Object::role(&one.role));
+                each(caller, Action::UpdateWeights, roles.collect())
+            }
+            Request::UpdateMaintenanceSchedule { .. } => whole(Action::UpdateMaintenanceSchedules),
+            Request::StartMaintenance { .. } => whole(Action::StartMaintenances),
+            Request::StopMaintenance { .. } => whole(Action::StopMaintenances),
+            Request::MarkAgentGone { .. } => whole(Action::MarkAgentsGone),
+            Request::DrainAgent { config, .. } if config.mark_gone => {
+                whole(Action::DrainAgents).and_then(|()| whole(Action::MarkAgentsGone))
+            }
+            Request::DrainAgent { .. } => whole(Action::DrainAgents),
+            Request::DeactivateAgent { .. } => whole(Action::DeactivateAgents),
+            Request::ReactivateAgent { .. } => whole(Action::ReactivateAgents),
+            Request::Operate { operation, .. } => of_operation(caller, operation),
+            Request::Teardown { framework_id } | Request::ForgetFilters { framework_id, .. } => {
+                self.of_framework(caller, Action::TeardownFrameworks, framework_id)
+                    .await
+            }
+            Request::RescindOffers { framework_id, .. } => {
+                self.of_framework(caller, Action::RescindOffers, framework_id)
+                    .await
+            }
+            Request::KillTask {
+                framework_id,
+                task_id,
+                ..
+            } => match self.described(framework_id, task_id).await {
+                Some((framework, task)) => {
+                    let work = Owner::stamped(&framework).task(&task);
+                    caller.decide(Action::KillTasks, &work.object())
+                }
+                None => whole(Action::KillTasks),
+            },
+            Request::RemoveScheduler { .. } | Request::ChangeAccess(_) => whole(Action::Administer),
+        }
+    }
+
+    async fn of_framework(&self, caller: &Caller, action: Action, id: &FrameworkId) -> Decided {
+        let id = id.clone();
+        let info = self
+            .node
+            .inspect(move |node| node.leading()?.framework_info(&id));
+        match info.await.flatten() {
+            Some(info) => each(
+                caller,
+                action,
+                Owner::stamped(&info).objects(roles_of(&info)),
+            ),
+            // It may appear before the node handles the request, and have any role.
+            None => caller.decide(action, &Object::CLUSTER),
+        }
+    }
+
+    async fn described(
+        &self,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+    ) -> Option<(Arc<FrameworkInfo>, Arc<TaskInfo>)> {
+        let (framework_id, task_id) = (framework_id.clone(), task_id.clone());
+        let found = self.node.inspect(move |node| {
+            let leading = node.leading()?;
+            let task = leading.known_task(&framework_id, &task_id)?;
+            Some((leading.framework_info(&framework_id)?, task.info))
+        });
+        found.await.flatten()
+    }
+}
+
+/// A change that names nothing needs the right to the whole cluster.
+fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decided {
+    objects.dedup();
+    if objects.is_empty() {
+        objects.push(Object::CLUSTER);
+    }
+    objects
+        .iter()
+        .try_for_each(|object| caller.decide(action, object))
+}
+
+fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decided {
+    let (action, objects) = match operation {
+        ResourceOperation::Reserve { source, resources } if source.is_empty() => (
+            Action::ReserveResources,
+            resources.iter().map(last).collect(),
+        ),
+        // This can replace every reservation of the source, not only the last one.
+        ResourceOperation::Reserve { source, resources } => {
+            let replaced = reservations(source);
+            if !replaced.is_empty() {
+                each(caller, Action::UnreserveResources, replaced)?;
+            }
+            (Action::ReserveResources, reservations(resources))
+        }
+        ResourceOperation::Unreserve { resources } => (
+            Action::UnreserveResources,
+            resources.iter().map(last).collect(),
+        ),
+        ResourceOperation::Create { volumes } => (Action::CreateVolumes, of_volumes(volumes)),
+        ResourceOperation::Destroy { volumes } => (Action::DestroyVolumes, of_volumes(volumes)),
+        ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => {
+            (Action::ResizeVolumes, of_volumes(volume))
+        }
+    };
+    // ACLs decide by this name who may undo the operation.
+    let signs = matches!(action, Action::ReserveResources | Action::CreateVolumes);
+    let is_foreign = |one: &&Object<'_>| one.principal.is_some() && one.principal != caller.name();
+    match objects.iter().find(is_foreign) {
+        Some(object) if signs && !caller.rights().is_admin() => {
+            let what = "reserve or create in the name of another principal";
+            Err(caller.forbid(action, object, what))
+        }
+        _ => each(caller, action, objects),
+    }
+}
+
+/// The resources that an operation concerns.
+pub const fn resources_of(operation: &ResourceOperation) -> &Resources {
+    match operation {
+        ResourceOperation::Reserve { resources, .. }
+        | ResourceOperation::Unreserve { resources } => resources,
+        ResourceOperation::Create { volumes } | ResourceOperation::Destroy { volumes } => volumes,
+        ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => volume,
+    }
+}
+
+fn reservation(reservation: &Reservation) -> Object<'_> {
+    Object {
+        principal: reservation.principal.as_deref(),
+        ..Object::role(reservation.role.as_str())
+    }
+}
+
+fn reservations(resources: &Resources) -> Vec<Object<'_>> {
+    let all = resources
+        .iter()
+        .flat_map(|item| item.kind.reservations.iter());
+    all.map(reservation).collect()
+}
+
+fn last(item: &Resource) -> Object<'_> {
+    item.kind
+        .reservations
+        .last()
+        .map_or(Object::CLUSTER, reservation)
+}
+
+fn of_volumes(volumes: &Resources) -> Vec<Object<'_>> {
+    let each = volumes.iter().map(|item| Object {
+        principal: item
+            .kind
+            .volume()
+            .and_then(|volume| volume.principal.as_deref()),
+        ..last(item)
+    });
+    each.collect()
+}

@@ -1,0 +1,144 @@
+//! Logs a browser in and out. Its cookie has the token of a session, so the browser stores neither
+//! a password nor a lasting token.
+
+use super::absence::leader_soon;
+use super::{Asked, NAMELESS_BYTES_MAX, forward, sent, serve};
+use crate::http::leader::LeaderView;
+use crate::http::master::MasterHttp;
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
+use tepui_base::access::{COOKIE, Credential};
+use tepui_base::http::ending;
+use tepui_base::http::reply::Parameters;
+use tepui_core::access::Mode;
+use tepui_http::secure::Arrival;
+use tepui_page::login::{LOGIN, LOGOUT, form, own_page};
+use tepui_page::routes::Method;
+use tepui_page::{Response as Page, encoded};
+use tepui_security::api::Issued;
+
+/// Answers [`LOGIN`] and [`LOGOUT`].
+pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Response {
+    match master.security.gate().mode() {
+        Mode::Open => return serve(State(master), request).await,
+        // Until then browsers need no name, and masters may send each other plain text.
+        Mode::Securing => return sent(Page::redirect(String::from("/ui/"))),
+        Mode::Secure => {}
+    }
+    let mut asked = match Asked::read(&master, request, NAMELESS_BYTES_MAX).await {
+        Ok(asked) => asked,
+        Err(refused) => return refused,
+    };
+    let Some(arrival) = asked.head.extensions.get::<Arrival>().cloned() else {
+        return ending();
+    };
+    if asked.method == Method::Get {
+        return show(&asked);
+    }
+    let (port, is_logout) = (arrival.to.port(), asked.head.uri.path() == LOGOUT);
+    let cookie = Credential::in_headers(&asked.head.headers, Some(port));
+    if is_logout && let Ok(Some(Credential::Token(session))) = cookie {
+        // The leader receives no cookie from a follower.
+        asked.body = Bytes::from(format!("token={}", encoded(&session)));
+    }
+    let mut answer = match leader_soon(&master).await {
+        LeaderView::Other(leader) => forward::pass_on(&master.leader, &leader, &asked).await,
+        _ => lead(&master, &asked, arrival).await,
+    };
+    if let Some(token) = token_in(&answer) {
+        set_cookie(&mut answer, port, &token);
+    }
+    answer
+}
+
+fn show(asked: &Asked) -> Response {
+    let query = Parameters::of(asked.head.uri.query());
+    let next = query.get("next").unwrap_or_default();
+    if asked.caller.name().is_some() {
+        return sent(Page::redirect(own_page(next).to_owned()));
+    }
+    let site = asked.head.headers.get("sec-fetch-site");
+    sent(form(
+        next,
+        None,
+        site.is_some_and(|site| site == "cross-site"),
+    ))
+}
+
+async fn lead(master: &MasterHttp, asked: &Asked, arrival: Arrival) -> Response {
+    let fields = Parameters::read(&String::from_utf8_lossy(&asked.body));
+    let (next, port) = (fields.get("next").unwrap_or_default(), arrival.to.port());
+    let (page, token) = if asked.head.uri.path() == LOGOUT {
+        let session = fields.get("token").unwrap_or_default();
+        let page = match master.security.end_session(session).await {
+            Ok(()) => Page::redirect(String::from(LOGIN)),
+            Err(why) => {
+                let problem = format!("The masters keep the session until it expires: {why}");
+                form("", Some(&problem), false)
+            }
+        };
+        // The browser forgets the session in any case.
+        (page, String::new())
+    } else {
+        match begin(master, &fields, arrival).await {
+            Ok(session) => (Page::redirect(own_page(next).to_owned()), session.token),
+            Err(why) => return sent(form(next, Some(&why), false)),
+        }
+    };
+    let mut answer = sent(page);
+    set_cookie(&mut answer, port, &token);
+    answer
+}
+
+/// Makes a session from a one-time code, a token, or a principal and its password.
+async fn begin(
+    master: &MasterHttp,
+    fields: &Parameters,
+    arrival: Arrival,
+) -> Result<Issued, String> {
+    let field = |name| fields.get(name).unwrap_or_default().to_owned();
+    let credential = match (fields.get("code"), fields.get("token")) {
+        (Some(code), _) => {
+            return master
+                .security
+                .redeem(code)
+                .await
+                .map_err(|why| why.to_string());
+        }
+        (None, Some(token)) => Credential::Token(token.trim().to_owned()),
+        (None, None) => Credential::Password {
+            name: field("principal"),
+            password: field("password"),
+        },
+    };
+    // The certificate may be that of a follower.
+    let arrival = Arrival {
+        peer: None,
+        ..arrival
+    };
+    let gate = master.security.gate();
+    let caller = gate.identify(&arrival, Some(&credential)).await;
+    let caller = caller.map_err(|why| why.to_string())?;
+    let name = caller.name().ok_or("This is no principal's credential.")?;
+    let session = master
+        .security
+        .new_session(name, caller.known().token)
+        .await;
+    session.map_err(|why| why.to_string())
+}
+
+/// The value of the cookie that an answer sets. It is empty if the answer deletes the cookie.
+fn token_in(answer: &Response) -> Option<String> {
+    let cookie = answer.headers().get(header::SET_COOKIE)?.to_str().ok()?;
+    Some(cookie.split(';').next()?.split_once('=')?.1.to_owned())
+}
+
+/// The name has the port of the master that the browser uses, which need not be the leader's.
+fn set_cookie(answer: &mut Response, port: u16, token: &str) {
+    let ends = if token.is_empty() { "; Max-Age=0" } else { "" };
+    let cookie = format!("{COOKIE}{port}={token}; Path=/; Secure; HttpOnly; SameSite=Strict{ends}");
+    let cookie = HeaderValue::try_from(cookie).expect("a token is visible ASCII");
+    answer.headers_mut().insert(header::SET_COOKIE, cookie);
+}

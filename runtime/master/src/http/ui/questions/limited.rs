@@ -1,0 +1,67 @@
+//! Keeps the names of other teams out of the answer to a caller with limited rights.
+
+use super::super::{Mirror, rights};
+use tepui_base::access::Caller;
+use tepui_core::access::{Action, Object};
+use tepui_page::model::Cluster;
+use tepui_page::view::{Cause, WhyQuestion};
+
+/// The cluster as one caller sees it.
+pub struct Seen<'a> {
+    mirror: &'a Mirror,
+    /// `None` if the caller sees everything.
+    own: Option<Cluster>,
+}
+
+impl<'a> Seen<'a> {
+    /// Fails if the question names a role that the caller may not view.
+    pub async fn new(
+        mirror: &'a Mirror,
+        caller: &Caller,
+        question: &WhyQuestion,
+    ) -> Result<Seen<'a>, String> {
+        if caller.sees_all() {
+            return Ok(Seen { mirror, own: None });
+        }
+        if !question.role.is_empty() {
+            caller.decide(Action::ViewRoles, &Object::role(&question.role))?;
+        }
+        let (copied, caller) = (mirror.clone(), caller.clone());
+        let filter = move || copied.read(|whole| rights::filtered(&caller, whole));
+        let own = tokio::task::spawn_blocking(filter)
+            .await
+            .ok()
+            .flatten()
+            .flatten();
+        let own = Some(own.ok_or("No master leads. Try again in a moment.")?);
+        Ok(Seen { mirror, own })
+    }
+
+    /// As [`Mirror::read`].
+    pub fn read<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
+        match &self.own {
+            Some(own) => Some(read(own)),
+            None => self.mirror.read(read),
+        }
+    }
+
+    /// The allocator's sentences and remedies name the roles, frameworks and tasks in the way.
+    pub fn without_others(&self, cause: Cause) -> Cause {
+        if self.own.is_none() {
+            return cause;
+        }
+        let text = match cause.id.as_str() {
+            "B7" => "Launches of its scheduler fail.",
+            "C2" => "What is free is kept for the guarantees of other roles.",
+            "C3" => "Other frameworks have a smaller share, and get offers first.",
+            "D2" => "What is free is reserved for other roles.",
+            "D4" => "Other frameworks have offers that they have not answered.",
+            _ => &cause.text,
+        };
+        Cause {
+            text: text.to_owned(),
+            remedies: Vec::new(),
+            ..cause
+        }
+    }
+}

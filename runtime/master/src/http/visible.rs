@@ -1,0 +1,136 @@
+//! Removes from Mesos' views what a caller may not see. All of them are written from one snapshot,
+//! so that is filtered, and no view has a filter of its own.
+
+use super::cluster::{Cluster, include};
+use super::roles;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tepui_base::access::Caller;
+use tepui_base::access::objects::{Owner, roles_of};
+use tepui_core::access::{Action, Object, Rights};
+use tepui_core::master::leading::{AgentPart, Leading, MaintenanceStatus, Snapshot};
+use tepui_core::model::{AgentInfo, FrameworkInfo, TaskInfo};
+use tepui_core::registry::OperatorState;
+use tepui_core::resources::{Resource, Resources, Role};
+
+/// Whether a role may be viewed.
+#[must_use]
+pub fn role(rights: &Rights, role: &Role) -> bool {
+    rights.allows(Action::ViewRoles, &Object::role(role.as_str()))
+}
+
+/// Whether a framework may be viewed. Its tasks need not be.
+#[must_use]
+pub fn framework(rights: &Rights, info: &FrameworkInfo) -> bool {
+    Owner::stamped(info).is_visible(rights, roles_of(info))
+}
+
+/// Whether a task of a visible framework may be viewed.
+#[must_use]
+pub fn task(rights: &Rights, framework: &FrameworkInfo, task: &TaskInfo) -> bool {
+    let work = Owner::stamped(framework).task(task);
+    rights.allows(Action::ViewTasks, &work.object())
+}
+
+/// Whether a resource is unreserved, or reserved for a role that may be viewed.
+#[must_use]
+pub fn resource(rights: &Rights, item: &Resource) -> bool {
+    let reserved = item.kind.reserved_role();
+    reserved.is_none_or(|reserved| role(rights, reserved))
+}
+
+/// Removes the quotas and weights of other roles.
+pub fn filter_settings(rights: &Rights, settings: &mut OperatorState) {
+    let may_get = |name: &Role| rights.allows(Action::GetQuotas, &Object::role(name.as_str()));
+    settings.quotas.retain(|name, _| may_get(name));
+    settings.weights.retain(|name, _| role(rights, name));
+}
+
+/// The state of maintenance, without the answers of other frameworks.
+#[must_use]
+pub fn maintenance(caller: &Caller, leading: &Leading) -> MaintenanceStatus {
+    let mut status = leading.maintenance_status();
+    for (_, answers) in status.draining.iter_mut().filter(|_| !caller.sees_all()) {
+        answers.retain(|answer| {
+            let info = leading.framework_info(&answer.framework_id);
+            info.is_some_and(|info| framework(caller.rights(), &info))
+        });
+    }
+    status
+}
+
+/// Removes what is reserved for other roles.
+pub fn filter_agent(rights: &Rights, agent: &mut AgentPart) {
+    agent.total = agent.total.filter(|item| resource(rights, item));
+    filter_info(rights, &mut agent.info);
+}
+
+fn filter_info(rights: &Rights, info: &mut Arc<AgentInfo>) {
+    if !info.resources.iter().all(|item| resource(rights, item)) {
+        Arc::make_mut(info).resources = info.resources.filter(|item| resource(rights, item));
+    }
+}
+
+/// The cluster as a caller with these rights sees it. The sums of agents and roles still count the
+/// tasks that are hidden, so that free resources and quotas are not overstated.
+#[must_use]
+pub fn filtered(rights: &Rights, whole: Cluster) -> Cluster {
+    let mut sums = roles::all(&whole);
+    let (mut snapshot, mut settings) = (whole.snapshot, whole.settings);
+    filter_frameworks(rights, &mut snapshot);
+    filter_settings(rights, &mut settings);
+    let living = snapshot.frameworks.iter();
+    let living = living.filter_map(|part| Some((part.info.id.clone()?, Arc::clone(&part.info))));
+    let living: HashMap<_, _> = living.collect();
+    for agent in &mut snapshot.agents {
+        filter_agent(rights, agent);
+        agent.executors.retain(|executor| {
+            living.get(&executor.framework_id).is_some_and(|info| {
+                let work = Owner::stamped(info).executor(executor);
+                rights.allows(Action::ViewExecutors, &work.object())
+            })
+        });
+    }
+    for info in &mut snapshot.agents_recovered {
+        filter_info(rights, info);
+    }
+    sums.retain(|name, sums| {
+        sums.frameworks.retain(|id| living.contains_key(id));
+        role(rights, name)
+    });
+    let mut cluster = Cluster::new(snapshot, settings);
+    for (own, all) in cluster.agents.iter_mut().zip(&whole.agents) {
+        own.used = without_roles(rights, &all.used);
+        own.offered = without_roles(rights, &all.offered);
+    }
+    cluster.roles = Some(sums);
+    cluster
+}
+
+fn filter_frameworks(rights: &Rights, snapshot: &mut Snapshot) {
+    snapshot
+        .frameworks
+        .retain(|part| framework(rights, &part.info));
+    for part in &mut snapshot.frameworks {
+        let info = &part.info;
+        part.tasks.retain(|one| task(rights, info, &one.info));
+        part.tasks_ended
+            .retain(|one| task(rights, info, one.info()));
+        part.offers.retain(|offer| role(rights, &offer.role));
+    }
+    let ended = &mut snapshot.frameworks_ended;
+    ended.retain(|part| framework(rights, &part.info));
+    for part in ended {
+        part.tasks
+            .retain(|one| task(rights, &part.info, one.info()));
+    }
+}
+
+/// Allocated resources, without the names of other roles.
+fn without_roles(rights: &Rights, held: &Resources) -> Resources {
+    let held = held.filter(|item| resource(rights, item));
+    let is_own = |item: &Resource| item.kind.allocation.iter().all(|own| role(rights, own));
+    let mut shown = held.filter(is_own);
+    include(&mut shown, &held.filter(|item| !is_own(item)).unallocated());
+    shown
+}

@@ -1,0 +1,49 @@
+//! The form that a reader without a name is sent to. It tells nothing about the cluster.
+
+use crate::answer::{Response, html};
+use crate::assets;
+use crate::html as h;
+use askama::Template;
+
+/// Where the form is sent.
+pub const LOGIN: &str = "/ui/login";
+
+/// Where the button of the header is sent.
+pub const LOGOUT: &str = "/ui/logout";
+
+const NEXT_BYTES_MAX: usize = 2_000;
+
+#[derive(Template)]
+#[template(path = "login.html")]
+struct Form<'a> {
+    assets: &'static str,
+    next: &'a str,
+    problem: Option<&'a str>,
+    is_from_elsewhere: bool,
+}
+
+/// The form, with status 401 if there is a `problem`. `next` is the path that follows the login.
+/// `is_from_elsewhere` tells that a link of another site led here, so that the browser has held
+/// back its cookie.
+#[must_use]
+pub fn form(next: &str, problem: Option<&str>, is_from_elsewhere: bool) -> Response {
+    let form = Form {
+        assets: assets::folder(),
+        next: own_page(next),
+        problem,
+        is_from_elsewhere,
+    };
+    html(if problem.is_some() { 401 } else { 200 }, &form)
+}
+
+/// `next` if it is a page of this server, and otherwise the first page.
+#[must_use]
+pub fn own_page(next: &str) -> &str {
+    let is_plain = next.len() <= NEXT_BYTES_MAX && next.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_form = next.starts_with(LOGIN) || next.starts_with(LOGOUT);
+    match next {
+        "/" => next,
+        _ if next.starts_with("/ui/") && is_plain && !is_form => next,
+        _ => "/ui/",
+    }
+}

@@ -1,0 +1,96 @@
+//! The cluster as a caller with limited rights sees it. Pages are written from this copy, so no
+//! list, count, search or fault needs a filter of its own.
+
+use super::{Agent, Cluster, Event, EventKind, Framework, Role, Task};
+use std::sync::Arc;
+
+/// What one caller may see. Agents, masters and the sums of their resources are always visible.
+pub trait Visible {
+    fn role(&self, name: &str) -> bool;
+
+    /// Tasks and offers of other frameworks are not asked about.
+    fn framework(&self, framework: &Framework) -> bool;
+
+    /// `task` is `None` if only its id is left.
+    fn task(&self, framework: &Framework, id: &str, task: Option<&Task>) -> bool;
+
+    /// Whether the caller made the change that has this value of [`Event::by`]. Sentences about
+    /// changes can name anything, so those of others are hidden.
+    fn is_own(&self, by: &str) -> bool;
+}
+
+impl Cluster {
+    /// A copy without what is not visible. It takes time in proportion to the agents, and to the
+    /// tasks of visible frameworks.
+    #[must_use]
+    pub fn filtered(&self, visible: &dyn Visible) -> Cluster {
+        let mut own = Cluster {
+            about: self.about.clone(),
+            at: Arc::clone(&self.at),
+            as_of: self.as_of,
+            masters: self.masters.clone(),
+            maintenance: self.maintenance.clone(),
+            releases: self.releases.clone(),
+            hosts: self.hosts.clone(),
+            measured: self.measured.clone(),
+            agent_states: self.agent_states,
+            ..Cluster::default()
+        };
+        for framework in self.frameworks.values() {
+            if !visible.framework(framework) {
+                continue;
+            }
+            own.put_framework(framework.clone());
+            for task in self.tasks.of_framework(&framework.id) {
+                if visible.task(framework, &task.id, Some(task)) {
+                    own.put_task(task.clone());
+                }
+            }
+        }
+        for offer in self.offers.values() {
+            if own.frameworks.contains_key(&offer.framework_id) && visible.role(&offer.role) {
+                own.put_offer(offer.clone());
+            }
+        }
+        // Otherwise what is offered to others would be shown as used.
+        (own.totals, own.offered_on) = (self.totals, self.offered_on.clone());
+        let frameworks = own.frameworks.clone();
+        let is_task = |framework_id: &str, id: &str| {
+            let task = self.tasks.get(framework_id, id);
+            let framework = frameworks.get(framework_id);
+            framework.is_some_and(|framework| visible.task(framework, id, task))
+        };
+        *own.tasks.failures_mut() = self.tasks.failures().filtered(&is_task);
+        let is_event = |event: &&Event| match (event.kind, &event.framework_id, &event.task_id) {
+            (EventKind::Master | EventKind::Agent, ..) => true,
+            (EventKind::Framework, Some(id), _) => frameworks.contains_key(id),
+            (EventKind::Task, Some(framework_id), Some(id)) => is_task(framework_id, id),
+            (EventKind::Operator, ..) => event.by.as_ref().is_some_and(|by| visible.is_own(by)),
+            _ => false,
+        };
+        own.timeline = self.timeline.iter().filter(is_event).cloned().collect();
+        let roles = self.roles.values().filter(|role| visible.role(&role.name));
+        own.set_roles(roles.map(|role| Role {
+            frameworks: kept(&role.frameworks, |id| frameworks.contains_key(id)),
+            ..role.clone()
+        }));
+        let agents = self.agents.iter().map(|(id, agent)| {
+            let agent = Agent {
+                reserved: kept(&agent.reserved, |(role, _)| visible.role(role)),
+                volumes: kept(&agent.volumes, |volume| visible.role(&volume.role)),
+                executors: kept(&agent.executors, |one| is_task(&one.framework_id, &one.id)),
+                ..agent.clone()
+            };
+            (Arc::clone(id), agent)
+        });
+        own.agents = agents.collect();
+        own
+    }
+}
+
+fn kept<T: Clone>(all: &Arc<[T]>, is_kept: impl Fn(&T) -> bool) -> Arc<[T]> {
+    match all.iter().all(&is_kept) {
+        true => Arc::clone(all),
+        false => all.iter().filter(|one| is_kept(one)).cloned().collect(),
+    }
+}
