@@ -42,6 +42,9 @@ pub struct Options {
     /// Only faults of this kind, such as `leader cut off`, each alone; several may be given.
     #[arg(long, value_name = "KIND", value_parser = kind)]
     only: Vec<String>,
+    /// Run a secure cluster, whose certificates last only SECONDS, so that they expire in faults.
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "20")]
+    secure: Option<u64>,
     /// Print the outcome as JSON, and nothing else, to standard output. No report is written.
     #[arg(long)]
     json: bool,
@@ -86,6 +89,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<ExitCode, Error> {
         agents: options.agents,
         services: options.tasks,
         writers: options.writers,
+        secure: options.secure.map(Duration::from_secs),
         stop: Arc::clone(&stop),
     };
     eprintln!("seed {seed}; logs in {}", folder.path().display());
@@ -196,6 +200,9 @@ fn command(options: &Options, seed: u64) -> String {
         if *value != usual {
             command.push_str(&format!(" --{name} {value}"));
         }
+    }
+    if let Some(seconds) = options.secure {
+        command.push_str(&format!(" --secure {seconds}"));
     }
     for kind in &options.only {
         command.push_str(&format!(" --only '{kind}'"));

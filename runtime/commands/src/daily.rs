@@ -61,7 +61,8 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
 }
 
 /// The folder for the user's settings.
-pub(crate) fn settings() -> Option<PathBuf> {
+#[must_use]
+pub fn settings() -> Option<PathBuf> {
     let folder = |name: &str| std::env::var_os(name).filter(|path| !path.is_empty());
     let own = folder("XDG_CONFIG_HOME").map(PathBuf::from);
     let own = own.or_else(|| Some(PathBuf::from(folder("HOME")?).join(".config")));

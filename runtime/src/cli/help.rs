@@ -4,8 +4,8 @@ use clap::Command;
 use std::fmt::Write;
 
 /// The commands by what a user wants to do. A test checks that none is missing.
-const GROUPS: [(&str, &str); 8] = [
-    ("Start here", "local run status logs why"),
+const GROUPS: [(&str, &str); 9] = [
+    ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
         "apps jobs scale restart rollback destroy disable enable abort import",
@@ -22,7 +22,11 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Set up hosts",
-        "doctor master masters agent service cron dns haproxy",
+        "start doctor master masters agent service cron dns haproxy",
+    ),
+    (
+        "Security",
+        "login whoami secret principal token who-can audit hosts authority security",
     ),
     ("Plan and rehearse", "plan sim"),
     ("Your terminal", "context completion man"),

@@ -5,17 +5,17 @@ mod exposure;
 mod folder;
 mod ports;
 
+use super::supervisor::{StopSignals, Supervisor, print};
 use clap::Args;
 use cluster::Cluster;
 use ports::Ports;
-use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 use tepui_agent::cli::detect;
-use tepui_base::cli::flags::{EndWithParent, Logging};
-use tepui_base::cli::process::{self, Ending, Signals, TerminalSignals, WorkDirLock};
+use tepui_base::cli::flags::Logging;
+use tepui_base::cli::process::{self, WorkDirLock};
 use tepui_base::cli::{Failure, logging, report};
 use tepui_core::allocator::AgentOrder;
 use tepui_isolation::cgroup::Bounds;
@@ -82,13 +82,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 }
 
 async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
-    let parent = EndWithParent {
-        end_with_parent: false,
-    };
-    let mut signals = Signals::listen(&parent)?;
-    // Without this, Ctrl-\ or a closed terminal would end this process before it has deleted the
-    // temporary folder.
-    let mut terminal = TerminalSignals::listen()?;
+    let signals = StopSignals::listen()?;
     let ports = Ports::choose(flags)?;
     // A temporary folder is deleted when `_temporary` is dropped.
     let (folder, _temporary) = match &flags.work_dir {
@@ -103,25 +97,14 @@ async fn serve(flags: &Flags) -> Result<ExitCode, Failure> {
     };
     let _lock = WorkDirLock::take(&folder)?;
     folder::prepare(&folder, flags.masters)?;
-    let mut cluster = Cluster::new(flags.host());
-    let result = tokio::select! {
-        () = told_to_stop(&mut signals) => Ok(ExitCode::SUCCESS),
-        () = terminal.next() => Ok(ExitCode::SUCCESS),
-        failure = live(flags, &ports, &folder, &mut cluster) => Err(failure),
-    };
-    tokio::select! {
-        () = cluster.stop() => {}
-        () = told_to_stop(&mut signals) => cluster.kill().await,
-    }
-    result
-}
-
-async fn told_to_stop(signals: &mut Signals) {
-    while signals.next().await != Ending::Stop {}
+    let live = async |supervisor: &mut Supervisor| live(flags, &ports, &folder, supervisor).await;
+    Supervisor::new(&folder).run(signals, live).await
 }
 
 /// Starts all nodes and watches them. Returns only if the cluster cannot go on, with the reason.
-async fn live(flags: &Flags, ports: &Ports, folder: &Path, cluster: &mut Cluster) -> Failure {
+async fn live(flags: &Flags, ports: &Ports, folder: &Path, supervisor: &mut Supervisor) -> Failure {
+    let host = flags.host();
+    let mut cluster = Cluster { supervisor, host };
     if let Err(failure) = cluster.start(flags, ports, folder) {
         return failure;
     }
@@ -155,10 +138,8 @@ async fn live(flags: &Flags, ports: &Ports, folder: &Path, cluster: &mut Cluster
         ));
     }
     exposure::announce(flags.ip, port);
-    let mut out = std::io::stdout();
-    // An error does not matter: the reader of the output may have ended.
-    let _ = writeln!(out, "ready http://{host}:{port}").and_then(|()| out.flush());
-    cluster.watch(flags, ports, folder).await
+    print(format_args!("ready http://{host}:{port}"));
+    cluster.watch().await
 }
 
 impl Flags {

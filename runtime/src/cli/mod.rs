@@ -2,8 +2,11 @@
 
 mod discovery;
 mod help;
+mod host;
+mod import;
 mod local;
 mod masters;
+mod supervisor;
 #[cfg(feature = "tools")]
 mod tools;
 
@@ -38,6 +41,17 @@ fn version() -> String {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Begin a secure cluster on this host, and run it.
+    ///
+    /// It runs a master, an agent and both schedulers in the foreground, and prints the command
+    /// that adds more hosts. Ctrl-C ends it and leaves the tasks running.
+    Init(Box<host::InitFlags>),
+    /// Add this host to a secure cluster, and run it.
+    ///
+    /// It runs in the foreground. Ctrl-C ends it and leaves the tasks running.
+    Join(Box<host::JoinFlags>),
+    /// Run this host again, as 'tepui init' or 'tepui join' has set it up.
+    Start(Box<host::StartFlags>),
     /// Run one master.
     Master(Box<tepui_master::cli::Flags>),
     /// Show the masters of a cluster; add, remove and replace them; save and rescue their registry.
@@ -55,7 +69,7 @@ enum Command {
     /// Keep HAProxy's configuration up to date as tasks come and go.
     Haproxy(Box<discovery::HaproxyFlags>),
     /// Copy applications from a running Marathon, and jobs from a running Chronos.
-    Import(Box<tepui_schedulers::marathon::import::Flags>),
+    Import(Box<import::Flags>),
     /// Run a whole cluster on this host, as separate processes.
     Local(Box<local::Flags>),
     /// Run one command on a cluster, show its output and exit with its status.
@@ -94,6 +108,9 @@ pub fn main() -> ExitCode {
         });
     }
     finish(match arguments_given().command {
+        Command::Init(flags) => host::init(&flags),
+        Command::Join(flags) => host::join(&flags),
+        Command::Start(flags) => host::start(&flags),
         Command::Master(flags) => tepui_master::cli::run(&flags),
         Command::Masters(flags) => masters::run(&flags),
         Command::Agent(flags) => tepui_agent::cli::run(&flags),
@@ -102,9 +119,7 @@ pub fn main() -> ExitCode {
         Command::Cron(flags) => schedulers::cron::run(&flags),
         Command::Dns(flags) => discovery::dns(*flags),
         Command::Haproxy(flags) => discovery::haproxy(*flags),
-        Command::Import(flags) => Ok(ExitCode::from(tepui_schedulers::marathon::import::run(
-            &flags,
-        ))),
+        Command::Import(flags) => import::run(&flags),
         Command::Local(flags) => local::run(&flags),
         Command::Execute(flags) => execute::run(&flags),
         Command::Exec(flags) => exec::run(&flags),

@@ -7,6 +7,7 @@
 //! - [`support`]: what a test needs: the binary, a folder, a cluster, a framework, and skips.
 //! - [`cluster`]: a cluster for measurements and long runs, which reports failures as errors.
 //! - [`node`]: the processes of both kinds of clusters.
+//! - [`hosts`]: identities for the nodes of a secure cluster.
 //! - [`network`]: a namespace for each node, so that packets can be dropped silently.
 //! - [`ports`]: ports that stay free until a process listens.
 //! - [`disk`]: older copies, damage, full disks.
@@ -18,7 +19,7 @@
 //! - [`systemd`]: a host with a real systemd.
 //! - [`framework`]: a small framework in JSON.
 //! - [`registry`]: a registry for container images, and images for it.
-//! - [`http`], [`client`]: HTTP requests to nodes, wherever they run.
+//! - [`http`], [`client`], [`identity`]: HTTP requests to nodes, wherever they run.
 //! - [`soak`]: random faults of all kinds for a given time, from one seed.
 //! - [`containers`]: many containers of all kinds, and random kills of all that belongs to them.
 //!
@@ -40,6 +41,7 @@
 //!     resources: String::from("cpus:4;mem:1024;disk:1024"),
 //!     master_flags: Vec::new(),
 //!     agent_flags: Vec::new(),
+//!     secure: None,
 //! })
 //! .unwrap();
 //! let (old, _) = cluster.wait_for_leader(patience).await.unwrap();
@@ -62,4 +64,6 @@ pub mod support;
 pub mod systemd;
 pub mod writes;
 
-pub use tepui_harness::{client, cluster, framework, http, ledger, network, node, ports};
+pub use tepui_harness::{
+    client, cluster, framework, hosts, http, identity, ledger, network, node, ports,
+};

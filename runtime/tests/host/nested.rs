@@ -148,7 +148,7 @@ fn no_container_starts_in_one_that_has_ended() {
 fn send(host: &Host, call: &Value) -> TcpStream {
     let mut client = Connection::open(host.agent(), PATIENCE).unwrap();
     client.send("POST", "/api/v1", IN_JSON, call.to_string().as_bytes());
-    client.reader.into_inner()
+    client.reader.get_ref().tcp().try_clone().unwrap()
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod pressure;
 mod scheduler_api;
 mod scheduler_outcomes;
 mod schedulers;
+mod secure;
 mod soak;
 #[path = "../support/mod.rs"]
 mod support;

@@ -10,6 +10,16 @@ use tepui_testkit::soak::{self, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_few_rounds_of_faults_break_no_promise() {
+    a_few_rounds(None).await;
+}
+
+/// The rounds take longer than a certificate lasts, so each is renewed or ends the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn nor_do_they_in_a_secure_cluster_whose_certificates_expire() {
+    a_few_rounds(Some(Duration::from_secs(8))).await;
+}
+
+async fn a_few_rounds(secure: Option<Duration>) {
     let mut folder = Folder::new();
     let options = Options {
         binary: env!("CARGO_BIN_EXE_tepui").into(),
@@ -22,6 +32,7 @@ async fn a_few_rounds_of_faults_break_no_promise() {
         agents: 2,
         services: 5,
         writers: 2,
+        secure,
         stop: Arc::new(AtomicBool::new(false)),
     };
     let outcome = soak::run(&options, &mut |seen| println!("{seen:?}")).await;

@@ -70,6 +70,7 @@ impl Driver {
             resources: String::from("cpus:1000;mem:1000000;disk:1000000"),
             master_flags: Vec::new(),
             agent_flags: Vec::new(),
+            secure: None,
         })?;
         let runtime = runtime()?;
         runtime

@@ -51,9 +51,10 @@ impl Ports<AgentNode> for AgentPorts {
                     peer,
                     connected: |peer| Input::Connected { peer },
                     disconnected: |peer| Input::Disconnected { peer },
-                    to_input: |peer, message| Input::FromMaster {
-                        peer,
-                        message: secrets::sealed(message),
+                    to_input: |peer, message| {
+                        super::masters_file::note(&message);
+                        let message = secrets::sealed(message);
+                        Input::FromMaster { peer, message }
                     },
                     room: self.frames.clone(),
                 };

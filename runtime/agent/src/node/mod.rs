@@ -3,3 +3,4 @@
 pub mod agent;
 pub mod executor;
 pub mod history;
+pub mod masters_file;

@@ -14,6 +14,7 @@ pub mod version;
 
 pub use tepui_http::cluster as client;
 
+pub use tepui_http::secure;
 pub use tepui_http::server::{Served, body, browser, connections, ending, gzip, hangup, serve};
 
 use axum::Json;

@@ -1,84 +1,27 @@
-//! The processes of a local cluster: starts, watches and stops them.
+//! The processes of a local cluster: their flags, and when they are ready.
 
 use super::ports::Ports;
 use super::{Flags, folder};
-use rustix::process::{Pid, Signal, kill_process};
-use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::{Duration, Instant};
+use crate::cli::supervisor::{Part, READY_PAUSE, Supervisor, WATCH_PAUSE};
+use std::path::Path;
 use tepui_base::cli::{Failure, report};
 use tepui_base::http::client;
 use tepui_schedulers::cli::CRON;
-use tokio::process::{Child, Command};
-
-/// The pause between two checks whether the cluster has started.
-const READY_PAUSE: Duration = Duration::from_millis(20);
-
-/// How long a node may take to end after SIGTERM.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// If a node ends sooner than this after its start, it will probably do so again.
-const LIFE_LEAST: Duration = Duration::from_secs(5);
-
-/// If a node ends within [`LIFE_LEAST`] of its start, it is started again at most this many times
-/// in a row.
-const DEATHS_MAX: u32 = 3;
 
 /// Makes an agent report the end of its former tasks, leave the cluster, and exit. An agent with
 /// records of tasks rejects other resources.
 const CLEAN_UP: &str = "--recover=cleanup";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Group {
-    Masters,
-    Agents,
-    Schedulers,
+fn cleans_up(part: &Part) -> bool {
+    part.arguments.iter().any(|flag| flag == CLEAN_UP)
 }
 
-#[derive(Debug)]
-struct Node {
-    name: String,
-    group: Group,
-    child: Child,
-    log: PathBuf,
-    ended: bool,
-    arguments: Vec<String>,
-    started_at: Instant,
+pub(super) struct Cluster<'a> {
+    pub(super) supervisor: &'a mut Supervisor,
+    pub(super) host: String,
 }
 
-impl Node {
-    fn cleans_up(&self) -> bool {
-        self.arguments.last().is_some_and(|last| last == CLEAN_UP)
-    }
-
-    async fn kill(&mut self) {
-        report(format_args!("{} does not end; killed", self.name));
-        // An error means that the process has ended already.
-        let _ = self.child.kill().await;
-        self.ended = true;
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct Cluster {
-    nodes: Vec<Node>,
-    host: String,
-    /// How often in a row each node ended soon after its start, by the node's name.
-    deaths: BTreeMap<String, u32>,
-}
-
-impl Cluster {
-    pub(super) fn new(host: String) -> Cluster {
-        Cluster {
-            nodes: Vec::new(),
-            host,
-            deaths: BTreeMap::new(),
-        }
-    }
-
+impl Cluster<'_> {
     pub(super) fn start(
         &mut self,
         flags: &Flags,
@@ -152,59 +95,25 @@ impl Cluster {
         name: String,
         arguments: &[String],
     ) -> Result<(), Failure> {
-        let failed = |error: std::io::Error| {
-            Failure::run(format!(
-                "cannot start {name} in {}: {error}",
-                folder.display()
-            ))
-        };
-        let logs = folder.join("logs");
-        std::fs::create_dir_all(&logs).map_err(failed)?;
-        let log = logs.join(format!("{name}.log"));
-        let file = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&log)
-            .map_err(failed)?;
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("tepui").args(arguments).stdin(Stdio::null());
-        let group = match ports.apis.iter().find(|api| api.kind.command == name) {
-            Some(api) => {
-                let socket = OwnedFd::from(api.listener.try_clone().map_err(failed)?);
-                command.arg("--listen_on_stdin").stdin(socket);
-                Group::Schedulers
-            }
-            None => {
-                command.arg(format!("--work_dir={}", folder.join(&name).display()));
-                if name.starts_with("agent") {
-                    Group::Agents
-                } else {
-                    Group::Masters
-                }
-            }
-        };
-        let child = command
-            .arg(format!("--ip={}", flags.ip))
-            .arg(format!("--logging_level={}", flags.logging.logging_level))
-            .arg(format!("--logging_format={}", flags.logging.logging_format))
-            .arg("--end_with_parent")
-            .stdout(Stdio::null())
-            .stderr(file)
-            // Ctrl-C at the terminal must reach only this process, which then stops the nodes in
-            // the right order.
-            .process_group(0)
-            .spawn()
-            .map_err(failed)?;
-        self.nodes.push(Node {
-            group,
+        let mut arguments = arguments.to_vec();
+        let api = ports.apis.iter().find(|api| api.kind.command == name);
+        let listener = api.map(|api| api.listener.try_clone()).transpose();
+        let listener =
+            listener.map_err(|error| Failure::run(format!("cannot start {name}: {error}")))?;
+        if api.is_none() {
+            arguments.push(format!("--work_dir={}", folder.join(&name).display()));
+        }
+        arguments.extend([
+            format!("--ip={}", flags.ip),
+            format!("--logging_level={}", flags.logging.logging_level),
+            format!("--logging_format={}", flags.logging.logging_format),
+        ]);
+        self.supervisor.start(Part {
             name,
-            child,
-            log,
-            ended: false,
-            arguments: arguments.to_vec(),
-            started_at: Instant::now(),
-        });
-        Ok(())
+            arguments,
+            variables: Vec::new(),
+            listener,
+        })
     }
 
     /// Returns once tasks can be launched: there is a leader, every agent is registered, and the
@@ -216,21 +125,15 @@ impl Cluster {
         folder: &Path,
     ) -> Result<(), Failure> {
         loop {
-            if let Some(node) = self.ended_node() {
-                if node.cleans_up() {
-                    let (name, mut arguments) = (node.name.clone(), node.arguments.clone());
-                    arguments.pop();
-                    self.nodes.retain(|node| node.name != name);
-                    self.spawn(flags, ports, folder, name, &arguments)?;
-                    continue;
+            if let Some(ended) = self.supervisor.ended() {
+                if !cleans_up(&ended.part) {
+                    return Err(ended.failure());
                 }
-                return Err(Failure::run(format!(
-                    "{} ended: {}",
-                    node.name,
-                    folder::why_ended(&node.log)
-                )));
+                ended.part.arguments.retain(|flag| flag != CLEAN_UP);
+                ended.start()?;
+                continue;
             }
-            if !self.nodes.iter().any(Node::cleans_up) && self.answers(ports).await {
+            if !self.supervisor.running().any(cleans_up) && self.answers(ports).await {
                 let mut agents = 0..flags.agents;
                 return agents.try_for_each(|n| {
                     let name = format!("agent-{}", n + 1);
@@ -269,80 +172,23 @@ impl Cluster {
         true
     }
 
-    fn ended_node(&mut self) -> Option<&Node> {
-        for node in &mut self.nodes {
-            if !node.ended && !matches!(node.child.try_wait(), Ok(None)) {
-                node.ended = true;
-                return Some(node);
-            }
-        }
-        None
-    }
-
     /// Reports nodes that end by themselves, and starts them again. Returns when no master is left.
-    pub(super) async fn watch(&mut self, flags: &Flags, ports: &Ports, folder: &Path) -> Failure {
+    pub(super) async fn watch(&mut self) -> Failure {
         loop {
-            if let Some(node) = self.ended_node() {
-                let why = folder::why_ended(&node.log);
-                report(format_args!("{} ended by itself: {why}", node.name));
-                let (name, arguments) = (node.name.clone(), node.arguments.clone());
-                let soon = node.started_at.elapsed() < LIFE_LEAST;
-                let deaths = self.deaths.entry(name.clone()).or_default();
-                *deaths = if soon { *deaths + 1 } else { 1 };
-                if *deaths > DEATHS_MAX {
-                    report(format_args!(
-                        "{name} ends again and again: it is not started any more"
-                    ));
-                } else {
-                    self.nodes.retain(|node| node.name != name);
-                    report(format_args!("{name} is started again"));
-                    if let Err(failure) = self.spawn(flags, ports, folder, name, &arguments) {
-                        return failure;
-                    }
+            if let Some(ended) = self.supervisor.ended() {
+                match ended.revive() {
+                    Ok(true) => {}
+                    Ok(false) => report(format_args!(
+                        "{} ends again and again: it is not started any more",
+                        ended.part.name
+                    )),
+                    Err(failure) => return failure,
                 }
             }
-            if self
-                .nodes
-                .iter()
-                .all(|node| node.ended || node.group != Group::Masters)
-            {
+            if !self.supervisor.running().any(|part| part.is("master")) {
                 return Failure::run("all masters ended by themselves");
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    }
-
-    /// Stops all nodes: first the schedulers, which would replace the tasks that end; then the
-    /// agents with their tasks, while there are masters to which they can report; then the masters.
-    pub(super) async fn stop(&mut self) {
-        for next in [Group::Schedulers, Group::Agents, Group::Masters] {
-            let group = self.nodes.iter_mut().filter(|node| node.group == next);
-            let mut group: Vec<&mut Node> = group.filter(|node| !node.ended).collect();
-            for node in &group {
-                if let Some(pid) = node.child.id().and_then(|id| Pid::from_raw(id as i32)) {
-                    // An error does not matter: the process may have just ended.
-                    let _ = kill_process(pid, Signal::TERM);
-                }
-            }
-            // The time limit is for all nodes together, so that one that hangs does not delay the
-            // others.
-            let until = tokio::time::Instant::now() + STOP_TIMEOUT;
-            for node in &mut group {
-                if tokio::time::timeout_at(until, node.child.wait())
-                    .await
-                    .is_err()
-                {
-                    node.kill().await;
-                }
-                node.ended = true;
-            }
-        }
-    }
-
-    /// Kills all remaining nodes at once.
-    pub(super) async fn kill(&mut self) {
-        for node in self.nodes.iter_mut().filter(|node| !node.ended) {
-            node.kill().await;
+            tokio::time::sleep(WATCH_PAUSE).await;
         }
     }
 }

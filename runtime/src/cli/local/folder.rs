@@ -1,16 +1,9 @@
-//! The folder of a local cluster. It shows how many masters the cluster has, and why a node has
-//! ended.
+//! The folder of a local cluster. It shows how many masters the cluster has.
 
 use super::Failure;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
-
-/// When a node ends by itself, this many lines of its log are shown.
-const TAIL_LINES: usize = 10;
-
-/// If the disk has no room for this many bytes, it counts as full. A journal needs more.
-const ROOM_LEAST: usize = 1 << 20;
 
 /// Each node has a folder with its name. The names of masters begin like this.
 const MASTER: &str = "master-";
@@ -54,28 +47,4 @@ pub(super) fn note_resources(folder: &Path, name: &str, resources: &str) -> Resu
     let path = folder.join(format!("{name}.resources"));
     let failed = |error| Failure::run(format!("cannot write {}: {error}", path.display()));
     fs::write(&path, resources).map_err(failed)
-}
-
-/// Explains why a node has ended: the end of its log, and whether the disk is full. The node itself
-/// could not log the latter, because its log is on the same disk.
-pub(super) fn why_ended(log: &Path) -> String {
-    let text = fs::read_to_string(log).unwrap_or_default();
-    let lines: Vec<&str> = text.lines().collect();
-    let from = lines.len().saturating_sub(TAIL_LINES);
-    let mut why = lines[from..].join("\n");
-    if let Some(folder) = log.parent()
-        && let Err(error) = write_there(folder)
-    {
-        why = format!("{why}\ncannot write to {}: {error}", folder.display());
-    }
-    match why.is_empty() {
-        true => format!("it left no message in {}", log.display()),
-        false => format!("\n{}", why.trim_start()),
-    }
-}
-
-fn write_there(folder: &Path) -> io::Result<()> {
-    let mut file = tempfile::tempfile_in(folder)?;
-    file.write_all(&vec![0; ROOM_LEAST])?;
-    file.sync_all()
 }

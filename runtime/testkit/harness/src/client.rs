@@ -1,6 +1,7 @@
 //! Whole requests, each on a connection of its own.
 
 use crate::http::{Connection, IN_JSON, JSON, Response};
+use crate::identity::Identity;
 use crate::network::Namespace;
 use crate::{PATIENCE, until};
 use serde_json::Value;
@@ -17,6 +18,8 @@ pub struct Client {
     pub from: Option<Namespace>,
     /// How long a node may be silent.
     pub timeout: Duration,
+    /// Its trust and its credential, which every node receives.
+    pub identity: Identity,
 }
 
 impl Default for Client {
@@ -24,6 +27,7 @@ impl Default for Client {
         Client {
             from: None,
             timeout: Duration::from_secs(10),
+            identity: Identity::default(),
         }
     }
 }
@@ -37,7 +41,7 @@ impl Client {
     pub fn ask(&self, address: &str, path: &str, body: Option<&Value>) -> io::Result<Response> {
         let (mut address, mut path) = (address.to_owned(), path.to_owned());
         for _ in 0..REDIRECTS_MAX {
-            let open = || Connection::open(&address, self.timeout);
+            let open = || Connection::open_as(&self.identity, &address, self.timeout);
             let mut connection = self.from.as_ref().map_or_else(open, |at| at.enter(open))?;
             let response = match body {
                 Some(body) => connection.ask("POST", &path, IN_JSON, body.to_string().as_bytes()),

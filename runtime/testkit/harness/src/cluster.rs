@@ -1,9 +1,11 @@
 //! A cluster of real processes on this host, each of which can be killed, paused, cut off from
 //! others and started again.
 
+mod secure;
 mod wait;
 
 use crate::client::Client;
+use crate::hosts::Hosts;
 use crate::network::Network;
 use crate::node::Node;
 use crate::node::Running;
@@ -44,6 +46,8 @@ pub struct Plan {
     pub master_flags: Vec<String>,
     /// More flags for the agents.
     pub agent_flags: Vec<String>,
+    /// How long the certificates of a secure cluster last; `None` for an open cluster.
+    pub secure: Option<Duration>,
 }
 
 /// A cluster. Its nodes are numbered: masters first, then agents, then schedulers. When this value
@@ -54,6 +58,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     network: Option<Network>,
     client: Client,
+    hosts: Option<Hosts>,
 }
 
 impl Cluster {
@@ -63,8 +68,13 @@ impl Cluster {
     /// When a process cannot be started.
     pub fn start(plan: Plan) -> io::Result<Cluster> {
         let ports = free_ports(plan.masters + plan.agents)?;
-        let addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
-        Cluster::start_at(plan, &addresses.collect::<Vec<_>>(), None)
+        // No agent has a certificate for the address of a master.
+        let host = |number: usize| plan.secure.map_or(1, |_| number);
+        let addresses = (1..)
+            .zip(ports)
+            .map(|(n, port)| format!("127.0.0.{}:{port}", host(n)));
+        let addresses: Vec<String> = addresses.collect();
+        Cluster::start_at(plan, &addresses, None)
     }
 
     /// Starts all masters and agents of the plan, each in its own network namespace, so that
@@ -92,9 +102,11 @@ impl Cluster {
             plan,
             network,
             client,
+            hosts: None,
         };
-        for index in 0..cluster.nodes.len() {
-            cluster.restart(index)?;
+        match cluster.plan.secure {
+            Some(certificates_last) => cluster.start_secure(certificates_last)?,
+            None => (0..cluster.nodes.len()).try_for_each(|index| cluster.restart(index))?,
         }
         Ok(cluster)
     }
@@ -117,6 +129,10 @@ impl Cluster {
             format!("--resources={resources}"),
             format!("--command={command}"),
         ]);
+        if let Some(hosts) = &self.hosts {
+            process.arg("--token_file").arg(hosts.token_file());
+            process.arg("--ca_file").arg(hosts.authority_file());
+        }
         // A scheduler reads its commands from standard input.
         process.stdin(Stdio::piped());
         self.nodes

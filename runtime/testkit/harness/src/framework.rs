@@ -3,6 +3,7 @@
 
 use crate::PATIENCE;
 use crate::http::{Connection, JSON, Response, read_record, request_head};
+use crate::identity::{Identity, Socket};
 use serde_json::{Value, json};
 use std::io::{self, BufReader};
 use std::net::{Shutdown, TcpStream};
@@ -19,6 +20,8 @@ pub struct Endpoint {
     pub media: &'static str,
     /// Set by [`Subscription::open`]. Executors have none.
     pub stream_id: Option<String>,
+    /// The client that makes the calls.
+    pub identity: Identity,
 }
 
 impl Endpoint {
@@ -30,20 +33,27 @@ impl Endpoint {
             path: "/api/v1/scheduler",
             media,
             stream_id: None,
+            identity: Identity::default(),
         }
     }
 
     fn append_request(&self, call: &[u8], out: &mut Vec<u8>) {
         let mut headers = vec![("Content-Type", self.media), ("Accept", self.media)];
         headers.extend(self.stream_id.as_deref().map(|id| ("Mesos-Stream-Id", id)));
+        let credential = self.identity.authorization.as_deref();
+        headers.extend(credential.map(|value| ("Authorization", value)));
         let head = request_head(&self.address, "POST", self.path, &headers, Some(call.len()));
         out.extend_from_slice(head.as_bytes());
         out.extend_from_slice(call);
     }
 
+    fn connect(&self) -> io::Result<Connection> {
+        Connection::open_as(&self.identity, &self.address, PATIENCE)
+    }
+
     /// Sends a call on a new connection.
     fn begin(&self, call: &[u8]) -> io::Result<Connection> {
-        let (mut connection, mut out) = (Connection::open(&self.address, PATIENCE)?, Vec::new());
+        let (mut connection, mut out) = (self.connect()?, Vec::new());
         self.append_request(call, &mut out);
         connection.write_all(&out)?;
         Ok(connection)
@@ -53,7 +63,7 @@ impl Endpoint {
 /// A stream of events.
 #[derive(Debug)]
 pub struct Subscription {
-    reader: BufReader<TcpStream>,
+    reader: BufReader<Socket>,
     /// Where the calls of this subscription are sent.
     pub endpoint: Endpoint,
 }
@@ -68,7 +78,7 @@ impl Subscription {
             let why = format!("refused with status {}", head.status);
             return Err(io::Error::other(why));
         }
-        reader.get_ref().set_read_timeout(None)?;
+        reader.get_ref().tcp().set_read_timeout(None)?;
         endpoint.stream_id = head.header("mesos-stream-id").map(str::to_owned);
         Ok(Subscription { reader, endpoint })
     }
@@ -102,7 +112,7 @@ impl Calls {
     fn open(endpoint: &Endpoint) -> io::Result<Calls> {
         Ok(Calls {
             endpoint: endpoint.clone(),
-            connection: Connection::open(&endpoint.address, PATIENCE)?,
+            connection: endpoint.connect()?,
             out: Vec::new(),
         })
     }
@@ -187,12 +197,21 @@ impl Framework {
         number: usize,
         events: Sender<Received>,
     ) -> io::Result<Framework> {
+        Framework::subscribe_at(Endpoint::scheduler(address, JSON), info, number, events)
+    }
+
+    /// As [`Framework::subscribe_as`], at this endpoint.
+    pub fn subscribe_at(
+        endpoint: Endpoint,
+        info: &Value,
+        number: usize,
+        events: Sender<Received>,
+    ) -> io::Result<Framework> {
         let call = json!({
             "type": "SUBSCRIBE",
             "framework_id": info.get("id"),
             "subscribe": { "framework_info": info },
         });
-        let endpoint = Endpoint::scheduler(address, JSON);
         let mut stream = Subscription::open(endpoint, call.to_string().as_bytes())?;
         let first: Value = serde_json::from_slice(&stream.read()?)?;
         let id = first["subscribed"]["framework_id"]["value"].as_str();
@@ -200,7 +219,7 @@ impl Framework {
         let framework = Framework {
             id: id.to_owned(),
             endpoint: stream.endpoint.clone(),
-            events: stream.reader.get_ref().try_clone()?,
+            events: stream.reader.get_ref().tcp().try_clone()?,
             calls: None,
         };
         std::thread::spawn(move || {

@@ -1,6 +1,7 @@
 //! HTTP/1.1 with as little code as possible around the socket. It shares no code with the servers,
 //! can send invalid requests, and does not distort a measurement.
 
+use crate::identity::{Identity, Socket};
 use serde_json::Value;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -163,13 +164,19 @@ pub fn request_head(
 #[derive(Debug)]
 pub struct Connection {
     address: String,
+    identity: Identity,
     /// The socket.
-    pub reader: BufReader<TcpStream>,
+    pub reader: BufReader<Socket>,
 }
 
 impl Connection {
     /// Connects to `host:port`. `timeout` limits this, and each later read and write.
     pub fn open(address: &str, timeout: Duration) -> io::Result<Connection> {
+        Connection::open_as(&Identity::default(), address, timeout)
+    }
+
+    /// As [`Connection::open`], for a secure cluster.
+    pub fn open_as(who: &Identity, address: &str, timeout: Duration) -> io::Result<Connection> {
         let mut stream = Err(ErrorKind::NotFound.into());
         for target in address.to_socket_addrs()? {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&target, timeout));
@@ -180,18 +187,39 @@ impl Connection {
         stream.set_write_timeout(Some(timeout))?;
         Ok(Connection {
             address: address.to_owned(),
-            reader: BufReader::new(stream),
+            identity: who.clone(),
+            reader: BufReader::new(who.wrap(address, stream)?),
         })
+    }
+
+    /// The head of a request on this connection, with its credential. See [`request_head`].
+    #[must_use]
+    pub fn head(
+        &self,
+        method: &str,
+        path: &str,
+        headers: Headers<'_>,
+        length: Option<usize>,
+    ) -> String {
+        let has_own = |(name, _): &(&str, &str)| name.eq_ignore_ascii_case("authorization");
+        match &self.identity.authorization {
+            Some(value) if !headers.iter().any(has_own) => {
+                let headers = [headers, &[("Authorization", value)]].concat();
+                request_head(&self.address, method, path, &headers, length)
+            }
+            _ => request_head(&self.address, method, path, headers, length),
+        }
     }
 
     /// Sends these bytes as they are.
     pub fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.reader.get_mut().write_all(bytes)
+        self.reader.get_mut().write_all(bytes)?;
+        self.reader.get_mut().flush()
     }
 
     /// Sends a request, and does not wait for the response.
     pub fn send(&mut self, method: &str, path: &str, headers: Headers<'_>, body: &[u8]) {
-        let head = request_head(&self.address, method, path, headers, Some(body.len()));
+        let head = self.head(method, path, headers, Some(body.len()));
         // A server may respond and close before all is sent. Reading shows what has happened.
         let _ = self.write_all(&[head.as_bytes(), body].concat());
     }

@@ -6,7 +6,9 @@
 pub mod client;
 pub mod cluster;
 pub mod framework;
+pub mod hosts;
 pub mod http;
+pub mod identity;
 pub mod ledger;
 pub mod network;
 pub mod node;

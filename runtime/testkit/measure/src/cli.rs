@@ -1,6 +1,6 @@
 //! The hidden `tepui measure`: figures of real clusters on this host, as JSON.
 
-use crate::{append, failover, launch, scheduler, schedulers, services, state, tasks};
+use crate::{append, failover, launch, scheduler, schedulers, secure, services, state, tasks};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,6 +14,8 @@ pub struct Flags {
     /// Write the figures here instead of to standard output.
     #[arg(long, global = true)]
     output: Option<PathBuf>,
+    #[command(flatten)]
+    secure: secure::Flags,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -66,6 +68,7 @@ enum What {
 /// # Errors
 /// When the measured cluster, host or disk fails.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    flags.secure.apply().map_err(Failure::usage)?;
     process::block_on(4, async {
         let output = flags.output.as_deref();
         let written = match &flags.what {

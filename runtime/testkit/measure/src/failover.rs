@@ -71,7 +71,7 @@ pub struct Report {
 pub async fn measure(settings: Settings) -> Result<Report, String> {
     const MASTERS: usize = 3;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let mut cluster = Cluster::start(Plan {
+    let mut cluster = super::secure::start(Plan {
         binary: own_binary().to_owned(),
         folder: folder.path().to_owned(),
         masters: MASTERS,
@@ -79,8 +79,8 @@ pub async fn measure(settings: Settings) -> Result<Report, String> {
         resources: String::from("cpus:8;mem:4096;disk:4096"),
         master_flags: Vec::new(),
         agent_flags: Vec::new(),
-    })
-    .map_err(|error| error.to_string())?;
+        secure: super::secure::wanted(),
+    })?;
     let result = rounds(&mut cluster, settings).await;
     result.map_err(|error| format!("{error}\n{}", cluster.logs()))
 }

@@ -11,6 +11,7 @@ pub mod pages;
 pub mod probe;
 pub mod scheduler;
 pub mod schedulers;
+mod secure;
 pub mod services;
 mod simulated_agent;
 pub mod state;

@@ -1,14 +1,17 @@
 //! One master as a real process, and what it uses.
 
 use super::cluster::own_binary;
+use super::secure;
 use nix::sys::resource::{Resource as Limit, getrlimit, setrlimit};
 use std::fs;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tepui_harness::client::Client;
+use tepui_harness::hosts::Hosts;
 use tepui_harness::node::Node;
 use tepui_harness::ports::free_ports;
+use tepui_security::folder::Folder;
 
 /// How long the master may take until a metric has the expected value.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -34,6 +37,15 @@ impl Master {
         setrlimit(Limit::RLIMIT_NOFILE, most, most).map_err(|error| error.to_string())?;
         let master = Master::spawn().map_err(|error| error.to_string())?;
         master.wait_for("master/elected", 1.0).await?;
+        if let Some(hosts) = secure::hosts() {
+            // Simulated agents run in this process, as agents of one host.
+            let join =
+                |ports: Vec<u16>| hosts.join(1, (&format!("127.0.0.2:{}", ports[0]), None), false);
+            free_ports(1)
+                .and_then(join)
+                .map_err(|error| error.to_string())?;
+            Folder::new(hosts.security_dir(1)).install()?;
+        }
         Ok(master)
     }
 
@@ -43,6 +55,11 @@ impl Master {
         let mut command = Command::new(own_binary());
         command.args(["master", "--logging_level=ERROR", "--end_with_parent"]);
         command.stdin(Stdio::null()).stdout(Stdio::null());
+        if secure::wanted().is_some() {
+            let hosts = Hosts::found((own_binary(), folder.path()), (&address, None), &[])?;
+            command.arg("--security_dir").arg(hosts.security_dir(0));
+            secure::enter(&hosts).map_err(std::io::Error::other)?;
+        }
         let mut node = Node::daemon(command, &address, &folder.path().join("master"));
         node.try_start()?;
         Ok(Master {
@@ -88,11 +105,13 @@ impl Master {
     /// # Errors
     /// If that takes too long.
     pub async fn wait_for(&self, metric: &str, value: f64) -> Result<(), String> {
+        let client = Client {
+            identity: secure::identity(),
+            ..Client::default()
+        };
         let start = Instant::now();
         loop {
-            let answer = Client::default()
-                .get(self.address(), "/metrics/snapshot")
-                .await;
+            let answer = client.get(self.address(), "/metrics/snapshot").await;
             let metrics = answer.unwrap_or_default().json()[metric].as_f64();
             if metrics == Some(value) {
                 return Ok(());

@@ -4,6 +4,8 @@ use super::agents::Agent;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tepui_base::net::FrameRoom;
+use tepui_base::net::Wire;
+use tepui_base::net::connection;
 use tepui_base::net::dial::halves;
 use tepui_base::net::framing::{FrameError, encode_frame};
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId, UpdateId};
@@ -15,8 +17,6 @@ use tepui_mesos::convert::{ids, status};
 use tepui_mesos::protobuf;
 use tepui_mesos::v1::network_info::{IpAddress, Protocol};
 use tepui_mesos::v1::{self, task_status};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
 /// A task's state in the core and in the executor's message.
 type State = (TaskState, v1::TaskState);
@@ -25,11 +25,7 @@ const RUNNING: State = (TaskState::Running, v1::TaskState::Running);
 const KILLED: State = (TaskState::Killed, v1::TaskState::Killed);
 
 /// Serves the agent's connection until the master closes it. `observe` sees each message.
-pub async fn run(
-    agent: Agent,
-    stream: TcpStream,
-    observe: impl Fn(&ToAgent),
-) -> Result<(), String> {
+pub async fn run(agent: Agent, stream: Wire, observe: impl Fn(&ToAgent)) -> Result<(), String> {
     let text = |error: FrameError| error.to_string();
     let mut stream = halves(stream, FrameRoom::default());
     let mut executor = Executor {
@@ -41,7 +37,7 @@ pub async fn run(
     encode_frame(&registration, &mut frames).map_err(text)?;
     loop {
         if !frames.is_empty() {
-            let written = stream.writer.write_all(&frames).await;
+            let written = connection::write(&mut stream.writer, &frames).await;
             written.map_err(|error| error.to_string())?;
             frames.clear();
         }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tepui_base::driver::Clock;
 use tepui_base::net::FrameRoom;
+use tepui_base::net::Wire;
 use tepui_base::net::dial::halves;
 use tepui_base::net::framing::{FrameError, encode_frame};
 use tepui_core::ids::{FrameworkId, TaskId, UpdateId};
@@ -26,8 +27,6 @@ use tepui_core::resources::{Resources, Role};
 use tepui_harness::framework::{Endpoint, Subscription};
 use tepui_harness::http::{Connection, JSON};
 use tepui_mesos::convert::status::plain;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 /// How many frameworks the tasks belong to.
@@ -240,7 +239,7 @@ impl Reporter {
     }
 
     /// Registers without tasks, and again with them when `report` is notified.
-    async fn run(self, stream: TcpStream, report: Arc<Notify>) -> Result<(), String> {
+    async fn run(self, stream: Wire, report: Arc<Notify>) -> Result<(), String> {
         let text = |error: FrameError| error.to_string();
         let mut stream = halves(stream, FrameRoom::default());
         let mut frame = Vec::new();
@@ -255,7 +254,7 @@ impl Reporter {
         let empty = self.agent.registration(Vec::new(), Vec::new());
         encode_frame(&empty, &mut frame).map_err(text)?;
         loop {
-            let written = stream.writer.write_all(&frame).await;
+            let written = tepui_base::net::connection::write(&mut stream.writer, &frame).await;
             written.map_err(|error| error.to_string())?;
             frame.clear();
             let message = tokio::select! {
@@ -373,7 +372,8 @@ fn calls_while(at: &str, pause: Duration, goes_on: impl Fn() -> bool) -> std::io
 /// Sends a request and reads the whole response. Returns the length of its body.
 pub(super) fn ask(address: &str, method: &str, path: &str, body: &str) -> std::io::Result<usize> {
     let headers = [("Connection", "close"), ("Content-Type", JSON)];
-    let mut connection = Connection::open(address, tepui_harness::PATIENCE)?;
+    let mut connection =
+        Connection::open_as(&crate::secure::identity(), address, tepui_harness::PATIENCE)?;
     let response = connection.ask(method, path, &headers, body.as_bytes())?;
     match response.status {
         200 => Ok(response.body.len()),

@@ -112,6 +112,7 @@ impl Scene {
             // Each launch needs a new offer.
             master_flags: vec![String::from("--allocation_interval=20ms")],
             agent_flags,
+            secure: None,
         };
         let cluster = Cluster::start(plan).map_err(|error| error.to_string())?;
         scene.cluster = Some(cluster);

@@ -48,6 +48,8 @@ pub struct Options {
     pub services: usize,
     /// How many operators write to the registry at once.
     pub writers: usize,
+    /// How long the certificates of a secure cluster last; `None` for an open cluster.
+    pub secure: Option<Duration>,
     /// Set this to end the test early, with the results so far.
     pub stop: Arc<AtomicBool>,
 }
@@ -100,12 +102,7 @@ pub struct Outcome {
 pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outcome, String> {
     let start = Instant::now();
     let failed = |what: &str, error: &dyn std::fmt::Display| format!("{what}: {error}");
-    let scene = Scene::start(
-        &options.binary,
-        &options.folder,
-        options.masters,
-        options.agents,
-    );
+    let scene = Scene::start(options);
     let mut scene = scene.map_err(|error| failed("cannot start the cluster", &error))?;
     let mut outcome = Outcome {
         left_out: scene.allowed.left_out(),

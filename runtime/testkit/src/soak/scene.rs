@@ -1,5 +1,6 @@
 //! The cluster under test with its schedulers. Begins and ends faults on it.
 
+use super::Options;
 use super::plan::{Allowed, Fault, Target, Way};
 use crate::cluster::{Cluster, Plan};
 use crate::disk::{self, Journal, SmallDisk};
@@ -53,25 +54,29 @@ impl Scene {
     ///
     /// # Errors
     /// When the host refuses.
-    pub fn start(binary: &Path, folder: &Path, masters: usize, agents: usize) -> io::Result<Scene> {
+    pub fn start(options: &Options) -> io::Result<Scene> {
+        let (folder, masters) = (options.folder.as_path(), options.masters);
         let runs = folder.join("runs");
         for kind in ["services", "jobs"] {
             fs::create_dir_all(runs.join(kind))?;
         }
         let plan = Plan {
-            binary: binary.to_owned(),
+            binary: options.binary.clone(),
             folder: folder.to_owned(),
             masters,
-            agents,
+            agents: options.agents,
             resources: String::from("cpus:8;mem:4096;disk:4096"),
             master_flags: Vec::new(),
             agent_flags: Vec::new(),
+            secure: options.secure,
         };
         let disks = small_disks(folder, masters);
         let small_disks = disks.is_ok();
         let disks = disks.unwrap_or_default();
         let (mut cluster, cuts) = match Cluster::start_apart(plan.clone()) {
             Ok(cluster) => (cluster, true),
+            // The namespaces exist, so a secure cluster has failed for another reason.
+            Err(error) if folder.join("host-1").exists() => return Err(error),
             Err(_) => (Cluster::start(plan)?, false),
         };
         let at = runs.display();

@@ -2,6 +2,7 @@
 
 use super::PATIENCE;
 use crate::http::{self, Connection, Headers, IN_JSON, Response};
+use crate::identity::Identity;
 use serde_json::Value;
 use std::io::{BufRead, ErrorKind};
 use std::sync::mpsc::{Receiver, channel};
@@ -23,6 +24,20 @@ impl Exchange {
         let mut connection = Exchange::open(at, method, path, headers, Some(body.len()));
         // The server may reject the request before all of it was sent.
         let _ = connection.write_all(body);
+        Exchange::answered(connection)
+    }
+
+    /// As [`Exchange::begin`], in a secure cluster.
+    pub fn begin_as(
+        who: &Identity,
+        at: &str,
+        method: &str,
+        path: &str,
+        headers: Headers,
+        body: &[u8],
+    ) -> Exchange {
+        let mut connection = Connection::open_as(who, at, PATIENCE).unwrap();
+        connection.send(method, path, headers, body);
         Exchange::answered(connection)
     }
 

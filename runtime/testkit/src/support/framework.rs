@@ -2,7 +2,9 @@
 
 use super::PATIENCE;
 pub use crate::framework::amount;
-use crate::framework::{self, Received, acknowledgement};
+use crate::framework::{self, Endpoint, Received, acknowledgement};
+use crate::http::JSON;
+use crate::identity::Identity;
 use serde_json::{Value, json};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
@@ -34,8 +36,15 @@ fn memory(resources: &Value) -> f64 {
 impl Framework {
     /// Subscribes with this `FrameworkInfo`.
     pub fn subscribe(address: &str, info: &Value) -> Framework {
+        Framework::subscribe_as(&Identity::default(), address, info)
+    }
+
+    /// As [`Framework::subscribe`], in a secure cluster.
+    pub fn subscribe_as(who: &Identity, address: &str, info: &Value) -> Framework {
         let (sender, events) = channel();
-        let client = framework::Framework::subscribe_as(address, info, 0, sender).unwrap();
+        let mut endpoint = Endpoint::scheduler(address, JSON);
+        endpoint.identity = who.clone();
+        let client = framework::Framework::subscribe_at(endpoint, info, 0, sender).unwrap();
         Framework {
             id: client.id.clone(),
             agent_id: Value::Null,

@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod framework;
 pub mod needs;
 mod neighbours;
+pub mod secure;
 
 pub use crate::node::Running;
 pub use neighbours::{alone, free_stretch};

@@ -16,10 +16,8 @@ use tepui_harness::http::JSON;
 pub fn run() -> Result<(), String> {
     let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
     let endpoint = Endpoint {
-        address: variable("MESOS_AGENT_ENDPOINT")?,
         path: "/slave(1)/api/v1/executor",
-        media: JSON,
-        stream_id: None,
+        ..Endpoint::scheduler(&variable("MESOS_AGENT_ENDPOINT")?, JSON)
     };
     let framework = json!({ "value": variable("MESOS_FRAMEWORK_ID")? });
     let executor = json!({ "value": variable("MESOS_EXECUTOR_ID")? });

@@ -128,7 +128,8 @@ struct Driver {
 /// When a task fails, a call is rejected, or everything takes too long.
 pub fn measure(plan: &Plan) -> Result<Report, String> {
     let failed = |error: std::io::Error| error.to_string();
-    let endpoint = Endpoint::scheduler(&plan.master, JSON);
+    let mut endpoint = Endpoint::scheduler(&plan.master, JSON);
+    endpoint.identity = crate::secure::identity();
     let info = json!({ "user": "root", "name": "launch", "roles": ["*"],
                        "capabilities": [{ "type": "MULTI_ROLE" }] });
     let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });

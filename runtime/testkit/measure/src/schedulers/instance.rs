@@ -35,10 +35,12 @@ impl Instance {
     /// Starts `tepui service` or `tepui cron`, and waits until it names a leader.
     pub async fn start(command: &str, masters: &str) -> Result<Instance, String> {
         let port = free_ports(1).map_err(|error| error.to_string())?[0];
+        let identity = crate::secure::hosts().map(|hosts| hosts.security_dir(0));
         let process = Command::new(own_binary())
             .args([command, "--logging_level=ERROR", "--end_with_parent"])
             .arg(format!("--master={masters}"))
             .arg(format!("--http_port={port}"))
+            .args(identity.map(|folder| format!("--security_dir={}", folder.display())))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn();
@@ -93,7 +95,10 @@ impl Api {
             .header("Connection", "close")
             .body(Full::new(Bytes::from(body)));
         let request = request.map_err(|error| error.to_string())?;
-        let (head, body) = client::send(None, &self.0, request).await?.into_parts();
+        let (head, body) = client::Expect::Scheduler
+            .send(&self.0, request)
+            .await?
+            .into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?;
         Ok((head.status, body.to_bytes()))
     }

@@ -57,7 +57,7 @@ fn path(number: usize) -> String {
 /// Posts each app with a request of its own, while a client of the event stream never reads.
 async fn create(api: &Api, apps: usize, times: &mut Times) -> Result<(), String> {
     times.stage = "posting the apps";
-    let stalled = Connection::open(&api.0, tepui_harness::PATIENCE);
+    let stalled = Connection::open_as(&crate::secure::identity(), &api.0, tepui_harness::PATIENCE);
     let mut stalled = stalled.map_err(|error| error.to_string())?;
     stalled.send("GET", "/v2/events", &[], b"");
     let (start, mut clients) = (Instant::now(), JoinSet::new());

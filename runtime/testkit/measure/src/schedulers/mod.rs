@@ -99,7 +99,7 @@ pub async fn measure(plan: Plan) -> Report {
 
 /// Starts three masters and these many real agents, and waits until the agents are registered.
 async fn real_cluster(folder: &Path, agents: usize) -> Result<Cluster, String> {
-    let cluster = Cluster::start(cluster::Plan {
+    let cluster = super::secure::start(cluster::Plan {
         binary: own_binary().to_owned(),
         folder: folder.to_owned(),
         masters: 3,
@@ -107,8 +107,8 @@ async fn real_cluster(folder: &Path, agents: usize) -> Result<Cluster, String> {
         resources: String::from("cpus:8;mem:8192;disk:4096;ports:[31000-32000]"),
         master_flags: Vec::new(),
         agent_flags: Vec::new(),
-    });
-    let cluster = cluster.map_err(|error| error.to_string())?;
+        secure: super::secure::wanted(),
+    })?;
     let (leader, _) = cluster.wait_for_leader(PATIENCE).await?;
     cluster.wait_for_agents(leader, PATIENCE).await?;
     Ok(cluster)

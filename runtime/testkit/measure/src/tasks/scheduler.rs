@@ -65,7 +65,8 @@ struct Scheduler {
 /// When a task does not run, a call is rejected, or everything takes too long.
 pub fn launch(address: &str, tasks: usize) -> Result<Launched, String> {
     let failed = |error: io::Error| error.to_string();
-    let endpoint = Endpoint::scheduler(address, Codec::Protobuf.media_type());
+    let mut endpoint = Endpoint::scheduler(address, Codec::Protobuf.media_type());
+    endpoint.identity = crate::secure::identity();
     let subscribe = Codec::Protobuf.encode(&subscribe());
     let mut stream = Subscription::open(endpoint, &subscribe).map_err(failed)?;
 

@@ -1,0 +1,39 @@
+//! Keeps the leader's list of masters in the file of `--masters_file`. With it, a restarted host
+//! finds the cluster although all masters that it was first given are gone.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use tepui_base::disk::replaced;
+use tepui_core::message::agent::ToAgent;
+use tepui_core::model::MasterInfo;
+use tokio::sync::watch;
+
+/// The latest list. It is not set in an agent without the flag.
+static LATEST: OnceLock<watch::Sender<Arc<[MasterInfo]>>> = OnceLock::new();
+
+/// From now on writes the file when the agent has first registered, and when the list changes.
+pub fn keep(path: PathBuf) {
+    let mut latest = LATEST.get_or_init(watch::Sender::default).subscribe();
+    tokio::spawn(async move {
+        while latest.changed().await.is_ok() {
+            let masters = Arc::clone(&latest.borrow_and_update());
+            let one = |master: &MasterInfo| format!("{}={}", master.id.0, master.address);
+            let text = masters.iter().map(one).collect::<Vec<_>>().join(",") + "\n";
+            let path = path.clone();
+            let write = move || replaced::write(&path, text.as_bytes());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+                tracing::warn!(%error, "cannot write --masters_file");
+            }
+        }
+    });
+}
+
+/// Takes the list from a message of the leader, if it has one.
+pub fn note(message: &ToAgent) {
+    if let (ToAgent::Alive { masters, .. }, Some(latest)) = (message, LATEST.get())
+        && !masters.is_empty()
+        && *latest.borrow() != *masters
+    {
+        latest.send_replace(Arc::clone(masters));
+    }
+}

@@ -1,0 +1,95 @@
+//! `tepui init`, `tepui join` and `tepui start`: one host of a secure cluster.
+//!
+//! | in the work directory | content |
+//! |---|---|
+//! | `node.toml` | the configuration. It is written last, so a host that has it is complete |
+//! | `security/` | the host's identity |
+//! | `masters` | the leader's latest list of masters, which the agent keeps |
+//! | `master/`, `agent/`, `logs/` | the files of the parts |
+
+mod config;
+mod init;
+mod join;
+mod parts;
+mod running;
+mod setup;
+
+pub use init::{Flags as InitFlags, run as init};
+pub use join::{Flags as JoinFlags, run as join};
+
+use clap::Args;
+use config::Role;
+use parts::Host;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use tepui_base::cli::Failure;
+use tepui_base::cli::process::{self, WorkDirLock};
+
+/// Where a host has its files.
+#[derive(Clone, Debug, Args)]
+struct Place {
+    /// The folder for all files of this host [default: /var/lib/tepui/node for root, else
+    /// ~/.local/state/tepui/node].
+    #[arg(long = "work_dir", env = "TEPUI_WORK_DIR")]
+    work_dir: Option<PathBuf>,
+}
+
+impl Place {
+    fn folder(&self) -> Result<PathBuf, Failure> {
+        let usual = || process::default_state_dir().join("node");
+        std::path::absolute(self.work_dir.clone().unwrap_or_else(usual))
+            .map_err(|error| Failure::usage(format!("--work_dir: {error}")))
+    }
+
+    /// The command that starts this host again, for messages.
+    fn start_command(&self) -> String {
+        match (&self.work_dir, self.folder()) {
+            (Some(_), Ok(folder)) => format!("tepui start --work_dir={}", folder.display()),
+            _ => String::from("tepui start"),
+        }
+    }
+}
+
+/// Flags of `tepui start`.
+#[derive(Clone, Debug, Args)]
+pub struct StartFlags {
+    /// Run only this part, with its log on standard error. This is for a service manager.
+    part: Option<Role>,
+    #[command(flatten)]
+    place: Place,
+}
+
+/// Runs the host until a signal stops it.
+///
+/// # Errors
+/// When the host is in no cluster, its configuration is wrong, or a part cannot start.
+pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
+    let folder = flags.place.folder()?;
+    let mut host = Host::open(&folder)?;
+    let Some(role) = flags.part else {
+        let _lock = WorkDirLock::take(&folder)?;
+        return process::block_on(1, running::run(&host, async || ()));
+    };
+    host.config
+        .parts
+        .contains_key(&role)
+        .then_some(())
+        .ok_or_else(|| {
+            let (name, file) = (role.name(), folder.join(config::FILE));
+            Failure::usage(format!(
+                "this host runs no {name}: {} has no [{name}]",
+                file.display()
+            ))
+        })?;
+    if role == Role::Master && !host.is_member() {
+        // This process must stay, to add the master to the others.
+        host.config.parts.retain(|other, _| *other == role);
+        return process::block_on(1, running::run(&host, async || ()));
+    }
+    let error = host.part(role).command().exec();
+    Err(Failure::run(format!(
+        "cannot start the {}: {error}",
+        role.name()
+    )))
+}

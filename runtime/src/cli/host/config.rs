@@ -1,0 +1,326 @@
+//! `node.toml`: the address of this host, the parts that it runs, and their flags.
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, CommandFactory};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use tepui_base::cli::Failure;
+use toml::{Spanned, Value};
+
+/// The file's name in the work directory.
+pub(super) const FILE: &str = "node.toml";
+
+const HEAD: &str = "\
+# What 'tepui start' runs on this host. Each table is a part, and each key is a flag of that part:
+# see 'tepui agent --help'. A change takes effect at the next start.
+";
+
+/// Flags that follow from the host's identity.
+const AUTOMATIC: [&str; 6] = [
+    "id",
+    "master",
+    "masters",
+    "masters_file",
+    "security_dir",
+    "join_token",
+];
+
+/// A process of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub(super) enum Role {
+    Master,
+    Agent,
+    Service,
+    Cron,
+}
+
+impl Role {
+    pub(super) const ALL: [Role; 4] = [Role::Master, Role::Agent, Role::Service, Role::Cron];
+
+    /// The name of its subcommand, and of its table.
+    pub(super) fn name(self) -> &'static str {
+        ["master", "agent", "service", "cron"][self as usize]
+    }
+
+    /// The flag for its port, and that flag's default.
+    pub(super) fn port(self) -> (&'static str, u16) {
+        match self {
+            Role::Master => ("port", 5050),
+            Role::Agent => ("port", 5051),
+            Role::Service => ("http_port", tepui_schedulers::cli::SERVICE.port),
+            Role::Cron => ("http_port", tepui_schedulers::cli::CRON.port),
+        }
+    }
+
+    /// Its subcommand, which defines its flags.
+    pub(super) fn command(self) -> clap::Command {
+        let program = crate::cli::Arguments::command();
+        let command = program.find_subcommand(self.name());
+        command.expect("each role is a subcommand").clone()
+    }
+}
+
+/// The flags of one part, without their dashes. A list is joined by commas.
+pub(super) type Settings = BTreeMap<String, String>;
+
+/// The contents of the file. It has no `Debug`, because a flag can be a password.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct NodeConfig {
+    pub(super) ip: IpAddr,
+    pub(super) parts: BTreeMap<Role, Settings>,
+}
+
+type Table = Option<BTreeMap<Spanned<String>, Value>>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    ip: IpAddr,
+    master: Table,
+    agent: Table,
+    service: Table,
+    cron: Table,
+}
+
+impl NodeConfig {
+    /// Reads the file in `folder`; `None` if there is none.
+    pub(super) fn read(folder: &Path) -> Result<Option<NodeConfig>, Failure> {
+        let path = folder.join(FILE);
+        let failed = |why: String| Failure::usage(format!("{}{why}", path.display()));
+        match std::fs::read_to_string(&path) {
+            Ok(text) => NodeConfig::parse(&text).map(Some).map_err(failed),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(failed(format!(": {error}"))),
+        }
+    }
+
+    /// The error follows the name of the file.
+    fn parse(text: &str) -> Result<NodeConfig, String> {
+        let at = |offset: usize, why: &str| {
+            let line = text
+                .bytes()
+                .take(offset)
+                .filter(|byte| *byte == b'\n')
+                .count()
+                + 1;
+            format!(":{line}: {why}")
+        };
+        let written: Written = toml::from_str(text).map_err(|error| {
+            // Only the message: the library would quote the line, which can have a password.
+            at(error.span().map_or(0, |span| span.start), error.message())
+        })?;
+        let tables = [written.master, written.agent, written.service, written.cron];
+        let mut parts = BTreeMap::new();
+        for (role, table) in Role::ALL.into_iter().zip(tables) {
+            let Some(table) = table else { continue };
+            let (command, mut settings) = (role.command(), Settings::new());
+            for (key, value) in table {
+                let checked = as_text(&value).and_then(|value| {
+                    check(&command, key.get_ref(), &value)?;
+                    Ok(value)
+                });
+                let value = checked.map_err(|why| at(key.span().start, &why))?;
+                settings.insert(key.into_inner(), value);
+            }
+            parts.insert(role, settings);
+        }
+        if parts.is_empty() {
+            return Err(String::from(
+                ": this host runs nothing: add the line [agent]",
+            ));
+        }
+        Ok(NodeConfig {
+            ip: written.ip,
+            parts,
+        })
+    }
+
+    fn text(&self) -> String {
+        let mut text = format!("{HEAD}ip = \"{}\"\n", self.ip);
+        for (role, settings) in &self.parts {
+            let _ = write!(text, "\n[{}]\n", role.name());
+            for (key, value) in settings {
+                let number = value.parse::<i64>().ok();
+                let number = number.filter(|number| number.to_string() == *value);
+                let value = number.map_or_else(|| Value::from(value.as_str()), Value::from);
+                let _ = writeln!(text, "{key} = {value}");
+            }
+        }
+        text
+    }
+
+    pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
+        tepui_base::disk::replaced::write(&folder.join(FILE), self.text().as_bytes())
+            .map_err(|error| Failure::run(error.to_string()))
+    }
+
+    /// The `host:port` of a part; `None` if this host does not run it.
+    pub(super) fn address(&self, role: Role) -> Option<String> {
+        let (key, usual) = role.port();
+        let port = self.parts.get(&role)?.get(key);
+        let port = port.and_then(|port| port.parse().ok()).unwrap_or(usual);
+        Some(SocketAddr::new(self.ip, port).to_string())
+    }
+
+    /// As [`NodeConfig::address`], as other hosts reach the part.
+    pub(super) fn advertised(&self, role: Role) -> Option<String> {
+        let mut address: SocketAddr = self.address(role)?.parse().ok()?;
+        let setting = |key: &str| self.parts[&role].get(key);
+        let ip = setting("advertise_ip").and_then(|ip| ip.parse().ok());
+        let port = setting("advertise_port").and_then(|port| port.parse().ok());
+        address.set_ip(ip.unwrap_or(address.ip()));
+        address.set_port(port.unwrap_or(address.port()));
+        Some(address.to_string())
+    }
+}
+
+fn as_text(value: &Value) -> Result<String, String> {
+    match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Array(values) => {
+            let texts: Result<Vec<String>, String> = values.iter().map(as_text).collect();
+            Ok(texts?.join(","))
+        }
+        Value::Table(_) => Err(String::from(
+            "a flag cannot be a table: put its value in quotes",
+        )),
+        other => Ok(other.to_string()),
+    }
+}
+
+/// The flag of `command` with this name.
+pub(super) fn flag<'a>(command: &'a clap::Command, key: &str) -> Option<&'a Arg> {
+    let mut flags = command.get_arguments();
+    flags.find(|flag| flag.get_long() == Some(key))
+}
+
+/// How a flag is written on a command line; `None` for a switch that is off.
+pub(super) fn argument(command: &clap::Command, key: &str, value: &str) -> Option<String> {
+    let is_switch = flag(command, key).is_some_and(|flag| !flag.get_action().takes_values());
+    match value {
+        "true" if is_switch => Some(format!("--{key}")),
+        "false" if is_switch => None,
+        _ => Some(format!("--{key}={value}")),
+    }
+}
+
+/// Checks that `command` has this flag, and accepts this value.
+pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(), String> {
+    let part = command.get_name().to_owned();
+    if AUTOMATIC.contains(&key) {
+        return Err(format!("'tepui start' sets {key} by itself: remove it"));
+    }
+    let words = [part.clone()]
+        .into_iter()
+        .chain(argument(command, key, value));
+    let error = command.clone().try_get_matches_from(words).err();
+    let Some(flag) = flag(command, key) else {
+        let similar = error
+            .as_ref()
+            .and_then(|error| error.get(ContextKind::SuggestedArg));
+        return Err(match similar.map(ToString::to_string) {
+            Some(name) => format!(
+                "the {part} has no flag {key}: did you mean {}?",
+                name.trim_start_matches('-')
+            ),
+            None => format!("the {part} has no flag {key}: 'tepui {part} --help' lists them"),
+        });
+    };
+    match error {
+        None => Ok(()),
+        // The other flags are not given here.
+        Some(error) if error.kind() == ErrorKind::MissingRequiredArgument => Ok(()),
+        Some(error) => {
+            let text = error.to_string();
+            let why = text
+                .lines()
+                .next()
+                .filter(|_| !flag.is_hide_env_values_set());
+            let why = why
+                .unwrap_or("the value is invalid")
+                .trim_start_matches("error: ");
+            Err(format!("{key}: {why}; see 'tepui {part} --help'"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Hosts have this file, so every later release must read it.
+    const STORED: &str = r#"ip = "10.0.0.1"
+
+[master]
+port = 5050
+
+[agent]
+port = 5051
+resources = "cpus:4;mem:1024"
+
+[service]
+http_port = 8081
+mesos_role = "services"
+
+[cron]
+http_port = 4400
+"#;
+
+    #[test]
+    fn the_stored_file_is_read_and_written() {
+        let config = NodeConfig::parse(STORED).unwrap();
+        assert_eq!(config.address(Role::Service).unwrap(), "10.0.0.1:8081");
+        assert_eq!(config.parts[&Role::Agent]["resources"], "cpus:4;mem:1024");
+        assert_eq!(config.text(), format!("{HEAD}{STORED}"));
+    }
+
+    #[test]
+    fn lists_and_switches_become_flags() {
+        let text = "ip = '::1'\n[agent]\nno_isolation = ['cpu', 'disk']\nkill_on_exit = true";
+        let config = NodeConfig::parse(text).unwrap();
+        let command = Role::Agent.command();
+        let flags = config.parts[&Role::Agent].iter();
+        let flags = flags.filter_map(|(key, value)| argument(&command, key, value));
+        let flags: Vec<String> = flags.collect();
+        assert_eq!(flags, ["--kill_on_exit", "--no_isolation=cpu,disk"]);
+        assert_eq!(config.address(Role::Agent).unwrap(), "[::1]:5051");
+        assert_eq!(config.address(Role::Master), None);
+    }
+
+    #[test]
+    fn a_typing_error_names_its_line_and_its_cure() {
+        for (right, wrong, why) in [
+            (
+                "resources",
+                "resorces",
+                ":8: the agent has no flag resorces: did you mean resources?",
+            ),
+            (
+                "[agent]",
+                "[agnet]",
+                ":6: unknown field `agnet`, expected one of",
+            ),
+            ("5051", "505100", ":7: port: invalid value '505100'"),
+            (
+                "port = 5050",
+                "id = 7",
+                ":4: 'tepui start' sets id by itself",
+            ),
+            ("\"services\"", "services", ":12: "),
+            ("10.0.0.1", "10.0.0", ":1: invalid IP address"),
+            (
+                "http_port = 4400",
+                "http_credentials = 'hush'",
+                ":15: http_credentials: the value is",
+            ),
+        ] {
+            let error = NodeConfig::parse(&STORED.replace(right, wrong))
+                .err()
+                .unwrap();
+            assert!(error.starts_with(why) && !error.contains("hush"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! `tepui init`: founds a secure cluster, and runs its first host.
+
+use super::config::{NodeConfig, Role};
+use super::parts::Host;
+use super::running::{self, ask};
+use super::setup::{self, SECURITY, SetupFlags};
+use crate::cli::supervisor::print;
+use clap::Args;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use tepui_base::cli::{Failure, process, report};
+use tepui_security::api::{self, Issued, Login, NewToken, OwnAuthority, Purpose};
+use tepui_security::certificates::LIFETIME;
+use tepui_security::folder::{self, Folder};
+
+/// Flags of `tepui init`.
+#[derive(Clone, Debug, Args)]
+#[command(rename_all = "snake_case")]
+pub struct Flags {
+    /// The address of this host at which the others reach it. Only the first start needs it.
+    #[arg(long, env = "TEPUI_IP")]
+    ip: Option<IpAddr>,
+    #[command(flatten)]
+    setup: SetupFlags,
+    /// The certificate of your own authority, in PEM [default: a new authority].
+    #[arg(long, requires = "ca_key_file")]
+    ca_file: Option<PathBuf>,
+    /// The key of that authority, in PEM.
+    #[arg(long, requires = "ca_file")]
+    ca_key_file: Option<PathBuf>,
+}
+
+/// Founds the cluster unless that was done before, and runs it until a signal stops it.
+///
+/// # Errors
+/// When a flag is wrong, the folder belongs to another cluster, or a part cannot start.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    let (folder, start) = (
+        flags.setup.place.folder()?,
+        flags.setup.place.start_command(),
+    );
+    let (_lock, stored) = setup::open(&folder)?;
+    if stored.is_none() {
+        found(flags, &folder)?;
+    }
+    let host = Host::open(&folder)?;
+    if host.id != Some(1) {
+        return Err(Failure::usage(format!(
+            "{} belongs to a host that has joined a cluster: '{start}' runs it. To begin a new \
+             cluster, choose another --work_dir",
+            folder.display()
+        )));
+    }
+    flags.setup.agree(flags.ip, &host.config)?;
+    if stored.is_some() && flags.ca_file.is_some() {
+        report("--ca_file is ignored: the cluster has its authority. See 'tepui authority --help'");
+    }
+    if flags.setup.no_start {
+        print(format_args!(
+            "The cluster is set up. '{start}' runs it.\n{}",
+            backup(&host)
+        ));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let greet = async || match greeting(&host, &start).await {
+        Ok(text) => print(text),
+        Err(why) => report(format_args!("cannot make a token to join: {why}")),
+    };
+    process::block_on(1, running::run(&host, greet))
+}
+
+/// Each step can be repeated after an interruption.
+fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
+    let ip = flags.ip.ok_or_else(|| {
+        Failure::usage(
+            "add --ip=ADDRESS, the address at which other hosts reach this one: 'ip address' \
+             shows them. To try Tepui on this host alone, use 'tepui local'",
+        )
+    })?;
+    let config = flags.setup.config(ip, &Role::ALL)?;
+    let own = flags.ca_file.as_ref().zip(flags.ca_key_file.as_ref());
+    let own = own.map(|(certificate, key)| {
+        Ok::<_, Failure>(OwnAuthority {
+            certificate: setup::read("ca_file", certificate)?,
+            key: setup::read("ca_key_file", key)?,
+        })
+    });
+    let lifetime = config.parts[&Role::Master].get("certificate_lifetime");
+    let lifetime = lifetime.and_then(|text| tepui_mesos::duration::parse(text).ok());
+    let (security, address) = (Folder::new(folder.join(SECURITY)), address(&config));
+    let token = folder::found(
+        &security,
+        &address,
+        &flags.setup.names(&config),
+        own.transpose()?.as_ref(),
+        lifetime.unwrap_or(LIFETIME),
+    );
+    let token = token.map_err(Failure::usage)?;
+    if let Err(Failure { message, .. }) = tepui_commands::credentials::save(&token, &address, None)
+    {
+        report(format_args!(
+            "cannot save your credential: {message}. Then run 'tepui login {address} \
+             --security_dir={}'",
+            security.path().display()
+        ));
+    }
+    config.write(folder)
+}
+
+fn address(config: &NodeConfig) -> String {
+    config.advertised(Role::Master).unwrap_or_default()
+}
+
+/// What the operator needs next. `tepui start` prints no token, since its output goes to logs.
+async fn greeting(host: &Host, start: &str) -> Result<String, String> {
+    let for_agents = NewToken {
+        purpose: Purpose::Agent,
+        principal: None,
+        ttl_seconds: None,
+        uses: None,
+        note: String::from("tepui init"),
+    };
+    let join: Issued = ask(host, api::TOKENS, Some(&for_agents)).await?;
+    let login: Issued = ask(host, api::LOGIN, Some(&Login::default())).await?;
+    let (address, join, login) = (address(&host.config), join.token, login.token);
+    Ok(format!(
+        "This host runs a secure cluster: see 'tepui status'. After a stop, '{start}' runs it again.
+
+To add a host, run this on it, within a day:
+
+  tepui join {address} {join}
+
+For a host that is a master too, 'tepui token create --join=master' prints such a line.
+
+This link logs in to the page, once, within ten minutes. 'tepui login --link' prints another.
+
+  https://{address}/#login={login}
+
+Browsers and curl verify the cluster with {}/{}.
+{}
+",
+        host.security.path().display(),
+        folder::AUTHORITY,
+        backup(host)
+    ))
+}
+
+fn backup(host: &Host) -> String {
+    format!(
+        "Back up {}/cluster-*.key: without it, a saved registry has no usable secrets.",
+        host.security.path().display()
+    )
+}

@@ -1,0 +1,173 @@
+//! `tepui join`: adds this host to a secure cluster, and runs it.
+
+use super::config::Role;
+use super::setup::{self, SECURITY, SetupFlags};
+use crate::cli::supervisor::{Part, print};
+use clap::Args;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use tepui_base::cli::{Failure, process};
+use tepui_base::http::secure::Name;
+use tepui_base::net::address;
+use tepui_security::api::{Identity, Purpose};
+use tepui_security::certificates;
+use tepui_security::folder::{self, Folder};
+use tepui_security::token::{self, Token};
+
+/// Flags of `tepui join`. Address and token are read later: clap's errors would repeat a token.
+#[derive(Clone, Args)]
+#[command(rename_all = "snake_case")]
+pub struct Flags {
+    /// Any master of the cluster: host[:port]. Only the first start needs it.
+    address: Option<String>,
+    /// The token that 'tepui init' or 'tepui token create' has printed. With a master's token, this
+    /// host runs a master and both schedulers too.
+    #[arg(env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
+    token: Option<String>,
+    /// A file that contains the token.
+    #[arg(long)]
+    token_file: Option<PathBuf>,
+    /// The address of this host at which the others reach it [default: the one from which it
+    /// reaches the master].
+    #[arg(long, env = "TEPUI_IP")]
+    ip: Option<IpAddr>,
+    #[command(flatten)]
+    setup: SetupFlags,
+}
+
+impl std::fmt::Debug for Flags {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Flags").finish_non_exhaustive()
+    }
+}
+
+const USAGE: &str =
+    "use 'tepui join ADDRESS TOKEN', as 'tepui init' or 'tepui token create' prints it";
+
+impl Flags {
+    fn token(&self) -> Result<Option<Token>, Failure> {
+        let text = match &self.token_file {
+            Some(path) => Some(setup::read("token_file", path)?),
+            None => self.token.clone(),
+        };
+        let token = text.map(|text| text.parse::<Token>()).transpose();
+        match token.map_err(Failure::usage)? {
+            Some(token) if ![Purpose::Agent, Purpose::Master].contains(&token.purpose) => {
+                Err(Failure::usage(format!(
+                    "that is the token of a user, not of a host: {USAGE}"
+                )))
+            }
+            token => Ok(token),
+        }
+    }
+
+    fn master(&self) -> Result<Option<String>, Failure> {
+        let Some(text) = &self.address else {
+            return Ok(None);
+        };
+        if text.contains(token::PREFIX) {
+            return Err(Failure::usage(format!("the address comes first: {USAGE}")));
+        }
+        let usual = Role::Master.port().1;
+        let parsed = match text.trim_matches(['[', ']']).parse() {
+            Ok(ip) => Ok(SocketAddr::new(ip, usual).to_string()),
+            Err(_) if !text.contains(':') => address::parse(&format!("{text}:{usual}")),
+            Err(_) => address::parse(text),
+        };
+        parsed.map(Some).map_err(Failure::usage)
+    }
+}
+
+/// Joins unless that was done before, and runs the host until a signal stops it.
+///
+/// # Errors
+/// When a flag is wrong, the masters refuse, or the folder belongs to another cluster.
+pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
+    let (master, token) = (flags.master()?, flags.token()?);
+    let folder = flags.setup.place.folder()?;
+    let (lock, stored) = setup::open(&folder)?;
+    let security = Folder::new(folder.join(SECURITY));
+    if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
+        fits(&identity, token, &folder).map_err(Failure::usage)?;
+    }
+    match (stored, master, token) {
+        (Some(stored), ..) => flags.setup.agree(flags.ip, &stored)?,
+        (None, Some(master), Some(token)) => {
+            let ip = flags.ip.map_or_else(|| own_address(&master), Ok)?;
+            let is_master = token.purpose == Purpose::Master;
+            let roles = if is_master {
+                &Role::ALL[..]
+            } else {
+                &[Role::Agent]
+            };
+            let config = flags.setup.config(ip, roles)?;
+            let own = config.advertised(roles[0]).unwrap_or_default();
+            let (masters, names) = ([master], flags.setup.names(&config));
+            process::block_on(1, async {
+                let joined = folder::join(&security, &masters, &token, &own, &names).await;
+                joined.map_err(|why| Failure::run(format!("cannot join: {why}")))?;
+                Ok(ExitCode::SUCCESS)
+            })?;
+            config.write(&folder)?;
+        }
+        (None, ..) => return Err(Failure::usage(format!("this host has not joined: {USAGE}"))),
+    }
+    if flags.setup.no_start {
+        let start = flags.setup.place.start_command();
+        print(format_args!("This host has joined. '{start}' runs it."));
+        return Ok(ExitCode::SUCCESS);
+    }
+    drop(lock);
+    // All users of a host can read command lines, so the one with the token must not stay.
+    let start = Part {
+        arguments: vec!["start".into(), format!("--work_dir={}", folder.display())],
+        ..Part::default()
+    };
+    Err(Failure::run(format!(
+        "cannot start: {}",
+        start.command().exec()
+    )))
+}
+
+/// Checks that the host in `folder` is what `token` would make of it.
+fn fits(identity: &Identity, token: &Token, folder: &Path) -> Result<(), String> {
+    // The chain has the former authorities too, which old tokens name.
+    let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
+    let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
+    let what = match identity.name()? {
+        _ if !known.iter().any(is_pinned) => "a host of another cluster",
+        Name::Agent { .. } if token.purpose == Purpose::Master => {
+            "a host that has joined as an agent"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "{} belongs to {what}: choose another --work_dir, or remove that folder when its tasks \
+         have ended",
+        folder.display()
+    ))
+}
+
+/// The address from which this host reaches `master`. The kernel chooses it; nothing is sent.
+fn own_address(master: &str) -> Result<IpAddr, Failure> {
+    let from = |target: SocketAddr| {
+        let any = match target {
+            SocketAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
+            SocketAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
+        };
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect(target)?;
+        Ok(socket.local_addr()?.ip())
+    };
+    let found = master.to_socket_addrs().and_then(|targets| {
+        let none = Err(std::io::ErrorKind::NotFound.into());
+        targets.fold(none, |found, target| found.or_else(|_| from(target)))
+    });
+    found.map_err(|error| {
+        Failure::run(format!(
+            "this host has no route to {master}: {error}; check that address, and the network"
+        ))
+    })
+}

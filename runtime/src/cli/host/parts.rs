@@ -1,0 +1,155 @@
+//! A host that is set up, and the command line of each of its parts.
+
+use super::config::{self, NodeConfig, Role, Settings};
+use super::setup::SECURITY;
+use crate::cli::supervisor::Part;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use tepui_base::cli::Failure;
+use tepui_base::http::secure::Name;
+use tepui_master::cli::member;
+use tepui_security::folder::Folder;
+
+pub(super) struct Host {
+    pub(super) folder: PathBuf,
+    pub(super) security: Folder,
+    pub(super) config: NodeConfig,
+    /// The number of its master, if its certificate is a master's.
+    pub(super) id: Option<u32>,
+    /// The masters when its identity was last renewed.
+    renewed_with: BTreeMap<u32, String>,
+}
+
+impl Host {
+    pub(super) fn open(folder: &Path) -> Result<Host, Failure> {
+        let shown = folder.display();
+        let config = NodeConfig::read(folder)?.ok_or_else(|| {
+            Failure::usage(format!(
+                "{shown} has no {}: begin a cluster with 'tepui init', join one with 'tepui \
+                 join', or name another --work_dir",
+                config::FILE
+            ))
+        })?;
+        let security = Folder::new(folder.join(SECURITY));
+        // Without an identity, the parts would run open to everybody.
+        let identity = security.identity().map_err(Failure::run)?.ok_or_else(|| {
+            Failure::run(format!(
+                "{shown}/{SECURITY} has no identity: restore that folder, or join again with an \
+                 empty --work_dir"
+            ))
+        })?;
+        let id = match identity.name().map_err(Failure::run)? {
+            Name::Master { id, .. } => Some(id),
+            _ => None,
+        };
+        let mut roles = config.parts.keys();
+        if let (None, Some(role)) = (id, roles.find(|role| **role != Role::Agent)) {
+            return Err(Failure::usage(format!(
+                "{shown}/{}: this host has joined as an agent, so it cannot run [{}]: remove that \
+                 table",
+                config::FILE,
+                role.name()
+            )));
+        }
+        Ok(Host {
+            folder: folder.to_owned(),
+            security,
+            config,
+            id,
+            renewed_with: identity.masters.into_iter().collect(),
+        })
+    }
+
+    /// The file in which the agent keeps the leader's list of masters.
+    pub(super) fn masters_file(&self) -> PathBuf {
+        self.folder.join("masters")
+    }
+
+    fn last_seen(&self) -> Option<BTreeMap<u32, String>> {
+        let text = std::fs::read_to_string(self.masters_file()).ok()?;
+        let members = text.trim().split(',').map(|one| member(one).ok());
+        members
+            .map(|one| one.map(|one| (one.id, one.address)))
+            .collect()
+    }
+
+    /// Whether this host's master is known to be one of the cluster's masters.
+    pub(super) fn is_member(&self) -> bool {
+        let is_listed = |id| self.last_seen().is_some_and(|all| all.contains_key(&id));
+        self.id.is_some_and(|id| id == 1 || is_listed(id))
+    }
+
+    /// All masters by their numbers, with this host's own at its present address.
+    fn members(&self) -> BTreeMap<u32, String> {
+        let mut members = self
+            .last_seen()
+            .unwrap_or_else(|| self.renewed_with.clone());
+        members.extend(self.id.zip(self.config.advertised(Role::Master)));
+        members
+    }
+
+    /// Every address at which a master may be. Either list can be the newer one.
+    pub(super) fn masters(&self) -> Vec<String> {
+        let mut addresses: Vec<String> = self.config.address(Role::Master).into_iter().collect();
+        for address in self.members().values().chain(self.renewed_with.values()) {
+            if !addresses.contains(address) {
+                addresses.push(address.clone());
+            }
+        }
+        addresses
+    }
+
+    /// The flags that follow from the host's files. The configuration can replace some of them.
+    fn usual(&self, role: Role) -> Settings {
+        let path = |path: &Path| path.display().to_string();
+        let mut flags = vec![("security_dir", path(self.security.path()))];
+        let (ip, own) = (self.config.ip.to_string(), self.folder.join(role.name()));
+        match role {
+            Role::Master | Role::Agent => flags.extend([("ip", ip), ("work_dir", path(&own))]),
+            Role::Service | Role::Cron => flags.push(("http_address", ip)),
+        }
+        if role == Role::Master {
+            let members = self.members().into_iter();
+            let members: Vec<String> = members.map(|(id, at)| format!("{id}={at}")).collect();
+            flags.extend(self.id.map(|id| ("id", id.to_string())));
+            flags.push(("masters", members.join(",")));
+        } else {
+            flags.push(("master", self.masters().join(",")));
+        }
+        match role {
+            Role::Agent => flags.push(("masters_file", path(&self.masters_file()))),
+            Role::Service => flags.extend(self.config.address(Role::Cron).map(|at| ("cron", at))),
+            Role::Master | Role::Cron => {}
+        }
+        let flags = flags.into_iter();
+        flags.map(|(key, value)| (key.to_owned(), value)).collect()
+    }
+
+    /// How to run a part that the configuration has, with the masters as they are now.
+    pub(super) fn part(&self, role: Role) -> Part {
+        let mut part = Part {
+            name: role.name().to_owned(),
+            arguments: vec![role.name().to_owned()],
+            ..Part::default()
+        };
+        let (command, mut settings) = (role.command(), self.usual(role));
+        settings.extend(self.config.parts[&role].clone());
+        for (key, value) in settings {
+            let private = config::flag(&command, &key).filter(|it| it.is_hide_env_values_set());
+            match private.and_then(|flag| flag.get_env()?.to_str()) {
+                Some(variable) => part.variables.push((variable.to_owned(), value)),
+                None => part
+                    .arguments
+                    .extend(config::argument(&command, &key, &value)),
+            }
+        }
+        if role == Role::Agent {
+            // Tasks must read neither the master's files nor the operator's credentials.
+            let settings = tepui_commands::daily::settings().filter(|folder| folder.is_dir());
+            let hidden = [&self.folder].into_iter().chain(&settings);
+            let flags = hidden.map(|folder| format!("--hidden_paths={}", folder.display()));
+            part.arguments.extend(flags);
+        }
+        part
+    }
+}

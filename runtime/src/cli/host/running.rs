@@ -1,0 +1,185 @@
+//! Runs the parts of a host, and reports when they are ready.
+
+use super::config::Role;
+use super::parts::Host;
+use crate::cli::supervisor::{self, READY_PAUSE, StopSignals, Supervisor, WATCH_PAUSE, print};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::cell::Cell;
+use std::process::ExitCode;
+use std::time::{Duration, Instant, SystemTime};
+use tepui_base::cli::{Failure, report};
+use tepui_base::http::client::{self, Answer};
+use tepui_base::http::secure::Expect;
+use tepui_master::http::masters::{Masters, Progress, Reply, Wanted};
+use tepui_schedulers::cli::{CRON, SERVICE};
+
+/// After this time without being ready, the command prints what it waits for.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The pause between two checks after that. The cluster may be down for hours.
+const SLOW_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause between two starts of a part that ends again and again.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Runs all parts until a signal stops them. Tasks go on. Calls `greet` when the host is ready.
+pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
+    let signals = StopSignals::listen()?;
+    let (was_written, is_ready) = (written(host), Cell::new(false));
+    let announce = async {
+        until_ready(host, was_written).await;
+        is_ready.set(true);
+        report(format_args!("logs are in {}/logs", host.folder.display()));
+        if !rustix::process::geteuid().is_root() && host.config.parts.contains_key(&Role::Agent) {
+            report(
+                "you are not root: tasks run as your user and can read this host's keys, and have \
+                 no images, networks or limits of memory",
+            );
+        }
+        greet().await;
+        let first = Role::ALL
+            .into_iter()
+            .find_map(|role| host.config.advertised(role));
+        print(format_args!("ready https://{}", first.unwrap_or_default()));
+        std::future::pending().await
+    };
+    let live = async |supervisor: &mut Supervisor| {
+        tokio::select! {
+            biased;
+            Err(failure) = watch(host, supervisor, &is_ready) => failure,
+            never = announce => never,
+        }
+    };
+    let result = Supervisor::new(&host.folder).run(signals, live).await;
+    if result.is_ok() && host.config.parts.contains_key(&Role::Agent) {
+        report(
+            "stopped; tasks go on, and end after the agent's recovery_timeout without a new start",
+        );
+    }
+    result
+}
+
+/// Starts the parts, and starts them again when they end. It only returns errors.
+async fn watch(
+    host: &Host,
+    supervisor: &mut Supervisor,
+    is_ready: &Cell<bool>,
+) -> Result<(), Failure> {
+    let mut roles = host.config.parts.keys();
+    roles.try_for_each(|role| supervisor.start(host.part(*role)))?;
+    loop {
+        while let Some(ended) = supervisor.ended() {
+            // A wrong flag or a port that is taken: the operator is still watching.
+            if ended.is_young() && !is_ready.get() {
+                return Err(ended.failure());
+            }
+            // The masters may have changed since its last start.
+            let role = Role::ALL
+                .into_iter()
+                .find(|role| ended.part.is(role.name()));
+            ended.part = host.part(role.expect("only roles are started"));
+            if !ended.revive()? {
+                report(format_args!(
+                    "{} ends again and again: it is started every {} s",
+                    ended.part.name,
+                    RETRY_PAUSE.as_secs()
+                ));
+            }
+        }
+        supervisor.retry(RETRY_PAUSE)?;
+        tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}
+
+/// When the agent last wrote the list of masters. Each agent process does when it has registered.
+fn written(host: &Host) -> Option<SystemTime> {
+    std::fs::metadata(host.masters_file()).ok()?.modified().ok()
+}
+
+/// Waits without a limit: after a power failure, the other masters may return much later.
+async fn until_ready(host: &Host, was_written: Option<SystemTime>) {
+    let (began, mut reported) = (Instant::now(), String::new());
+    for role in host.config.parts.keys() {
+        while let Err(why) = check(host, *role, was_written).await {
+            let is_late = began.elapsed() > PATIENCE;
+            if is_late && why != reported {
+                let log = host.folder.join(format!("logs/{}.log", role.name()));
+                let (name, last) = (role.name(), supervisor::last_line(&log));
+                report(format_args!(
+                    "waiting for the {name}: {why}\n  {} ends with: {last}",
+                    log.display()
+                ));
+                reported = why;
+            }
+            tokio::time::sleep(if is_late { SLOW_PAUSE } else { READY_PAUSE }).await;
+        }
+    }
+}
+
+/// Why a part is not ready, if it is not.
+async fn check(host: &Host, role: Role, was_written: Option<SystemTime>) -> Result<(), String> {
+    let kind = match role {
+        Role::Agent if written(host) == was_written => return Err("it has not registered".into()),
+        Role::Agent => return Ok(()),
+        Role::Master => return become_member(host).await,
+        Role::Service => SERVICE,
+        Role::Cron => CRON,
+    };
+    host.security.install()?;
+    let address = host.config.address(role).unwrap_or_default();
+    successful(Expect::Scheduler.get(&address, kind.leader).await?).map(drop)
+}
+
+/// Asks the leader to add this host's master, unless it is a member. Fails until that is done.
+async fn become_member(host: &Host) -> Result<(), String> {
+    let (Some(id), Some(address)) = (host.id, host.config.advertised(Role::Master)) else {
+        unreachable!("only a host with a master's certificate has a master");
+    };
+    let mut masters: Masters = ask(host, "/masters", None::<&()>).await?;
+    if !masters.masters.iter().any(|master| master.id == id) {
+        let reply: Reply = ask(host, "/masters", Some(&Wanted::Add { id, address })).await?;
+        if reply.state != Progress::Done {
+            return Err(format!("it is not a member: {}", reply.message));
+        }
+        masters = ask(host, "/masters", None::<&()>).await?;
+    }
+    if masters.masters.len() == 2 {
+        report(
+            "the cluster has two masters, so the loss of either stops it: join a third one, and \
+             then any one of them may fail",
+        );
+    }
+    Ok(())
+}
+
+/// Sends a GET, or a POST with `body`, to the leader, with this host's certificate.
+pub(super) async fn ask<T: DeserializeOwned>(
+    host: &Host,
+    path: &str,
+    body: Option<&impl Serialize>,
+) -> Result<T, String> {
+    // The parts renew the certificate, for example after the host was off for long.
+    host.security.install()?;
+    let body = body.map(|body| serde_json::to_vec(body).expect("plain data can be written"));
+    let mut first_error = None;
+    // This host's own master has no leader to name before it is a member.
+    for address in host.masters() {
+        let answer = match &body {
+            Some(body) => client::post(&address, path, body).await,
+            None => client::get(&address, path).await,
+        };
+        match answer.and_then(successful) {
+            Ok(answer) => return serde_json::from_slice(&answer.body).map_err(|it| it.to_string()),
+            Err(why) => first_error = first_error.or(Some(why)),
+        }
+    }
+    Err(first_error.unwrap_or_default())
+}
+
+fn successful(answer: Answer) -> Result<Answer, String> {
+    match answer.status.is_success() {
+        true => Ok(answer),
+        false => Err(String::from_utf8_lossy(&answer.body).trim().to_owned()),
+    }
+}

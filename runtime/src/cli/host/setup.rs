@@ -1,0 +1,232 @@
+//! What `tepui init` and `tepui join` share: their flags, and the checks before a host is set up.
+
+use super::Place;
+use super::config::{self, NodeConfig, Role, Settings};
+use clap::{Args, ValueEnum};
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{IpAddr, TcpListener};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use tepui_base::cli::process::WorkDirLock;
+use tepui_base::cli::{Failure, report};
+use tepui_base::net::address;
+
+/// The folder with the host's identity, in the work directory.
+pub(super) const SECURITY: &str = "security";
+
+/// What a work directory can have before its configuration is written.
+const EARLY_FILES: [&str; 4] = [SECURITY, "lock", "node.new", "lost+found"];
+
+/// How many ports are tried for a scheduler whose usual one is taken.
+const PORTS_TRIED_MAX: usize = 100;
+
+/// Flags that describe a new host. They have no `Debug`, because `--set` can have a password.
+#[derive(Clone, Args)]
+#[command(rename_all = "snake_case")]
+pub(super) struct SetupFlags {
+    #[command(flatten)]
+    pub(super) place: Place,
+    /// The port of this host's master [default: 5050].
+    #[arg(long)]
+    port: Option<u16>,
+    /// The port of this host's agent [default: 5051].
+    #[arg(long)]
+    agent_port: Option<u16>,
+    /// The port of Marathon's API, for services [default: 8080, or the next free one].
+    #[arg(long)]
+    service_port: Option<u16>,
+    /// The port of Chronos' API, for jobs [default: 4400, or the next free one].
+    #[arg(long)]
+    cron_port: Option<u16>,
+    /// A flag of the master, agent, service or cron, to be stored in node.toml. For example:
+    /// --set 'agent.resources=cpus:4;mem:8192'. It can be repeated.
+    #[arg(long, value_name = "PART.FLAG=VALUE")]
+    set: Vec<String>,
+    /// More DNS names and addresses for this host's certificate: name[,name..].
+    #[arg(long, value_delimiter = ',')]
+    names: Vec<String>,
+    /// Only set the host up. 'tepui start' runs it later.
+    #[arg(long)]
+    pub(super) no_start: bool,
+}
+
+impl std::fmt::Debug for SetupFlags {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SetupFlags").finish_non_exhaustive()
+    }
+}
+
+impl SetupFlags {
+    /// Each flag of a part that is given, with its value.
+    fn given(&self) -> Result<Vec<(Role, String, String)>, Failure> {
+        let ports = [
+            self.port,
+            self.agent_port,
+            self.service_port,
+            self.cron_port,
+        ];
+        let ports = Role::ALL.into_iter().zip(ports);
+        let port = |(role, port): (Role, Option<u16>)| {
+            Some((role, role.port().0.to_owned(), port?.to_string()))
+        };
+        let mut given: Vec<_> = ports.filter_map(port).collect();
+        for text in &self.set {
+            let split = || {
+                let (name, value) = text.split_once('=')?;
+                let (part, key) = name.split_once('.')?;
+                Some((Role::from_str(part, false).ok()?, key, value))
+            };
+            let (role, key, value) = split().ok_or_else(|| {
+                Failure::usage(
+                    "--set must be PART.FLAG=VALUE, where PART is master, agent, service or cron",
+                )
+            })?;
+            config::check(&role.command(), key, value)
+                .map_err(|why| Failure::usage(format!("--set: {why}")))?;
+            given.push((role, key.to_owned(), value.to_owned()));
+        }
+        Ok(given)
+    }
+
+    /// The configuration of a new host with these parts. Checks that they can listen, so that no
+    /// token is used up by a host that cannot start.
+    pub(super) fn config(&self, ip: IpAddr, roles: &[Role]) -> Result<NodeConfig, Failure> {
+        if ip.is_unspecified() {
+            return Err(Failure::usage(format!(
+                "--ip={ip} is no address at which others reach this host: name one that \
+                 'ip address' shows"
+            )));
+        }
+        let parts = roles.iter().map(|role| (*role, Settings::new())).collect();
+        let mut config = NodeConfig { ip, parts };
+        if let Some(service) = config.parts.get_mut(&Role::Service) {
+            // Persistent volumes need a role.
+            service.insert("mesos_role".into(), "services".into());
+        }
+        for (_, scheduler) in config.parts.range_mut(Role::Service..) {
+            // With a named default, a principal needs no right to root to leave the user out.
+            if rustix::process::geteuid().is_root() {
+                scheduler.insert("mesos_user".into(), "nobody".into());
+            }
+        }
+        for (role, key, value) in self.given()? {
+            let settings = config.parts.get_mut(&role).ok_or_else(|| {
+                Failure::usage(format!(
+                    "a host that joins with an agent's token runs no {}: leave its flags out, or \
+                     use a master's token",
+                    role.name()
+                ))
+            })?;
+            settings.insert(key, value);
+        }
+        // The ports stay open until all are chosen, so that no two parts get the same.
+        let parts = config.parts.iter_mut();
+        let open = parts.map(|(role, settings)| choose_port(ip, *role, settings));
+        open.collect::<Result<Vec<_>, _>>()?;
+        Ok(config)
+    }
+
+    /// Checks that a repeated command asks for nothing else than what the host has stored.
+    pub(super) fn agree(&self, ip: Option<IpAddr>, stored: &NodeConfig) -> Result<(), Failure> {
+        let differs = |(role, key, value): &(Role, String, String)| {
+            stored.parts.get(role).and_then(|all| all.get(key)) != Some(value)
+        };
+        let other = match self.given()?.into_iter().find(differs) {
+            Some((role, key, _)) => format!("{key} in [{}]", role.name()),
+            None if ip.is_some_and(|ip| ip != stored.ip) => String::from("ip"),
+            None => return Ok(()),
+        };
+        Err(Failure::usage(format!(
+            "this host is set up already, with another {other}: change it in {}, and run '{}'",
+            self.place.folder()?.join(config::FILE).display(),
+            self.place.start_command()
+        )))
+    }
+
+    /// The addresses and DNS names for the host's certificate.
+    pub(super) fn names(&self, config: &NodeConfig) -> Vec<String> {
+        let mut names = vec![config.ip.to_string()];
+        let of_parts = config.parts.values();
+        let of_parts = of_parts.flat_map(|all| [all.get("advertise_ip"), all.get("hostname")]);
+        // People open the page by the name of a master's host.
+        let is_valid = |name: &String| {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
+            name.bytes().all(is_allowed) && config.parts.contains_key(&Role::Master)
+        };
+        let own = address::host_name().filter(is_valid);
+        for name in of_parts.flatten().chain(&self.names).chain(&own) {
+            if !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
+}
+
+/// Stores a port that is free in `settings`, and returns a socket that listens there.
+fn choose_port(ip: IpAddr, role: Role, settings: &mut Settings) -> Result<TcpListener, Failure> {
+    let (name, (key, usual)) = (role.name(), role.port());
+    let given = settings.get(key).and_then(|port| port.parse::<u16>().ok());
+    let wanted = given.unwrap_or(usual);
+    let error = match TcpListener::bind((ip, wanted)) {
+        Ok(listener) if wanted != 0 => {
+            settings.insert(key.into(), wanted.to_string());
+            return Ok(listener);
+        }
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+            return Err(Failure::usage(format!(
+                "--ip={ip} is not an address of this host: name one that 'ip address' shows"
+            )));
+        }
+        Ok(_) => ErrorKind::InvalidInput.into(),
+        Err(error) => error,
+    };
+    // Clients find the schedulers through the masters, so any port will do.
+    if given.is_none() && role >= Role::Service {
+        let mut ports = (usual..).take(PORTS_TRIED_MAX);
+        let free = ports.find_map(|port| Some((port, TcpListener::bind((ip, port)).ok()?)));
+        if let Some((port, listener)) = free {
+            report(format_args!("port {usual} is taken: {name} uses {port}"));
+            settings.insert(key.into(), port.to_string());
+            return Ok(listener);
+        }
+    }
+    let flag = match role {
+        Role::Master => String::from("--port"),
+        _ => format!("--{name}_port"),
+    };
+    Err(Failure::run(format!(
+        "port {wanted} for the {name} cannot be used: {error}; stop what listens there, or choose \
+         another with {flag}"
+    )))
+}
+
+/// Locks the work directory, and reads its configuration if the host is set up.
+pub(super) fn open(folder: &Path) -> Result<(WorkDirLock, Option<NodeConfig>), Failure> {
+    let shown = folder.display();
+    let names = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut names = names.map(|entry| entry.file_name());
+    if !folder.join(config::FILE).exists()
+        && let Some(name) = names.find(|name| !EARLY_FILES.iter().any(|early| name == early))
+    {
+        return Err(Failure::usage(format!(
+            "{shown} has other files, such as {}: choose an empty --work_dir. To secure a cluster \
+             that runs, see 'tepui security --help'",
+            name.display()
+        )));
+    }
+    let lock = WorkDirLock::take(folder)?;
+    if rustix::process::geteuid().is_root() {
+        // Tasks run as other users, and pass through this folder to their sandboxes.
+        fs::set_permissions(folder, PermissionsExt::from_mode(0o711))
+            .map_err(|error| Failure::run(format!("cannot use {shown}: {error}")))?;
+    }
+    Ok((lock, NodeConfig::read(folder)?))
+}
+
+/// Reads the file of a flag.
+pub(super) fn read(flag: &str, path: &Path) -> Result<String, Failure> {
+    let failed = |error| Failure::usage(format!("--{flag}={}: {error}", path.display()));
+    fs::read_to_string(path).map_err(failed)
+}

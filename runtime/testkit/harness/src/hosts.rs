@@ -1,0 +1,142 @@
+//! Identities for nodes that are started one by one, from `tepui init` and `tepui join`.
+
+use crate::PATIENCE;
+use crate::client::Client;
+use crate::identity::{Identity, saved_token};
+use crate::network::Namespace;
+use crate::ports::free_ports;
+use serde_json::{Value, json};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// The hosts of a secure cluster. Their folders are apart from the nodes' work directories, so a
+/// node keeps its identity when its disk is emptied.
+#[derive(Clone, Debug)]
+pub struct Hosts {
+    binary: PathBuf,
+    folder: PathBuf,
+    /// The address of the first master.
+    first: String,
+    /// Has the operator's token.
+    pub client: Client,
+}
+
+impl Hosts {
+    /// Founds a cluster in `folder`, whose first master, the host 0, will listen at `address`, in
+    /// the namespace `at`. `flags` are more flags of `tepui init`.
+    pub fn found(
+        (binary, folder): (&Path, &Path),
+        (address, at): (&str, Option<&Namespace>),
+        flags: &[String],
+    ) -> io::Result<Hosts> {
+        let mut hosts = Hosts {
+            binary: binary.to_owned(),
+            folder: folder.to_owned(),
+            first: address.to_owned(),
+            client: Client::default(),
+        };
+        let mut init = hosts.command("init", 0, address, true)?;
+        run(init.args(flags), at)?;
+        let token = saved_token(folder)?;
+        std::fs::write(hosts.token_file(), &token)?;
+        let authority = std::fs::read_to_string(hosts.authority_file())?;
+        hosts.client.identity = Identity::tls(&authority, None)?.bearer(&token);
+        Ok(hosts)
+    }
+
+    /// Joins the host `index`, for a master or an agent at `address`. The first master must run.
+    pub fn join(
+        &self,
+        index: usize,
+        (address, at): (&str, Option<&Namespace>),
+        is_master: bool,
+    ) -> io::Result<()> {
+        let purpose = json!({ "purpose": if is_master { "master" } else { "agent" } });
+        let issued = self.post("/security/tokens", &purpose, |_| true)?;
+        let mut join = self.command("join", index, address, is_master)?;
+        join.env(
+            "TEPUI_JOIN_TOKEN",
+            issued["token"].as_str().unwrap_or_default(),
+        );
+        run(join.arg(&self.first), at)
+    }
+
+    /// Makes a master that runs a member.
+    pub fn add_master(&self, id: usize, address: &str) -> io::Result<()> {
+        let add = json!({ "add": { "id": id, "address": address } });
+        self.post("/masters", &add, |reply| reply["state"] == "done")
+            .map(drop)
+    }
+
+    /// Repeats a request until its answer satisfies `holds`.
+    fn post(&self, path: &str, body: &Value, holds: fn(&Value) -> bool) -> io::Result<Value> {
+        let start = Instant::now();
+        loop {
+            match self.client.ask(&self.first, path, Some(body)) {
+                Ok(answer) if answer.status == 200 && holds(&answer.json()) => {
+                    return Ok(answer.json());
+                }
+                answer if start.elapsed() > PATIENCE => {
+                    return Err(io::Error::other(format!("{path}: {}", answer?.text())));
+                }
+                _ => std::thread::sleep(Duration::from_millis(20)),
+            }
+        }
+    }
+
+    fn command(&self, name: &str, index: usize, at: &str, is_master: bool) -> io::Result<Command> {
+        let (ip, port) = at.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+        let mut command = Command::new(&self.binary);
+        command.args([name, "--no_start", "--ip", ip]);
+        command.arg("--work_dir").arg(self.work_dir(index));
+        command
+            .env("XDG_CONFIG_HOME", &self.folder)
+            .stdin(Stdio::null());
+        match is_master {
+            // This agent never runs, but its port is checked.
+            true => command.args([
+                "--port",
+                port,
+                "--agent_port",
+                &free_ports(1)?[0].to_string(),
+            ]),
+            false => command.args(["--agent_port", port]),
+        };
+        Ok(command)
+    }
+
+    fn work_dir(&self, index: usize) -> PathBuf {
+        self.folder.join(format!("host-{}", index + 1))
+    }
+
+    /// The `--security_dir` of a host.
+    #[must_use]
+    pub fn security_dir(&self, index: usize) -> PathBuf {
+        self.work_dir(index).join("security")
+    }
+
+    /// The file with the operator's token.
+    #[must_use]
+    pub fn token_file(&self) -> PathBuf {
+        self.folder.join("operator.token")
+    }
+
+    /// The file with the authority's certificate.
+    #[must_use]
+    pub fn authority_file(&self) -> PathBuf {
+        self.security_dir(0).join("authority.crt")
+    }
+}
+
+fn run(command: &mut Command, at: Option<&Namespace>) -> io::Result<()> {
+    let output = match at {
+        Some(namespace) => namespace.enter(|| command.output())?,
+        None => command.output()?,
+    };
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
+    }
+}

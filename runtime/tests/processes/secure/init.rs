@@ -1,0 +1,239 @@
+//! `tepui init`, `tepui join` and `tepui start`.
+
+use crate::support::secure::SecureCluster;
+use crate::support::{processes_with, until};
+use serde_json::{Value, json};
+use std::fs;
+use tepui_check::skip;
+use tepui_testkit::identity::saved_token;
+use tepui_testkit::network::Network;
+
+/// The words after `tepui` of the line that `tepui init` has printed for more hosts.
+fn join_line(cluster: &SecureCluster) -> Vec<String> {
+    let printed = cluster.hosts[0].printed();
+    let line = printed
+        .lines()
+        .find_map(|line| line.strip_prefix("  tepui "));
+    line.expect(&printed)
+        .split(' ')
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Waits until an app has this many running tasks, and returns them.
+fn tasks(cluster: &SecureCluster, host: usize, app: &str, count: usize) -> Vec<Value> {
+    let (operator, path) = (cluster.operator(), format!("/v2/apps{app}/tasks"));
+    until("the tasks run", || {
+        let answer = operator.get(&cluster.hosts[host].service, &path).json();
+        let mut tasks = answer["tasks"].as_array()?.clone();
+        tasks.retain(|task| task["state"] == "TASK_RUNNING");
+        (tasks.len() == count).then_some(tasks)
+    })
+}
+
+fn run_app(cluster: &SecureCluster, app: &Value) {
+    let file = cluster.path("app.json");
+    fs::write(&file, app.to_string()).unwrap();
+    cluster.says(&["run", file.to_str().unwrap()]);
+}
+
+/// Runs a command as a host, which must fail, and returns its message.
+#[track_caller]
+fn refusal(cluster: &SecureCluster, host: usize, arguments: &[impl AsRef<str>]) -> String {
+    let folder = format!("--work_dir={}", cluster.hosts[host].node.work_dir.display());
+    let words = arguments.iter().map(AsRef::as_ref).chain([folder.as_str()]);
+    let output = cluster.run(&words.collect::<Vec<_>>());
+    assert!(!output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[track_caller]
+fn contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{text}");
+}
+
+#[test]
+fn three_hosts_become_a_cluster_with_three_commands_and_run_an_app_with_a_secret() {
+    let network = match Network::new() {
+        Ok(network) => network,
+        Err(error) => return skip(format!("needs root and the program ip: {error}")),
+    };
+    let hub = network.hub().clone();
+    let test = || {
+        three_hosts(&mut SecureCluster::new(Some(network)));
+        Ok(())
+    };
+    hub.enter(test).unwrap();
+}
+
+fn three_hosts(cluster: &mut SecureCluster) {
+    for index in [0, 1, 2].map(|_| cluster.add_host()) {
+        let words = match index {
+            0 => vec!["init".into(), "--ip".into(), cluster.hosts[0].ip.clone()],
+            _ => join_line(cluster),
+        };
+        cluster.launch(index, &words);
+        cluster.hosts[index].until_ready();
+    }
+    cluster.token = saved_token(cluster.folder()).unwrap();
+    let token = join_line(cluster).pop().unwrap();
+    assert_eq!(
+        processes_with(&token),
+        [],
+        "no command line keeps the token"
+    );
+    let value = cluster.path("value");
+    fs::write(&value, "sesame").unwrap();
+    cluster.says(&["secret", "set", "db", "--file", value.to_str().unwrap()]);
+    let app = json!({
+        "id": "/web", "instances": 3, "cpus": 0.1, "mem": 32,
+        "cmd": "echo $(id -un) has $PASSWORD; exec sleep 600",
+        "constraints": [["hostname", "UNIQUE"]],
+        "secrets": { "db": { "source": "db" } }, "env": { "PASSWORD": { "secret": "db" } },
+    });
+    run_app(cluster, &app);
+    for task in tasks(cluster, 0, "/web", 3) {
+        let logs = || cluster.says(&["logs", task["id"].as_str().unwrap()]);
+        until("the task prints", || {
+            logs().contains("nobody has sesame").then_some(())
+        });
+    }
+    let metrics = cluster
+        .operator()
+        .get(cluster.master(), "/metrics/snapshot");
+    assert_eq!(
+        metrics.json()["master/tasks_failed"],
+        0.0,
+        "the first attempt"
+    );
+    contains(&cluster.says(&["status"]), "3 agents");
+}
+
+#[test]
+fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
+    let mut cluster = SecureCluster::start(&[]);
+    let agent = cluster.join("agent", &[]);
+    let [second, third] = [(); 2].map(|()| cluster.join("master", &[]));
+    contains(&cluster.hosts[second].node.log_text(), "has two masters");
+    assert!(
+        !cluster.hosts[third]
+            .node
+            .log_text()
+            .contains("has two masters")
+    );
+    until("the agent has the list of all masters", || {
+        let list = fs::read_to_string(cluster.hosts[agent].path("masters")).ok()?;
+        list.contains("3=").then_some(())
+    });
+    // The agent's host was only ever given the address of the first master.
+    for host in [agent, 0, second] {
+        cluster.hosts[host].stop();
+    }
+    cluster.start_host(second);
+    cluster.start_host(agent);
+    cluster.hosts[agent].restart_part("agent");
+    let app = json!({
+        "id": "/web", "instances": 3, "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600",
+        "constraints": [["hostname", "UNIQUE"]],
+    });
+    until("the app is stored", || {
+        let put =
+            cluster
+                .operator()
+                .call(&cluster.hosts[second].service, "PUT", "/v2/apps/web", &app);
+        (200..300).contains(&put.status).then_some(())
+    });
+    tasks(&cluster, second, "/web", 3);
+}
+
+#[test]
+fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
+    let mut cluster = SecureCluster::start(&[]);
+    let app = json!({ "id": "/web", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600" });
+    run_app(&cluster, &app);
+    let id = tasks(&cluster, 0, "/web", 1)[0]["id"].clone();
+    for (command, prints_token) in [("start", false), ("init", true)] {
+        cluster.hosts[0].stop();
+        assert_eq!(cluster.hosts[0].pid("agent"), None);
+        cluster.launch(0, &[command]);
+        cluster.hosts[0].until_ready();
+        assert_eq!(cluster.hosts[0].printed().contains("tepui_"), prints_token);
+        assert_eq!(tasks(&cluster, 0, "/web", 1)[0]["id"], id);
+        // The scheduler's answer may be from its stored state, so ask the container.
+        let echoed = cluster.says(&["exec", id.as_str().unwrap(), "--", "echo", "alive"]);
+        assert_eq!(echoed, "alive\n");
+    }
+    // A service manager runs each part alone.
+    cluster.hosts[0].stop();
+    cluster.launch(0, &["start", "master"]);
+    cluster.leader();
+    assert_eq!(cluster.hosts[0].pid("master"), cluster.hosts[0].node.pid());
+    assert_eq!(cluster.hosts[0].pid("agent"), None);
+}
+
+#[test]
+fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
+    let mut cluster = SecureCluster::start(&[]);
+    let (line, new) = (join_line(&cluster), cluster.add_host());
+    let (master, token) = (cluster.master().to_owned(), line[2].as_str());
+    let join = |cluster: &SecureCluster, token: &str| {
+        cluster.arguments(new, &["join", &master, token], &["--no_start"])
+    };
+    contains(
+        &refusal(&cluster, 0, &["start"]),
+        "in use by another process",
+    );
+    contains(&refusal(&cluster, new, &["start"]), "with 'tepui init'");
+    contains(&refusal(&cluster, new, &["init"]), "add --ip=ADDRESS");
+    let swapped = refusal(&cluster, new, &["join", token, &master]);
+    assert!(swapped.contains("comes first") && !swapped.contains(token));
+    let of_user = join(&cluster, &cluster.token);
+    contains(&refusal(&cluster, new, &of_user), "the token of a user");
+    let wrong = join(
+        &cluster,
+        &format!("{}{:032}", &token[..token.len() - 32], 0),
+    );
+    contains(&refusal(&cluster, new, &wrong), "cannot join");
+
+    // A join that was interrupted before its last step needs no second use of its token.
+    let once = join(
+        &cluster,
+        &cluster.new_token(&json!({ "purpose": "agent", "uses": 1 })),
+    );
+    let file = cluster.hosts[new].path("node.toml");
+    for lost in ["security/identity.json", "node.toml", "lock"] {
+        cluster.launch(new, &once);
+        assert_eq!(cluster.hosts[new].node.wait(), 0);
+        fs::remove_file(cluster.hosts[new].path(lost)).unwrap();
+        if lost.starts_with("security") {
+            // Without an identity no part starts, for it would be open.
+            contains(&refusal(&cluster, new, &["start"]), "has no identity");
+            fs::remove_file(&file).unwrap();
+        }
+    }
+    contains(&refusal(&cluster, new, &["init"]), "has joined a cluster");
+    let moved = refusal(&cluster, new, &["join", "--agent_port=1"]);
+    contains(&moved, "another port in [agent]: change it in");
+    let of_master = cluster.new_token(&json!({ "purpose": "master" }));
+    let promoted = refusal(&cluster, new, &["join", &master, &of_master]);
+    contains(&promoted, "has joined as an agent");
+    let (kind, rest) = token.split_at("tepui_agent_".len());
+    let foreign = format!("{kind}{:032}{}", 0, &rest[32..]);
+    let strange = refusal(&cluster, new, &["join", &master, &foreign]);
+    contains(&strange, "a host of another cluster");
+    fs::write(
+        &file,
+        fs::read_to_string(&file).unwrap() + "atributes = 'rack:1'\n",
+    )
+    .unwrap();
+    contains(
+        &refusal(&cluster, new, &["start"]),
+        "node.toml:8: the agent has no flag",
+    );
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(cluster.hosts[new].path("meta")).unwrap();
+    contains(
+        &refusal(&cluster, new, &once),
+        "has other files, such as meta",
+    );
+}
