@@ -102,7 +102,7 @@ fn check_name(name: &str, what: &str) -> Applied {
 ///
 /// # Errors
 /// The rule that it breaks.
-pub fn check_secret_name(name: &str) -> Result<(), String> {
+pub fn check_secret_name(name: &str) -> Result<(), AccessReject> {
     check_name(name, "secret")?;
     let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.');
     require(name.split('/').all(is_plain), || {

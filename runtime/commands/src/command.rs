@@ -7,7 +7,9 @@ use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
 use crate::things::{agents, frameworks, masters, offers, roles, schedulers, tasks};
 use crate::world::Surroundings;
-use crate::{check, completion, events, files, logs, program, raw, search, status, top, why};
+use crate::{
+    admin, check, completion, events, files, logs, program, raw, search, status, top, why,
+};
 use clap::Subcommand;
 use tepui_page::act::Act;
 use tepui_page::schedulers::Change;
@@ -86,6 +88,11 @@ pub enum Command {
     Weights(Box<quota::Weights>),
     /// Show or plan when machines are down.
     Maintenance(Box<maintenance::Maintenance>),
+    /// Store, list and delete the secrets and configuration files of apps and jobs.
+    #[command(alias = "secrets")]
+    Secret(Box<crate::act::secrets::Flags>),
+    #[command(flatten)]
+    Admin(admin::Command),
     /// Check for conditions that need an operator, with the exit codes of Nagios.
     Check(Box<check::Flags>),
     /// Show metrics by Mesos' names.
@@ -170,21 +177,21 @@ pub fn run(command: &Command, around: &mut Surroundings<'_>) -> u8 {
     failure.code
 }
 
+/// Opens a session with the cluster that the flags name.
+pub(crate) fn with(
+    around: &mut Surroundings<'_>,
+    to: &To,
+    run: impl FnOnce(&mut Session<'_, '_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let target = target(to, around)?;
+    run(&mut Session {
+        around,
+        target,
+        timeout: TIMEOUT,
+    })
+}
+
 fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Failure> {
-    type In<'s, 'a, 'w> = &'s mut Session<'a, 'w>;
-    /// Opens a session with the cluster that the flags name.
-    fn with(
-        around: &mut Surroundings<'_>,
-        to: &To,
-        run: impl FnOnce(In<'_, '_, '_>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let target = target(to, around)?;
-        run(&mut Session {
-            around,
-            target,
-            timeout: TIMEOUT,
-        })
-    }
     match command {
         Command::Status(flags) => with(around, &flags.to, |at| status::run(at, flags)),
         Command::Apps(flags) => with(around, &flags.of.to, |at| schedulers::apps(at, flags)),
@@ -226,6 +233,8 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
         Command::Quota(flags) => with(around, &flags.to, |at| quota::quota(at, flags)),
         Command::Weights(flags) => with(around, &flags.to, |at| quota::weights(at, flags)),
         Command::Maintenance(flags) => with(around, &flags.to, |at| maintenance::run(at, flags)),
+        Command::Secret(flags) => with(around, &flags.to, |at| crate::act::secrets::run(at, flags)),
+        Command::Admin(command) => command.run(around),
         Command::Check(_) => Ok(()),
         Command::Metrics(flags) => with(around, &flags.to, |at| raw::metrics(at, flags)),
         Command::Api(flags) => with(around, &flags.to, |at| raw::api(at, flags)),

@@ -2,8 +2,9 @@
 
 use crate::v1::{
     CheckInfo, CommandInfo, ContainerInfo, ExecutorInfo, HealthCheck, Image, Secret, TaskInfo,
-    Volume,
+    Volume, secret::Reference,
 };
+use std::collections::BTreeSet;
 
 /// A description that may contain secrets.
 pub trait Secrets {
@@ -14,6 +15,24 @@ pub trait Secrets {
     fn hide(&mut self) {
         self.each(&mut |secret| secret.value = None);
     }
+}
+
+/// The name of the secret that `reference` means: its name without a leading `/`, and its key.
+#[must_use]
+pub fn name_of(reference: &Reference) -> String {
+    let name = reference.name.as_deref().unwrap_or_default();
+    let name = name.strip_prefix('/').unwrap_or(name);
+    match &reference.key {
+        Some(key) => format!("{name}/{key}"),
+        None => name.to_owned(),
+    }
+}
+
+/// The names of all secrets that `info` refers to. It is not changed.
+pub fn names(info: &mut impl Secrets) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    info.each(&mut |secret| names.extend(secret.reference.as_ref().map(name_of)));
+    names
 }
 
 impl<T: Secrets> Secrets for Option<T> {

@@ -12,3 +12,5 @@ mod hints;
 pub mod instance;
 pub mod marathon;
 pub mod node;
+mod rights;
+mod secrets;

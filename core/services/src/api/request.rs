@@ -200,10 +200,10 @@ pub struct Changed {
     pub hints: Vec<String>,
 }
 
-type GuardFunction = dyn Fn(&PathId, Option<(&App, TaskSpec)>) -> Result<(), String> + Send + Sync;
+type GuardFunction = dyn Fn(&PathId, Option<TaskSpec>) -> Result<(), String> + Send + Sync;
 
 /// Decides whether a caller may change an app. It receives each app that a change affects, and, if
-/// more than the number of instances changes, the new definition with the outline of its tasks.
+/// more than the number of instances changes, the outline of its new tasks.
 #[derive(Clone)]
 pub struct Guard(pub Arc<GuardFunction>);
 

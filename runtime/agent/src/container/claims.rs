@@ -194,7 +194,8 @@ const MISSING: [(&str, &str); 7] = [
 ];
 
 /// Why a secret that the description only names is refused.
-const NO_SECRET: &str = "this agent has no such file in --secrets_dir";
+const NO_SECRET: &str =
+    "the cluster has no such secret, and this agent has no such file in --secrets_dir";
 
 /// How a field is treated.
 enum Treatment {

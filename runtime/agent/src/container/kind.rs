@@ -66,10 +66,18 @@ pub(super) struct Kind {
 impl Kind {
     /// What an executor needs. A command task is described by [`Kind::of_task`] instead.
     pub(super) fn of(launch: &ContainerLaunch) -> Kind {
+        Kind::of_executor(launch, described_executor(launch))
+    }
+
+    /// Like [`Kind::of`], with the result of [`described_executor`].
+    pub(super) fn of_executor(
+        launch: &ContainerLaunch,
+        described: Result<v1::ExecutorInfo, String>,
+    ) -> Kind {
         let Some(command) = &launch.command else {
             return Kind::new(Program::Command, None, None);
         };
-        let mut executor: v1::ExecutorInfo = match decode(&launch.executor.verbatim) {
+        let executor = match described {
             Ok(executor) => executor,
             Err(problem) => {
                 return Kind {
@@ -78,7 +86,6 @@ impl Kind {
                 };
             }
         };
-        secrets::reveal(&mut executor);
         let program = match (executor.r#type, &executor.command) {
             (Some(Type::Default), _) => Program::Groups,
             (_, Some(own)) => Program::Custom(command_to_core(own)),
@@ -139,6 +146,16 @@ impl Kind {
 /// See [`decode`].
 pub fn described(task: &TaskInfo) -> Result<v1::TaskInfo, String> {
     let mut message = decode(&task.verbatim)?;
+    secrets::reveal(&mut message);
+    Ok(message)
+}
+
+/// The same for an executor. That of a command task has no description of its own.
+pub(super) fn described_executor(launch: &ContainerLaunch) -> Result<v1::ExecutorInfo, String> {
+    if launch.command.is_none() {
+        return Ok(v1::ExecutorInfo::default());
+    }
+    let mut message = decode(&launch.executor.verbatim)?;
     secrets::reveal(&mut message);
     Ok(message)
 }

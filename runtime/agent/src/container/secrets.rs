@@ -4,7 +4,8 @@
 //! the values in them are encrypted when they arrive, and decrypted for the container. The key is
 //! in the folder for running containers, which does not survive a reboot, as the containers do not.
 //!
-//! A description can also name a secret that is a file on the agent's host.
+//! A description can also name a secret that is a file on the agent's host. Names without a file
+//! are resolved by `cluster_secrets`.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;

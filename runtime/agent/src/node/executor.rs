@@ -6,7 +6,6 @@
 pub mod checks;
 
 use crate::container::Ended as ContainerEnd;
-use crate::container::kind;
 use crate::container::launch::Containers;
 use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups, name_of};
@@ -256,9 +255,9 @@ impl OwnExecutor {
         let (own, stop) = (self.clone(), self.insert(&task.task_id));
         tokio::spawn(async move {
             let starting = async {
-                let described = kind::described(&task)?;
-                own.prepare().await?;
                 let (containers, launch) = (&own.containers, &own.launch);
+                let described = containers.with_secrets(launch, &task, &stop).await?;
+                own.prepare().await?;
                 let start =
                     containers.start_task(launch, (&task, &described), &stop, own.in_groups);
                 Ok((start.await?, described))
@@ -283,11 +282,13 @@ impl OwnExecutor {
             }
             return;
         };
-        self.insert(&task.info.task_id);
+        let stop = self.insert(&task.info.task_id);
         let own = self.clone();
         tokio::spawn(async move {
             let resuming = async {
-                let described = kind::described(&task.info)?;
+                let described =
+                    (own.containers).with_secrets_of_checks(&own.launch, &task.info, &stop);
+                let described = described.await?;
                 let both = (&*task.info, &described);
                 let resume = own.containers.resume_task(&own.launch, both, &former);
                 Ok((resume.await?, described))

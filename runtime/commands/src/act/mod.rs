@@ -5,6 +5,7 @@ pub mod maintenance;
 pub mod others;
 pub mod roles;
 pub mod schedulers;
+pub mod secrets;
 
 use crate::failure::{Failure, code};
 use crate::session::Session;
@@ -108,6 +109,22 @@ fn description(session: &Session<'_, '_>, preview: &Preview, title: &str) -> Str
         text += &format!("\n  {}", session.shown(effect));
     }
     text
+}
+
+/// Asks the user about a change that has no preview. `title` is the question.
+pub fn confirm(session: &mut Session<'_, '_>, title: String, yes: bool) -> Result<(), Failure> {
+    let preview = Preview {
+        title,
+        ..Preview::default()
+    };
+    agree(
+        session,
+        &preview,
+        Consent {
+            yes,
+            ..Consent::default()
+        },
+    )
 }
 
 /// Asks the user. What cannot be taken back needs more than one key.

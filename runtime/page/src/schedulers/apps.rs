@@ -73,6 +73,9 @@ pub struct Progress {
     pub serving: u32,
     /// Instances of an earlier definition.
     pub outdated: u32,
+    /// The names of the secrets that it uses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
 }
 
 impl App {

@@ -44,8 +44,8 @@ pub(super) fn below<'a>(
         old: &old[key],
         new: &new[key],
     };
-    // Variables and labels have no defaults.
-    let is_complete = is_stored || ["env", "labels"].contains(&key);
+    // Variables, labels and secrets have no defaults.
+    let is_complete = is_stored || ["env", "labels", "secrets"].contains(&key);
     let mut found = Vec::new();
     descend(whole, is_complete, &mut found);
     found

@@ -48,6 +48,9 @@ pub struct Job {
     pub last_run: Option<Run>,
     pub waiting: Vec<Waiting>,
     pub totals: Totals,
+    /// The names of the secrets that it uses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<String>,
 }
 
 /// What a job or one of its runs waits for.

@@ -49,8 +49,14 @@ fn volume(volume: &Value) -> String {
         word(&volume["hostPath"]),
     ) {
         (size, _) if !size.is_empty() => format!("{path} (persistent, {size} MiB)"),
+        _ if volume["secret"].is_string() => format!("{path} (secret {})", word(&volume["secret"])),
         (_, host) => format!("{path} from {host}"),
     }
+}
+
+fn secrets(definition: &Value) -> String {
+    let all = definition["secrets"].as_object().into_iter().flatten();
+    joined(all.map(|(_, secret)| word(&secret["source"])), ", ")
 }
 
 fn given<const N: usize>(settings: [Setting; N]) -> Vec<Setting> {
@@ -82,6 +88,7 @@ impl AppDetail {
             ("starts after", each(&app["dependencies"], word)),
             ("labels", joined(labels, ", ")),
             ("variables", joined(variables, ", ")),
+            ("secrets", secrets(app)),
         ])
     }
 }
@@ -102,6 +109,7 @@ impl JobDetail {
             ("needs", joined(amounts, ", ")),
             ("retries", word(&job["retries"])),
             ("constraints", each(&job["constraints"], constraint)),
+            ("secrets", secrets(job)),
             ("owner", joined(owner.into_iter(), " ")),
         ])
     }

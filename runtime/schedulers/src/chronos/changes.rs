@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
-use tepui_jobs::{Done, JobName, Orphans, Post, Request, Trigger, format_utc};
+use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
 
 /// How many jobs one request may contain. The scheduler does nothing else while it stores them.
 const POSTS_MAX: usize = 10_000;
@@ -37,7 +37,9 @@ pub async fn answer(
         Change::PostDependent => post(true, one(api, body, &hints).await?)?,
         Change::PostMany => post_many(api, body, hints.clone()).await?,
         Change::Check => {
-            one(api, body, &hints).await?.job.validate()?;
+            let post = one(api, body, &hints).await?;
+            post.job.validate()?;
+            check_secrets(api, &[post], &hints).await?;
             return Ok(write::json(&json!({ "hints": hints.list() })));
         }
         Change::Delete(name) => Request::Delete {
@@ -67,6 +69,10 @@ pub async fn answer(
             elements: number(body, "numAdditionalElementsProcessed").await?,
         },
     };
+    if let Request::Post(posts) = &request {
+        check_secrets(api, posts, &hints).await?;
+    }
+    api.check(&request).await?;
     let mut answer = match (change, api.instance.ask(request).await??) {
         (Change::OpenRun(_), Done::Queued { run, due }) => {
             let run = json!({ "id": run, "due": format_utc(due) });
@@ -84,6 +90,34 @@ pub async fn answer(
     hints.log();
     hints.add_to(&mut answer);
     Ok(answer)
+}
+
+/// Warns of missing secrets, and refuses those that an instance of the former release would drop.
+async fn check_secrets(api: &Api, posts: &[Post], hints: &Hints) -> Result<(), Refusal> {
+    let jobs = posts.iter().map(|post| Arc::clone(&post.job));
+    let jobs: Vec<_> = jobs.filter(|job| !job.secrets.is_empty()).collect();
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    let hints = hints.clone();
+    let first_new = api.instance.read(move |all, _| {
+        let missing = |job: &Arc<Job>| all.secrets().hint(job.name.as_str(), &job.secrets);
+        jobs.iter()
+            .filter_map(missing)
+            .for_each(|hint| hints.add(&hint));
+        // A job that has secrets already can still be mended.
+        let stored = |job: &Job| all.job(job.name.as_str());
+        let is_new = |job: &Arc<Job>| stored(job).is_none_or(|one| one.job().secrets.is_empty());
+        jobs.into_iter().find(is_new)
+    });
+    match first_new.await? {
+        Some(job) if api.instance.status().has_older_nodes => Err(format!(
+            "job '{}' cannot have secrets until the masters and all instances of `tepui cron` are \
+             upgraded, because an earlier release would drop them",
+            job.name
+        ))?,
+        _ => Ok(()),
+    }
 }
 
 fn parse(body: &[u8]) -> Result<Value, String> {

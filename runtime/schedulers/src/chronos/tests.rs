@@ -3,6 +3,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use tepui_base::access::Known;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
 use tepui_core::time::{Now, Time};
@@ -14,16 +15,20 @@ struct Client(Router);
 
 impl Client {
     fn new() -> Client {
+        Client(Client::router().layer(axum::Extension(Caller::of(Known::open()))))
+    }
+
+    fn router() -> Router {
         let now = Now {
             mono: Time::ZERO,
             wall: changes::now(),
         };
         let (config, rng) = (tepui_jobs::Config::default(), Rng::from_seed(1, "jobs"));
         let jobs = Jobs::restore(&config, now, 1, rng, &Entries::new()).unwrap();
-        Client(start(
+        start(
             &crate::instance::alone("here:4400", jobs),
             Settings::default(),
-        ))
+        )
     }
 
     /// `line` is a method and a path.
@@ -344,4 +349,103 @@ async fn a_setting_without_its_effect_gets_a_hint() {
         assert!(status == 200 && body.contains(expected), "{job}: {body}");
     }
     assert_eq!(client.get("jobs").await, json!([]));
+}
+
+#[tokio::test]
+async fn secrets_are_shown_as_posted_and_must_be_defined() {
+    let client = Client::new();
+    let mut job = json!({
+        "name": "a", "command": "x", "manual": true, "secrets": { "s": { "source": "db" } },
+        "environmentVariables": [{ "name": "B", "value": "b" }, { "name": "A", "secret": "s" }],
+        "container": {
+            "type": "MESOS", "image": "i", "pullConfig": { "secret": "s" },
+            "volumes": [{ "containerPath": "key", "secret": "s" }],
+        },
+    });
+    client.post(&job).await;
+    client.post(&client.get("jobs").await[0]).await;
+    let shown = &client.get("jobs").await[0];
+    for path in [
+        "/secrets",
+        "/environmentVariables",
+        "/container/volumes",
+        "/container/pullConfig",
+    ] {
+        assert_eq!(shown.pointer(path), job.pointer(path));
+    }
+    job["secrets"].take();
+    let (status, text) = client
+        .send("POST /scheduler/iso8601", &job.to_string())
+        .await;
+    assert!(status == 400 && text.contains("undefined secret"), "{text}");
+}
+
+#[tokio::test]
+async fn a_team_sees_and_changes_only_its_own_jobs() {
+    use tepui_core::access::{Rights, Verb};
+    let router = Client::router();
+    let of = |may| {
+        let (jobs, users) = (vec!["shop-%".into()], vec!["www".into()]);
+        let rights = Arc::new(Rights {
+            may: vec![may],
+            jobs,
+            users,
+            ..Rights::default()
+        });
+        let known = Known {
+            name: "shop".into(),
+            rights,
+            ..Known::anonymous()
+        };
+        Client(router.clone().layer(axum::Extension(Caller::of(known))))
+    };
+    let (admin, team, oncall) = (of(Verb::Admin), of(Verb::Run), of(Verb::Operate));
+    let job = |name: &str, user: &str| json!({ "name": name, "command": "x", "schedule": LATER, "runAsUser": user });
+    admin.post(&job("bank", "root")).await;
+    admin.post(&job("shop-root", "root")).await;
+    team.post(&job("shop-a", "www")).await;
+    for path in [
+        "jobs",
+        "jobs/summary",
+        "jobs/search?any=x",
+        "status",
+        "graph/csv",
+        "graph/dot",
+        "metrics",
+    ] {
+        let (_, text) = team.send(&format!("GET /scheduler/{path}"), "").await;
+        assert!(
+            text.contains("shop-a") && !text.contains("bank"),
+            "{path}: {text}"
+        );
+    }
+    let child =
+        json!({ "name": "shop-b", "command": "x", "parents": ["bank"], "runAsUser": "www" });
+    for (client, line, body) in [
+        (&team, "GET /scheduler/job/bank", json!({})),
+        (&team, "GET /scheduler/status/bank", json!({})),
+        (&team, "PUT /scheduler/job/bank", json!({})),
+        (&team, "DELETE /scheduler/job/bank", json!({})),
+        (&team, "DELETE /scheduler/task/all", json!({})),
+        (&team, "POST /scheduler/iso8601", job("bank", "www")),
+        (&team, "POST /scheduler/iso8601", job("shop-a", "root")),
+        (&team, "POST /scheduler/dependency", child),
+        (
+            &team,
+            "PUT /scheduler/job/shop-root?arguments=%3Bid",
+            json!({}),
+        ),
+        (
+            &oncall,
+            "PUT /scheduler/job/shop-a?arguments=%3Bid",
+            json!({}),
+        ),
+    ] {
+        assert_eq!(
+            client.send(line, &body.to_string()).await.0,
+            403,
+            "{line} {body}"
+        );
+    }
+    assert_eq!(oncall.send("PUT /scheduler/job/shop-root", "").await.0, 204);
 }

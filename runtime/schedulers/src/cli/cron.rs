@@ -109,11 +109,14 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             disk: flags.task_disk,
             epsilon: Duration::from_secs(flags.task_epsilon.into()),
         },
-        user: config.user.name().unwrap_or_default().to_owned(),
+        default_user: config.user.clone(),
         history_limit: flags.job_history_limit,
         receivers: flags.receivers()?,
     };
-    let router = |instance| crate::chronos::start(&instance, settings);
+    let router = |instance| {
+        crate::secrets::follow(&instance, tepui_jobs::Request::Secrets);
+        crate::chronos::start(&instance, settings)
+    };
     super::run::<Jobs>(
         &flags.instance,
         CRON,

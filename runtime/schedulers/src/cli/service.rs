@@ -139,6 +139,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         config: config.clone(),
     };
     let router = |instance| {
+        crate::secrets::follow(&instance, tepui_services::Request::Secrets);
         let marathon = crate::marathon::start(instance, settings);
         flags.to_cron().fallback_service(marathon)
     };

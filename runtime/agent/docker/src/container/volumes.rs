@@ -160,7 +160,10 @@ fn from_source(
             let secret = source.secret.as_ref();
             let value = secret.and_then(|secret| secret.value.as_ref());
             let value = value.ok_or_else(|| {
-                format!("volume '{container_path}': the agent's --secrets_dir has no such secret")
+                format!(
+                    "volume '{container_path}': the agent's --secrets_dir has no such secret, \
+                     and nor has the cluster"
+                )
             })?;
             Ok(Mounted::Secret(value.data.clone().unwrap_or_default()))
         }

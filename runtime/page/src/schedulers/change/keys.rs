@@ -77,20 +77,20 @@ const KINDS: [(&str, &str); 29] = [
          dataProcessingJobType description disabled disk environmentVariables:variable epsilon \
          executor executorFlags fetch:job-file highPriority manual maxCompletionTime mem name on \
          onLost owner ownerName parents retries retryDelay runAsUser schedule scheduleTimeZone \
-         shell softError taskInfoData uris",
+         secrets shell softError taskInfoData uris",
     ),
     (
         "job-container",
         "forcePullImage image network networkInfos:job-network networkName parameters:pair \
-         portMappings privileged type volumes:job-volume",
+         portMappings privileged pullConfig type volumes:job-volume",
     ),
     ("job-network", "labels:pair name portMappings protocol"),
     (
         "job-volume",
-        "containerPath external hostPath mode persistent",
+        "containerPath external hostPath mode persistent secret",
     ),
     ("job-file", "cache executable extract output_file uri"),
-    ("variable", "name value"),
+    ("variable", "name secret value"),
 ];
 
 /// A sentence about the keys of a definition that have no effect.

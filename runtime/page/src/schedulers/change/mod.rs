@@ -19,7 +19,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const NAMED: usize = 10;
 
 /// Settings that are absent unless a definition has them.
-const WITHOUT_DEFAULT: [&str; 10] = [
+const WITHOUT_DEFAULT: [&str; 11] = [
     "args",
     "cmd",
     "constraints",
@@ -30,6 +30,7 @@ const WITHOUT_DEFAULT: [&str; 10] = [
     "fetch",
     "healthChecks",
     "labels",
+    "secrets",
 ];
 
 const REPLACES: &str = "It exists already. Its whole definition is replaced, and settings that are \
@@ -278,7 +279,7 @@ impl Plan {
             // The scheduler stores `uris` as `fetch`.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
             (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
-            (Value::Object(_), _) if ["env", "labels"].contains(&key.as_str()) => true,
+            (Value::Object(_), _) if ["env", "labels", "secrets"].contains(&key.as_str()) => true,
             (before, after) => *key != "id" && !is_within(after, before),
         };
         let keys = different_keys(old, new).into_iter().filter(is_changed);

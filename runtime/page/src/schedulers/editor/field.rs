@@ -92,7 +92,10 @@ impl Field {
             }
             Kind::Variables => each(
                 value,
-                &|one| line(&plain(&one["name"]), &one["value"]),
+                &|one| match one.get("secret") {
+                    Some(alias) => line(&plain(&one["name"]), &json!({ "secret": alias })),
+                    None => line(&plain(&one["name"]), &one["value"]),
+                },
                 "\n",
             ),
             Kind::Constraints => each(value, &|parts| each(parts, &plain, ":"), "\n"),
@@ -114,7 +117,10 @@ impl Field {
             Kind::Map => lines.map(pair).collect(),
             Kind::Variables => {
                 let pairs = lines.map(pair);
-                let pairs = pairs.map(|(name, value)| json!({ "name": name, "value": value }));
+                let pairs = pairs.map(|(name, value)| match value.get("secret") {
+                    Some(alias) => json!({ "name": name, "secret": alias }),
+                    None => json!({ "name": name, "value": value }),
+                });
                 pairs.collect()
             }
             Kind::Constraints => lines
@@ -150,7 +156,8 @@ impl Field {
 /// `KEY=value`. A value that one line cannot show is written as JSON.
 fn line(key: &str, value: &Value) -> String {
     let text = plain(value);
-    match text.contains(['\r', '\n']) || text.starts_with('"') || text.trim() != text {
+    let is_ambiguous = text.starts_with('"') || reference(&text).is_some();
+    match text.contains(['\r', '\n']) || is_ambiguous || text.trim() != text {
         true => format!("{key}={value}"),
         false => format!("{key}={text}"),
     }
@@ -159,7 +166,14 @@ fn line(key: &str, value: &Value) -> String {
 fn pair(line: &str) -> (&str, Value) {
     let (key, text) = line.split_once('=').unwrap_or((line, ""));
     let quoted = serde_json::from_str::<String>(text);
-    (key.trim(), json!(quoted.as_deref().unwrap_or(text)))
+    let value = || json!(quoted.as_deref().unwrap_or(text));
+    (key.trim(), reference(text).unwrap_or_else(value))
+}
+
+/// `{"secret":"ALIAS"}`, the value of a variable that is a secret.
+fn reference(text: &str) -> Option<Value> {
+    let value: Value = serde_json::from_str(text).ok()?;
+    (value.as_object()?.len() == 1 && value["secret"].is_string()).then_some(value)
 }
 
 /// A list with one object for each word. Objects keep their other keys.
@@ -215,5 +229,12 @@ fn set(place: &mut Value, path: &[&str], value: Value) {
             *place = if step == "0" { json!([]) } else { json!({}) };
             set(place, path, value);
         }
+    }
+}
+
+#[test]
+fn a_secret_stays_a_secret_and_a_text_stays_a_text() {
+    for value in [json!({ "secret": "s" }), json!(r#"{"secret":"s"}"#)] {
+        assert_eq!(pair(&line("A", &value)), ("A", value));
     }
 }

@@ -11,7 +11,7 @@ pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
         return Ok((None, Network::Host));
     };
     let fields = Fields::of(value, "it")?;
-    let container = Container {
+    let mut container = Container {
         kind: fields.choice("type", &KINDS)?,
         image: fields.optional_text("image")?,
         force_pull: fields.flag("forcePullImage", false)?,
@@ -19,6 +19,11 @@ pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
         parameters: fields.pairs("parameters", "key")?,
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
+    // Without an image, only the agent's own containers can have such files.
+    let secrets = fields.objects("volumes", |volume| Ok(volume.get("secret")))?;
+    if container.image.is_none() && secrets.iter().any(Option::is_some) {
+        container.kind = ContainerKind::Mesos;
+    }
     let kind = container.kind;
     // Chronos ignores such a container, and its forms send one for every job.
     if kind == ContainerKind::Docker && container.image.is_none() {

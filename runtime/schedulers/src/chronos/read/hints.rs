@@ -36,7 +36,8 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &Hints) {
         );
     };
     say(
-        given["volumes"].as_array().map_or(0, Vec::len) > container.volumes.len(),
+        given["volumes"].as_array().map_or(0, Vec::len)
+            > container.volumes.len() + job.secrets.files.len(),
         "a volume without hostPath is ignored: the files there end with the container",
     );
     say(

@@ -1,7 +1,7 @@
 //! Reads the definition of a job.
 
-use super::container;
 use super::fields::{Fields, text_of};
+use super::{container, secrets};
 use crate::chronos::write::{AFTER, CATCH_UP, ON_LOST, iso};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -51,6 +51,9 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Strin
 fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<Job, String> {
     let (container, network) =
         container::read(fields).map_err(|why| format!("container: {why}"))?;
+    let secrets = secrets::read(fields)?;
+    let mut environment = fields.pairs("environmentVariables", "name")?;
+    environment.retain(|(name, _)| !secrets.variables.contains_key(name));
     Ok(Job {
         name,
         trigger: trigger(fields, now)?,
@@ -58,7 +61,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         command: fields.text("command")?,
         shell: fields.flag("shell", true)?,
         arguments: fields.texts("arguments")?,
-        environment: fields.pairs("environmentVariables", "name")?,
+        environment,
         user: fields.optional_text("runAsUser")?,
         uris: fields.texts("uris")?,
         fetch: fields.objects("fetch", fetch)?,
@@ -88,6 +91,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         description: fields.text("description")?,
         epsilon_text: iso_text(fields, "epsilon"),
         retry_delay_text: iso_text(fields, "retryDelay"),
+        secrets,
     })
 }
 

@@ -4,6 +4,7 @@ mod container;
 mod fields;
 mod hints;
 mod job;
+mod secrets;
 
 pub use fields::Fields;
 pub use hints::add_hints;

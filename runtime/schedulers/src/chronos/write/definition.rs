@@ -5,7 +5,8 @@ use std::time::Duration;
 use tepui_core::time::Wall;
 use tepui_jobs::{After, CatchUp, Job, JobStatus, OnLost, Trigger, format_utc};
 use tepui_workload::{
-    Constraint, Container, ContainerKind, Fetch, NamedNetwork, Network, Volume, VolumeSource,
+    Constraint, Container, ContainerKind, Fetch, NamedNetwork, Network, Secrets, Volume,
+    VolumeSource,
 };
 
 // The names of values, for reading and writing. The first of each list is the default.
@@ -115,7 +116,31 @@ fn task(job: &Job, default_user: &str) -> Value {
     if let Some(described) = &job.container {
         shown["container"] = container(described, &job.network);
     }
+    add_secrets(&mut shown, &job.secrets);
     shown
+}
+
+/// A job without secrets has none of these keys, because some clients fail on unknown ones.
+fn add_secrets(shown: &mut Value, secrets: &Secrets) {
+    let push = |list: &mut Value, entry| {
+        if let Some(list) = list.as_array_mut() {
+            list.push(entry);
+        }
+    };
+    for (alias, source) in &secrets.sources {
+        shown["secrets"][alias] = json!({ "source": source });
+    }
+    for (name, alias) in &secrets.variables {
+        let variable = json!({ "name": name, "secret": alias });
+        push(&mut shown["environmentVariables"], variable);
+    }
+    for (path, alias) in &secrets.files {
+        let volume = json!({ "containerPath": path, "secret": alias });
+        push(&mut shown["container"]["volumes"], volume);
+    }
+    if let Some(alias) = &secrets.pull_config {
+        shown["container"]["pullConfig"] = json!({ "secret": alias });
+    }
 }
 
 /// A whole number if possible: typed clients of Chronos read an integer.

@@ -64,6 +64,9 @@ pub fn row(status: &JobStatus, waiting: &[Waiting]) -> Value {
     row["nextRun"] = json!(next_runs(status).next());
     row["lastRun"] = json!(status.history().next().map(|last| record(last)));
     row["waiting"] = waiting.iter().map(wait).collect();
+    if !job.secrets.is_empty() {
+        row["secrets"] = json!(job.secrets.names());
+    }
     row["totals"] = json!({
         "succeeded": totals.succeeded,
         "failed": totals.failed,
@@ -115,6 +118,7 @@ fn wait(waiting: &Waiting) -> Value {
         Waiting::DueTime(_) => "dueTime",
         Waiting::Parents(_) => "parents",
         Waiting::Master => "master",
+        Waiting::Secret(_) => "secret",
         Waiting::Offer(_) => "offer",
         Waiting::Retry { .. } => "retry",
         Waiting::EarlierRun(_) => "earlierRun",

@@ -1,7 +1,7 @@
 //! Reads an app.
 
 use super::{Field, checks, container, either, ignored, lists, network, unsupported};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
 use tepui_workload::{Constraint, Fetch};
@@ -9,9 +9,6 @@ use tepui_workload::{Constraint, Fetch};
 /// With the value `true`, the app runs one task on every agent that satisfies its constraints. It
 /// is a label because clients keep labels when they read an app and send it back.
 const EVERY_AGENT_LABEL: &str = "TEPUI_EVERY_AGENT";
-
-/// Marathon's text, which users search for.
-pub const NO_SECRETS: &str = "Feature secrets is not enabled. Fetch a file, or mount one.";
 
 /// What a definition refers to.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,7 +29,9 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         // The old web interface removes a container by sending an empty one.
         app.container = (!given.is_empty()).then(|| container::read(given));
         app.linux = container::linux(&given.at("linuxInfo").if_set());
+        container::secrets(given, &mut app.secrets);
     }
+    secrets(&json.at("secrets"), app);
     if !json.at("tty").is_missing() {
         app.tty = json.at("tty").if_set().flag().unwrap_or(false);
     }
@@ -91,15 +90,34 @@ fn command(json: &Field<'_>, app: &mut App) {
         app.executor = executor;
     }
     if let Some(env) = json.at("env").object() {
-        app.env = BTreeMap::new();
+        (app.env, app.secrets.variables) = Default::default();
         for (name, value) in env.entries() {
             if value.value().get("secret").is_some() {
-                value.invalid(NO_SECRETS);
+                let alias = value.at("secret").required().string().unwrap_or_default();
+                app.secrets.variables.insert(name.to_owned(), alias);
             } else if let Some(text) = value.required().string() {
                 app.env.insert(name.to_owned(), text);
             }
         }
     }
+}
+
+fn secrets(given: &Field<'_>, app: &mut App) {
+    // Clients send an empty list or text for no secrets, too.
+    if given.is_missing() {
+        return;
+    }
+    let given = given.clone().if_set();
+    let source = |(alias, secret): (&str, Field<'_>)| {
+        let source = secret
+            .required()
+            .object()?
+            .at("source")
+            .required()
+            .string()?;
+        Some((alias.to_owned(), source))
+    };
+    app.secrets.sources = given.entries().filter_map(source).collect();
 }
 
 fn resources(json: &Field<'_>, app: &mut App) {
@@ -262,9 +280,6 @@ fn policies(json: &Field<'_>, app: &mut App) {
 }
 
 fn refuse_the_rest(json: &Field<'_>) {
-    if !json.at("secrets").is_empty() {
-        json.at("secrets").invalid(NO_SECRETS);
-    }
     unsupported(
         &json.at("check"),
         "use healthChecks with maxConsecutiveFailures 0",

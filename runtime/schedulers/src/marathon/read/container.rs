@@ -1,9 +1,8 @@
 //! Reads a container without its network and ports.
 
-use super::app::NO_SECRETS;
 use super::{Field, unsupported};
 use tepui_workload::{
-    Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Volume, VolumeSource,
+    Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Secrets, Volume, VolumeSource,
 };
 
 pub const DISK_KINDS: [(&str, DiskKind); 3] = [
@@ -25,9 +24,8 @@ pub fn read(json: &Field<'_>) -> Container {
         Some(_) => ContainerKind::Docker,
         None => ContainerKind::Mesos,
     };
-    let login = "give the agents a login for the registry";
+    let login = "use pullConfig, or give the agents a login for the registry";
     unsupported(&docker.at("credential"), login);
-    unsupported(&docker.at("pullConfig"), login);
     unsupported(&json.at("appc"), "use a Docker image");
     let parameter = |item: Field<'_>| {
         let text = |key| item.at(key).required().string();
@@ -46,9 +44,24 @@ pub fn read(json: &Field<'_>) -> Container {
         volumes: json
             .at("volumes")
             .objects()
+            .filter(|item| item.at("secret").is_missing())
             .filter_map(|item| volume(&item))
             .collect(),
     }
+}
+
+/// Replaces the files and the login in `secrets` by those of the container.
+pub fn secrets(json: &Field<'_>, secrets: &mut Secrets) {
+    let file = |item: Field<'_>| {
+        let alias = item.at("secret").string()?;
+        if !item.at("hostPath").is_empty() || !item.at("persistent").is_empty() {
+            item.invalid("Unknown volume type: give either hostPath, persistent or secret.");
+        }
+        Some((item.at("containerPath").required().string()?, alias))
+    };
+    secrets.files = json.at("volumes").objects().filter_map(file).collect();
+    let login = json.at("docker").at("pullConfig").if_set();
+    secrets.pull_config = (login.object()).and_then(|one| one.at("secret").required().string());
 }
 
 pub fn linux(json: &Field<'_>) -> LinuxInfo {
@@ -77,13 +90,12 @@ fn volume(json: &Field<'_>) -> Option<Volume> {
     let read_only = json.at("mode").choice(&[("RO", true), ("RW", false)]);
     let (host_path, persistent) = (json.at("hostPath").string(), json.at("persistent"));
     let source = match (host_path, persistent.object()) {
-        _ if !json.at("secret").is_missing() => Err(NO_SECRETS),
         _ if !json.at("external").is_missing() => {
             Err("External volumes are not supported: mount it on the agents, and use hostPath.")
         }
         (Some(path), None) => Ok(VolumeSource::Host(path)),
         (None, Some(space)) => Ok(VolumeSource::Persistent(disk_space(space))),
-        _ => Err("Unknown volume type: give either hostPath or persistent."),
+        _ => Err("Unknown volume type: give either hostPath, persistent or secret."),
     };
     Some(Volume {
         source: source.map_err(|error| json.invalid(error)).ok()?,

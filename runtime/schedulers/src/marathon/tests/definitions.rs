@@ -239,3 +239,30 @@ async fn relative_dependencies_name_neighbours() {
         json!(["/shop/data"])
     );
 }
+
+#[tokio::test]
+async fn secrets_are_shown_as_posted_and_survive_partial_updates() {
+    let api = Api::start();
+    let app = json!({
+        "id": "a", "secrets": { "s": { "source": "/db/password" } },
+        "env": { "A": { "secret": "s" }, "B": "b" },
+        "container": {
+            "type": "MESOS", "docker": { "image": "i", "pullConfig": { "secret": "s" } },
+            "volumes": [{ "containerPath": "/key", "secret": "s" }],
+        },
+    });
+    api.expect(201, "POST /v2/apps", &app).await;
+    let update = "PUT /v2/apps/a?force=true";
+    api.expect(200, update, api.app("a").await).await;
+    api.expect(200, update, json!({ "mem": 16 })).await;
+    api.expect(422, update, json!({ "secrets": {} })).await;
+    let shown = api.app("a").await;
+    for path in [
+        "/secrets",
+        "/env",
+        "/container/volumes",
+        "/container/docker/pullConfig",
+    ] {
+        assert_eq!(shown.pointer(path), app.pointer(path));
+    }
+}

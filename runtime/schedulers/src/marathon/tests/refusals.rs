@@ -50,8 +50,10 @@ const INVALID: &str = r#"
 /unreachableStrategy {"unreachableStrategy": {"inactiveAfterSeconds": 2, "expungeAfterSeconds": 1}}
 /backoffFactor           {"backoffFactor": 0.5}
 /backoffSeconds          {"backoffSeconds": 1e30}
-/env/A                   {"env": {"A": {"secret": "s"}}}
-/secrets                 {"secrets": {"s": {"source": "p"}}}
+/env/A/secret            {"env": {"A": {"secret": "s"}}}
+/secrets/s/source        {"secrets": {"s": {"source": "a/../p"}}}
+/container/volumes       {"container": {"volumes": [{"containerPath": "d", "secret": "s"}]}}
+/container/docker/pullConfig {"container": {"docker": {"image":"i", "pullConfig": {"secret":"s"}}}}
 /dependencies            {"dependencies": ["/web"]}
 /container/docker        {"container": {"type": "DOCKER"}}
 /container/volumes(0)    {"container": {"volumes": [{"containerPath": "d"}]}}

@@ -2,6 +2,8 @@
 
 use super::{Number, Object, Timestamp, container};
 use crate::marathon::read::HEALTH_PROTOCOLS;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use tepui_core::resources::Role;
 use tepui_services::{
     App, Definition, HealthCheck, KillSelection, PathId, ReadinessCheck, UnreachableStrategy,
@@ -23,7 +25,7 @@ pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     json.put("cmd", &app.cmd);
     json.put("args", Some(&app.args).filter(|args| !args.is_empty()));
     json.put("user", &app.user);
-    json.put("env", &app.env);
+    variables(json, app);
     json.put("instances", app.instances);
     json.put("cpus", Number(app.cpus.to_f64()));
     json.put("mem", Number(app.mem.to_f64()));
@@ -46,7 +48,9 @@ pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     json.objects("readinessChecks", &app.readiness_checks, readiness_check);
     json.values("dependencies", app.dependencies.iter().map(PathId::as_str));
     json.put("labels", &app.labels);
-    json.object("secrets", |_| {});
+    let sources = app.secrets.sources.iter();
+    let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
+    json.put("secrets", sources.collect::<BTreeMap<_, _>>());
     json.put_some("role", app.role.as_ref().map(Role::as_str));
     if !app.accepted_roles.is_empty() {
         let roles = app.accepted_roles.iter().map(Role::as_str);
@@ -61,6 +65,18 @@ pub fn queued(json: &mut Object<'_>, definition: &Definition) {
             Timestamp::from(definition.last_config_change_at),
         );
     });
+}
+
+fn variables(json: &mut Object<'_>, app: &App) {
+    // Most apps need no tree of values.
+    if app.secrets.variables.is_empty() {
+        return json.put("env", &app.env);
+    }
+    let mut all = json!(app.env);
+    for (name, alias) in &app.secrets.variables {
+        all[name] = Value::from_iter([("secret", alias.as_str())]);
+    }
+    json.put("env", all);
 }
 
 fn policies(json: &mut Object<'_>, app: &App) {

@@ -42,11 +42,25 @@ fn mode(json: &mut Object<'_>, mode: &str) {
     json.put("mode", mode);
 }
 
+/// An entry of `volumes`.
+enum Mounted<'a> {
+    Volume(&'a Volume),
+    Secret(&'a (String, String)),
+}
+
 fn container(json: &mut Object<'_>, container: &Container, app: &App) {
     let is_docker = container.kind == ContainerKind::Docker;
     let has_mappings = app.network != Network::Host;
     json.put("type", if is_docker { "DOCKER" } else { "MESOS" });
-    json.objects("volumes", &container.volumes, volume);
+    let files = app.secrets.files.iter().map(Mounted::Secret);
+    let volumes = container.volumes.iter().map(Mounted::Volume).chain(files);
+    json.objects("volumes", volumes, |json, mounted| match mounted {
+        Mounted::Volume(own) => volume(json, own),
+        Mounted::Secret((path, alias)) => {
+            json.put("containerPath", path);
+            json.put("secret", alias);
+        }
+    });
     if has_mappings {
         json.objects("portMappings", &app.ports, mapping);
     }
@@ -74,6 +88,9 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
             json.put("value", value);
         });
         json.put("forcePullImage", container.force_pull);
+        if let Some(alias) = &app.secrets.pull_config {
+            json.object("pullConfig", |json| json.put("secret", alias));
+        }
     });
 }
 

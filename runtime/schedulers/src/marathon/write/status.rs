@@ -138,6 +138,9 @@ impl Context {
     /// How far an app is from its definition, and why.
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
+        if !app.secrets.is_empty() {
+            json.put("secrets", app.secrets.names());
+        }
         let unsettled = self.unsettled.get(&app.id);
         json.put("status", self.status(view));
         json.put("why", unsettled.map(|unsettled| &unsettled.why));

@@ -15,7 +15,7 @@ const GROUPS: &str = r#"{
        "portMappings": [{"containerPort": 80, "hostPort": 0, "servicePort": 10001}]}},
      "healthChecks": [{"protocol": "TCP", "path": "/", "portIndex": 0, "ignoreHttp1xx": false}],
      "version": "2016-05-22T08:27:11.469Z"},
-    {"id": "/secret", "cmd": "x", "secrets": {"s": {"source": "p"}}}
+    {"id": "/secret", "cmd": "x", "secrets": {"s": {"source": ""}}}
   ],
   "groups": [
     {"id": "/empty", "apps": [], "groups": []},
@@ -31,7 +31,7 @@ const GROUPS: &str = r#"{
 }"#;
 
 const REFUSED: [&str; 4] = [
-    "app /secret refused secrets: Feature secrets is not enabled.",
+    "app /secret refused secrets/s/source: the name of a secret",
     "pod /pod refused",
     "job broken refused",
     "job orphan refused its parent 'broken' does not exist here",
@@ -217,7 +217,7 @@ fn a_refused_resume_starts_the_definition_here() {
               "residency": { "taskLostBehavior": "RELAUNCH_AFTER_TIMEOUT" } },
             { "id": "/port", "cmd": "old", "ports": [10000], "instances": 2 },
             { "id": "/secret", "cmd": "old", "instances": 3,
-              "secrets": { "s": { "source": "p" } } },
+              "secrets": { "s": { "source": "" } } },
             { "id": "/web", "cmd": "x", "dependencies": ["/db", "/port", "/secret"] },
         ]});
         let file = site.path("apps.json");
@@ -249,7 +249,7 @@ fn a_refused_resume_starts_the_definition_here() {
         &[
             "app /db resumed kept the definition here: Resident Tasks may not change",
             "app /port resumed kept the definition here: /own has the service port 10000",
-            "app /secret resumed kept the definition here: secrets:",
+            "app /secret resumed kept the definition here: secrets/s/source:",
             "app /web resumed 1 instance",
         ],
     );

@@ -1,0 +1,138 @@
+//! Binds each agent to its host, so that a stolen host can speak only for its own agents.
+
+use super::super::Leading;
+use super::super::notice::Notice;
+use super::super::out::Out;
+use super::pending::Returning;
+use crate::access::{HostId, Mode};
+use crate::ids::{AgentId, ExecutorId, FrameworkId, Peer, TaskId};
+use crate::master::arena::AgentIndex;
+use crate::message::agent::ToAgent;
+use crate::model::{AgentInfo, TaskInfo};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+
+impl Leading {
+    /// A live task that this leader has sent to an agent of `host`, or to any agent without one.
+    /// Tasks that agents have reported do not count, because a stolen agent can invent them.
+    #[must_use]
+    pub fn launched_on_host(
+        &self,
+        host: Option<u64>,
+        framework_id: &FrameworkId,
+        task_id: &TaskId,
+    ) -> Option<&Arc<TaskInfo>> {
+        let framework = self.frameworks.find(framework_id)?;
+        let task = &self.tasks[self.tasks.find(framework, task_id)?];
+        let is_there = host.is_none() || self.agents[task.agent?].info.host == host;
+        (task.is_launched && is_there && !task.state.is_terminal()).then_some(&task.info)
+    }
+
+    /// The task whose secrets a container may receive: the one with `task_id`, or else one of the
+    /// executor. For the agent of a `host`, see [`Self::launched_on_host`]. The outer `None` means
+    /// that the agent is not connected to this leader.
+    #[must_use]
+    pub fn task_of_container(
+        &self,
+        (host, agent_id): (Option<u64>, &AgentId),
+        (framework_id, executor_id): (&FrameworkId, &ExecutorId),
+        task_id: Option<&TaskId>,
+    ) -> Option<Option<&Arc<TaskInfo>>> {
+        let agent = self.agents.find(agent_id)?;
+        self.agents[agent].peer?;
+        let framework = self.frameworks.find(framework_id);
+        let mut tasks = self
+            .tasks
+            .on_agent(agent)
+            .iter()
+            .map(|one| &self.tasks[*one]);
+        let found = tasks.find(|task| {
+            let (own_id, is_live) = (&task.info.task_id, !task.state.is_terminal());
+            let is_meant = match task_id {
+                Some(task_id) => own_id == task_id,
+                None => task.executor_id() == Some(executor_id),
+            };
+            let is_launched = || self.launched_on_host(host, framework_id, own_id).is_some();
+            (is_meant && is_live && Some(task.framework) == framework)
+                && (host.is_none() || is_launched())
+        });
+        Some(found.map(|task| &task.info))
+    }
+
+    /// Checks that an agent's host belongs to the cluster.
+    pub(super) fn check_host(&self, info: &AgentInfo) -> Result<(), String> {
+        match info.host.map(HostId) {
+            Some(host) if self.access.is_revoked(host) => Err(format!(
+                "host {host} was revoked: join it again with `tepui join`"
+            )),
+            None if self.access.mode == Mode::Secure => Err(String::from(
+                "this cluster is secure: start the agent with --join_token",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the agent `id` belongs to the host that it returns from.
+    pub(super) fn check_returning(
+        &self,
+        id: &AgentId,
+        returning: &mut Returning,
+    ) -> Result<(), String> {
+        let report = &returning.report;
+        self.check_host(&report.info)?;
+        let Some(known) = self.agents.info(id) else {
+            return Ok(());
+        };
+        if report.info.host == known.host {
+            return Ok(());
+        }
+        if report.info.host.is_none() {
+            // While a cluster is being secured, an agent may fall back to a plain connection.
+            let report = Arc::make_mut(&mut returning.report);
+            Arc::make_mut(&mut report.info).host = known.host;
+            return Ok(());
+        }
+        // An agent without a host is adopted. Only its own work directory has its nonce.
+        let is_free = known
+            .host
+            .is_none_or(|host| self.access.is_revoked(HostId(host)));
+        let nonce = self.agents.nonce(id);
+        let is_proved = returning.tell_id || nonce.is_some() && nonce == report.nonce;
+        if is_free && (is_proved || self.access.mode < Mode::Secure) {
+            return Ok(());
+        }
+        Err(format!(
+            "agent {id} belongs to another host. If that host has joined again with a new \
+             identity, revoke its former one"
+        ))
+    }
+
+    /// Refuses a registration, and sends the reason.
+    pub(super) fn deny_agent(
+        &mut self,
+        peer: Option<Peer>,
+        info: &AgentInfo,
+        why: &str,
+        out: &mut Out<'_>,
+    ) {
+        out.notice(Notice::denied(&name(info), "register_agents", why));
+        if let Some(peer) = peer {
+            out.send_to_agent(peer, ToAgent::Refused { why: why.into() });
+            self.refuse_agent(peer, info.id.clone(), why, out);
+        }
+    }
+
+    /// Records that a registered agent has reported something that is not its own.
+    pub(in super::super) fn deny_report(&self, agent: AgentIndex, what: &str, out: &mut Out<'_>) {
+        let info = &self.agents[agent].info;
+        out.notice(Notice::denied(&name(info), "report", what));
+    }
+}
+
+fn name(info: &AgentInfo) -> String {
+    match info.host {
+        Some(host) => format!("host {}", HostId(host)),
+        None => String::from("an agent without a certificate"),
+    }
+}

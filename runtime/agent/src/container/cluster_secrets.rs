@@ -1,0 +1,178 @@
+//! Fetches the values of the secrets that the masters store, just before a container starts.
+//!
+//! They are only put into the decoded description, which is not stored.
+
+use super::kind::{self, Kind};
+use super::launch::Containers;
+use super::stop::{DESTROYED, Stop};
+use axum::http::StatusCode;
+use std::time::Duration;
+use tepui_core::agent::ContainerLaunch;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskInfo;
+use tepui_http::cluster;
+use tepui_mesos::secrets::{Secrets, name_of, names};
+use tepui_mesos::v1::{self, secret};
+use tepui_security::secrets::{FETCH, Fetch, Values};
+use tokio::time::Instant;
+
+/// For how long a container waits for a leader.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The longest `NAME=VALUE` that Linux passes to a program.
+const VARIABLE_BYTES_MAX: usize = 128 * 1024 - 1;
+
+impl Containers {
+    /// The description of a task that is about to start, with the values of its secrets.
+    ///
+    /// # Errors
+    /// If it is invalid, or the leader does not send the values.
+    pub async fn with_secrets(
+        &self,
+        launch: &ContainerLaunch,
+        task: &TaskInfo,
+        stop: &Stop,
+    ) -> Result<v1::TaskInfo, String> {
+        let mut described = kind::described(task)?;
+        let owner = (launch, Some(&task.task_id));
+        if self.resolve(owner, &mut described, stop).await? {
+            check_variables(described.command.as_ref())?;
+        }
+        Ok(described)
+    }
+
+    /// The description of a task that a former agent has started. Only its checks need secrets.
+    ///
+    /// # Errors
+    /// If it is invalid.
+    pub async fn with_secrets_of_checks(
+        &self,
+        launch: &ContainerLaunch,
+        task: &TaskInfo,
+        stop: &Stop,
+    ) -> Result<v1::TaskInfo, String> {
+        let mut described = kind::described(task)?;
+        let health = (described.health_check.as_mut()).and_then(|one| one.command.as_mut());
+        let check =
+            (described.check.as_mut()).and_then(|one| one.command.as_mut()?.command.as_mut());
+        for command in [health, check].into_iter().flatten() {
+            let owner = (launch, Some(&task.task_id));
+            if let Err(why) = self.resolve(owner, command, stop).await {
+                tracing::warn!(task_id = %task.task_id, "a check runs without its secrets: {why}");
+            }
+            // The task must go on. Its check inherits its variables of the same names.
+            if let Some(environment) = &mut command.environment {
+                (environment.variables).retain_mut(|one| names(&mut one.secret).is_empty());
+            }
+        }
+        Ok(described)
+    }
+
+    /// What an executor needs, with the values of its secrets.
+    pub(super) async fn kind_with_secrets(
+        &self,
+        launch: &ContainerLaunch,
+        stop: &Stop,
+    ) -> Result<Kind, String> {
+        let Ok(mut executor) = kind::described_executor(launch) else {
+            return Ok(Kind::of(launch));
+        };
+        if self.resolve((launch, None), &mut executor, stop).await? {
+            check_variables(executor.command.as_ref())?;
+        }
+        Ok(Kind::of_executor(launch, Ok(executor)))
+    }
+
+    /// Returns whether the cluster had any. One that it lacks remains a reference, which the code
+    /// that needs its value reports.
+    async fn resolve(
+        &self,
+        (launch, task_id): (&ContainerLaunch, Option<&TaskId>),
+        info: &mut impl Secrets,
+        stop: &Stop,
+    ) -> Result<bool, String> {
+        let names = names(info);
+        if names.is_empty() {
+            return Ok(false);
+        }
+        let wanted = Fetch {
+            agent_id: launch.agent_id.clone(),
+            framework_id: launch.framework_id.clone(),
+            executor_id: launch.executor_id.clone(),
+            task_id: task_id.cloned(),
+            names,
+        };
+        let values = tokio::select! {
+            values = self.fetch_secrets(&wanted) => values,
+            () = stop.requested() => return Err(String::from(DESTROYED)),
+        };
+        let values = values.map_err(|why| format!("cannot get its secrets: {why}"))?;
+        info.each(&mut |secret| {
+            let name = secret.reference.as_ref().map(name_of);
+            if let Some(value) = name.and_then(|name| values.get(&name)) {
+                let data = Some(value.0.clone());
+                *secret = v1::Secret {
+                    r#type: Some(secret::Type::Value),
+                    value: Some(secret::Value { data }),
+                    reference: None,
+                };
+            }
+        });
+        Ok(!values.is_empty())
+    }
+
+    async fn fetch_secrets(&self, wanted: &Fetch) -> Result<Values, String> {
+        let body = serde_json::to_vec(wanted).expect("it has no maps");
+        let end = Instant::now() + PATIENCE;
+        loop {
+            // The agent itself looks for the next leader.
+            let answer = match self.settings().masters.called() {
+                Some(master) => cluster::post(&master, FETCH, &body).await,
+                None => Err(String::from("no master was found")),
+            };
+            let why = match answer {
+                Ok(answer) if answer.status.is_success() => {
+                    // The error could quote a value.
+                    let values = serde_json::from_slice(&answer.body);
+                    return values.map_err(|_| String::from("the leader's answer is invalid"));
+                }
+                // Masters of earlier releases store no secrets.
+                Ok(answer) if answer.status == StatusCode::NOT_FOUND => return Ok(Values::new()),
+                Ok(answer) => {
+                    let why = tepui_http::excerpt(&String::from_utf8_lossy(&answer.body));
+                    if answer.status.is_client_error() {
+                        return Err(why);
+                    }
+                    why
+                }
+                Err(why) => why,
+            };
+            if Instant::now() >= end {
+                return Err(why);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Otherwise a binary value would reach the task changed, or appear in an error of the launch.
+fn check_variables(command: Option<&v1::CommandInfo>) -> Result<(), String> {
+    let environment = command.and_then(|command| command.environment.as_ref());
+    for variable in environment.iter().flat_map(|all| &all.variables) {
+        let value = variable.secret.as_ref().and_then(|one| one.value.as_ref());
+        let data = value.and_then(|value| value.data.as_deref());
+        let name = variable.name.as_deref().unwrap_or_default();
+        let is_usable = |data: &[u8]| {
+            let fits = name.len() + 1 + data.len() <= VARIABLE_BYTES_MAX;
+            fits && !data.contains(&0) && str::from_utf8(data).is_ok()
+        };
+        if !data.is_none_or(is_usable) {
+            return Err(format!(
+                "the secret in the variable {name} must be UTF-8 without NUL, and shorter than \
+                 128 KiB: use it as a file"
+            ));
+        }
+    }
+    Ok(())
+}

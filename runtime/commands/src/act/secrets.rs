@@ -1,0 +1,289 @@
+//! `tepui secret`: the secrets and configuration files of apps and jobs.
+
+use super::confirm;
+use crate::contexts::To;
+use crate::failure::{Failure, code};
+use crate::session::{Session, encoded};
+use crate::table::{Cell, Head, Table};
+use crate::text::{counted, day_clock, json_line};
+use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tepui_core::access::{SECRET_BYTES_MAX, check_secret_name};
+use tepui_page::schedulers::{App, Job, Rows};
+use tepui_page::time::Moment;
+use tepui_security::secrets::{self as api, List};
+
+const OPEN: &str = "This cluster is open: anybody who reaches its masters can read its secrets \
+                    by running a task.";
+
+/// Flags of `tepui secret`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    #[command(flatten)]
+    pub to: To,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Verb {
+    /// Store a secret, or replace its value. The value is read from standard input, or asked for.
+    ///
+    /// If the input is a single line, its final newline is removed. Any other input, and the
+    /// content of --file, is stored byte for byte. A value has at most 500 KiB.
+    Set {
+        /// Such as shop/db/password.
+        #[arg(value_parser = name)]
+        name: String,
+        /// Store the content of this file. /dev/stdin keeps the input's final newline.
+        #[arg(long, value_name = "PATH")]
+        file: Option<PathBuf>,
+        /// Do not ask in a protected context. --context must name the cluster as well.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// List the secrets, and the apps and jobs that use them. No command shows a value.
+    List {
+        /// Write one JSON object a line, and nothing else.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Delete a secret. Running tasks keep it, and new ones wait for it.
+    Delete {
+        #[arg(value_parser = name)]
+        name: String,
+        /// Do not ask. In a protected context, --context must name the cluster as well.
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let name = text.strip_prefix('/').unwrap_or(text);
+    check_secret_name(name).map_err(|why| why.0)?;
+    Ok(name.to_owned())
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    match &flags.verb {
+        None => list(session, false),
+        Some(Verb::List { json }) => list(session, *json),
+        Some(Verb::Set { name, file, yes }) => set(session, name, file.as_deref(), *yes),
+        Some(Verb::Delete { name, yes }) => delete(session, name, *yes),
+    }
+}
+
+fn set(
+    session: &mut Session<'_, '_>,
+    name: &str,
+    file: Option<&Path>,
+    yes: bool,
+) -> Result<(), Failure> {
+    if session.target.is_protected {
+        confirm(session, format!("Set the secret {name}?"), yes)?;
+    }
+    let value = api::Value(value(session, name, file)?);
+    let size = counted(value.0.len(), "bytes");
+    let name = name.to_owned();
+    let done = format!("Stored the secret {name} ({size}).");
+    let list: List = session.call(api::SET, Some(&api::Set { name, value }))?;
+    if list.is_open {
+        session.hint(format_args!("{OPEN}"));
+    }
+    session.say(format_args!("{done}"))
+}
+
+fn value(
+    session: &mut Session<'_, '_>,
+    name: &str,
+    file: Option<&Path>,
+) -> Result<Vec<u8>, Failure> {
+    let read = |source: &mut dyn Read| {
+        let mut bytes = Vec::new();
+        let limited = source
+            .take(SECRET_BYTES_MAX as u64 + 1)
+            .read_to_end(&mut bytes);
+        limited.map(|_| bytes)
+    };
+    let bytes = match file {
+        Some(path) => (File::open(path).and_then(|mut file| read(&mut file)))
+            .map_err(|error| Failure::usage(format!("--file {}: {error}", path.display()))),
+        None if session.around.world.take_terminal(true) => {
+            let typed = prompt(session, name);
+            session.around.world.take_terminal(false);
+            session.hint(format_args!(""));
+            typed
+        }
+        None => read(&mut io::stdin())
+            .map_err(|error| Failure::usage(format!("cannot read standard input: {error}"))),
+    };
+    let mut bytes = bytes?;
+    if bytes.len() > SECRET_BYTES_MAX {
+        let text = format!("a secret has at most {SECRET_BYTES_MAX} bytes");
+        return Err(Failure::usage(text));
+    }
+    match (single_line(&bytes), file) {
+        (Some(length), None) => {
+            bytes.truncate(length);
+            session.hint(format_args!(
+                "The final newline was removed: --file /dev/stdin keeps it."
+            ));
+        }
+        (Some(_), Some(_)) => session.hint(format_args!("The final newline is part of the value.")),
+        (None, _) => {}
+    }
+    // Most likely, the command before the pipe has failed.
+    if bytes.is_empty() && file.is_none() {
+        let text = "the value is empty: nothing was changed; to store that, add --file /dev/null";
+        return Err(Failure::usage(text));
+    }
+    Ok(bytes)
+}
+
+/// The length without the line's end, if `bytes` is one whole line of text.
+fn single_line(bytes: &[u8]) -> Option<usize> {
+    let line = str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
+    let line = line.strip_suffix('\r').unwrap_or(line);
+    (!line.contains(['\n', '\0'])).then_some(line.len())
+}
+
+/// Reads one line from a terminal that is taken, and so shows nothing.
+pub fn prompt(session: &mut Session<'_, '_>, name: &str) -> Result<Vec<u8>, Failure> {
+    write!(session.around.errors, "Value of {name} (not shown): ")?;
+    let mut typed = Vec::new();
+    while typed.len() <= SECRET_BYTES_MAX {
+        let keys = session.around.world.keys(Duration::from_secs(60));
+        for (index, key) in keys.iter().enumerate() {
+            match key {
+                b'\r' | b'\n' if keys[index..].trim_ascii().is_empty() => return Ok(typed),
+                b'\r' | b'\n' => {
+                    // Otherwise the shell would run the rest of the pasted text.
+                    while session.around.world.keys(Duration::from_millis(200)).len() > 1 {}
+                    return Err(Failure::usage("the value has several lines: use --file"));
+                }
+                // Ctrl-C and ctrl-D.
+                3 | 4 => return Err(Failure::new(code::INTERRUPTED, "")),
+                // Backspace removes all bytes of a character.
+                8 | 127 => while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
+                // Ctrl-U.
+                21 => typed.clear(),
+                _ => typed.push(*key),
+            }
+        }
+    }
+    Ok(typed)
+}
+
+fn list(session: &mut Session<'_, '_>, as_json: bool) -> Result<(), Failure> {
+    let list: List = session.call(api::LIST, None::<&()>)?;
+    let mut users = users(session);
+    let (now, mut rows) = (session.now(), Vec::new());
+    let stored = list.secrets.iter().map(|one| (one.name.clone(), Some(one)));
+    let mut all: BTreeMap<_, _> = users.keys().map(|name| (name.clone(), None)).collect();
+    all.extend(stored);
+    for (name, stored) in all {
+        let used_by = users.remove(&name).unwrap_or_default();
+        let (version, changed) = stored.map(|one| (one.version, one.changed)).unzip();
+        if as_json {
+            let row =
+                json!({ "name": name, "version": version, "changed": changed, "used_by": used_by });
+            session.say(format_args!("{}", json_line(&row.to_string())))?;
+            continue;
+        }
+        let changed = changed.map(|at| day_clock(Moment(at.0.unsigned_abs()), now));
+        let changed = changed.unwrap_or_else(|| String::from("missing"));
+        rows.push([name, changed, used_by.join(", ")].map(Cell::from).into());
+    }
+    if !rows.is_empty() {
+        let is_number = false;
+        let heads = ["SECRET", "SET", "USED BY"].map(|title| Head { title, is_number });
+        let screen = session.around.screen.map(|screen| screen.columns);
+        Table::new(heads.into(), screen, session.around.has_colour)
+            .write(session.around.out, rows)?;
+    }
+    match list.secrets.is_empty() {
+        true => session.hint(format_args!("There are no secrets: tepui secret set NAME")),
+        false if list.is_open => session.hint(format_args!("{OPEN}")),
+        false => {}
+    }
+    Ok(())
+}
+
+fn delete(session: &mut Session<'_, '_>, name: &str, yes: bool) -> Result<(), Failure> {
+    if let Some(users) = users(session).get(name) {
+        let users = session.shown(&users.join(", "));
+        session.hint(format_args!(
+            "{name} is used by {users}. Running tasks keep it, but no new ones start without it."
+        ));
+    }
+    confirm(session, format!("Delete the secret {name}?"), yes)?;
+    let done = format!("Deleted the secret {name}.");
+    let name = name.to_owned();
+    session.call::<()>(api::DELETE, Some(&api::Delete { name }))?;
+    session.say(format_args!("{done}"))
+}
+
+/// For each secret, the apps and jobs that name it and that the caller may see.
+fn users(session: &mut Session<'_, '_>) -> BTreeMap<String, Vec<String>> {
+    let apps = rows::<App>(session, "apps").into_iter();
+    let apps = apps.map(|app| (format!("app {}", app.id), app.progress.secrets));
+    let jobs = rows::<Job>(session, "jobs").into_iter();
+    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (user, names) in apps.chain(jobs.map(|job| (format!("job {}", job.name), job.secrets))) {
+        for name in names {
+            users.entry(name).or_default().push(user.clone());
+        }
+    }
+    users
+}
+
+/// All apps or jobs of all schedulers. Secrets can be managed while a scheduler is down.
+fn rows<R: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str) -> Vec<R> {
+    const PAGE: usize = 1000;
+    const ROWS_MAX: usize = 1_000_000;
+    let (mut rows, mut schedulers) = (Vec::new(), vec![String::new()]);
+    while let Some(id) = schedulers.pop() {
+        for offset in (0..ROWS_MAX).step_by(PAGE) {
+            let path = format!(
+                "{list}?framework={}&limit={PAGE}&offset={offset}",
+                encoded(&id)
+            );
+            let page: Rows<R> = match session.view(&path) {
+                Ok(page) => page,
+                Err(failure) if failure.code == code::MISSING => break,
+                Err(Failure { message, .. }) => {
+                    session.hint(format_args!("More {list} may use secrets: {message}"));
+                    break;
+                }
+            };
+            if id.is_empty() && offset == 0 {
+                schedulers.extend(page.scheduler.others.into_iter().map(|(id, _)| id));
+            }
+            rows.extend(page.items);
+            if page.next.is_none() {
+                break;
+            }
+        }
+    }
+    rows
+}
+
+#[test]
+fn only_a_single_line_of_text_loses_its_newline() {
+    let lengths = [
+        &b"ab\n"[..],
+        b"ab\r\n",
+        b"ab",
+        b"a\nb\n",
+        b"\xff\n",
+        b"a\0\n",
+    ]
+    .map(single_line);
+    assert_eq!(lengths, [Some(2), Some(2), None, None, None, None]);
+}

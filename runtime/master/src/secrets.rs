@@ -1,0 +1,250 @@
+//! The routes for the secrets of tasks. Values are sealed before they reach the log, and only
+//! [`fetch`] opens them.
+
+use crate::http::leader::to_leader;
+use crate::http::master::MasterHttp;
+use crate::http::ui::audit;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri, header};
+use axum::response::Response;
+use axum::routing::{get, post};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tepui_base::access::{Caller, Need};
+use tepui_base::http::refusal::IntoAnswer;
+use tepui_base::http::reply::{Parameters, empty, json, text};
+use tepui_core::access::{
+    Access, Action, Change, Mode, Object, SECRET_BYTES_MAX, check_secret_name,
+};
+use tepui_core::model::TaskInfo;
+use tepui_http::secure::Name;
+use tepui_mesos::secrets::names;
+use tepui_mesos::{protobuf, v1};
+use tepui_security::seal::secret_context;
+use tepui_security::secrets::{self as api, Delete, Fetch, List, Listed, Set, Value, Values};
+
+/// Room for the largest value in Base64.
+const BODY_BYTES_MAX: usize = 2 * SECRET_BYTES_MAX;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a list waits for a change. Our clients wait for 10 s.
+const WAIT_MAX: Duration = Duration::from_secs(7);
+
+type Answer = Result<Response, Response>;
+
+/// The routes of [`tepui_security::secrets`].
+pub fn router(master: MasterHttp) -> Router {
+    Router::new()
+        .route(api::LIST, get(list))
+        .route(api::SET, post(set))
+        .route(api::DELETE, post(delete))
+        .route(api::FETCH, post(fetch))
+        .with_state(master)
+}
+
+/// What a request for `path` needs; `None` for other routes.
+pub fn need(path: &str) -> Option<Need> {
+    match path {
+        // Instances of schedulers have no verb, but need the list.
+        api::LIST => Some(Need::Named),
+        api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
+        api::FETCH => Some(Need::Node),
+        _ => None,
+    }
+}
+
+/// Redirects to the leader, or reads the body.
+async fn read<T: DeserializeOwned>(
+    master: &MasterHttp,
+    head: &Parts,
+    body: Body,
+) -> Result<T, Response> {
+    // Browsers let any web page send other content types without a preflight request.
+    let kind = head.headers.get(header::CONTENT_TYPE);
+    if kind.is_none_or(|kind| !kind.as_bytes().starts_with(b"application/json")) {
+        let why = "Expecting 'Content-Type: application/json'.";
+        return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    let body = master
+        .bodies
+        .read_within(body, BODY_BYTES_MAX, BODY_TIMEOUT)
+        .await?;
+    master.elsewhere(head.uri.path()).map_or(Ok(()), Err)?;
+    // The decoder's error could quote a value.
+    let invalid = "The body is not the JSON of this route. A value must be Base64.";
+    serde_json::from_slice(&body).map_err(|_| text(StatusCode::BAD_REQUEST, invalid))
+}
+
+/// Stores a change, and adds `done` to the log and the timeline.
+async fn store(
+    master: &MasterHttp,
+    head: &Parts,
+    change: Change,
+    done: &str,
+) -> Result<(), Response> {
+    let stored = master.security.change(vec![change]).await;
+    stored.map_err(IntoAnswer::into_answer)?;
+    tracing::info!("{done}");
+    audit::record(&master.mirror, &audit::caller(head), done);
+    Ok(())
+}
+
+fn listing(access: &Access, is_shown: impl Fn(&str) -> bool) -> List {
+    let shown = access.secrets.iter().filter(|(name, _)| is_shown(name));
+    let listed = shown.map(|(name, secret)| Listed {
+        name: name.clone(),
+        version: secret.version,
+        changed: secret.changed,
+    });
+    let secrets: Vec<Listed> = listed.collect();
+    // Versions only grow, so two lists with the same length and the same newest one are equal.
+    let newest = secrets.iter().map(|one| one.version).max().unwrap_or(0);
+    List {
+        stamp: format!("{}-{newest}", secrets.len()),
+        is_open: access.mode != Mode::Secure,
+        secrets,
+    }
+}
+
+async fn list(State(master): State<MasterHttp>, caller: Caller, uri: Uri) -> Answer {
+    let is_instance = matches!(caller.node(), Some(Name::Instance { .. }));
+    if !is_instance && !caller.rights().allows_some(Action::ViewSecrets) {
+        caller.require(Action::ViewSecrets, &Object::CLUSTER)?;
+    }
+    let path = uri.path_and_query().map_or(api::LIST, |all| all.as_str());
+    master.elsewhere(path).map_or(Ok(()), Err)?;
+    let is_shown =
+        |name: &str| is_instance || caller.may(Action::ViewSecrets, &Object::secret(name));
+    let (asked, mut changes) = (Parameters::of(uri.query()), master.security.subscribe());
+    let end = tokio::time::Instant::now() + WAIT_MAX;
+    loop {
+        let list = listing(&master.security.access(), is_shown);
+        let waits = asked.get("after") == Some(&list.stamp);
+        if !waits
+            || !matches!(
+                tokio::time::timeout_at(end, changes.changed()).await,
+                Ok(Ok(()))
+            )
+        {
+            return Ok(json(&list, None));
+        }
+    }
+}
+
+/// The name as it is stored, if the caller may change that secret.
+#[allow(clippy::result_large_err)]
+fn writable<'a>(caller: &Caller, name: &'a str) -> Result<&'a str, Response> {
+    let name = name.strip_prefix('/').unwrap_or(name);
+    check_secret_name(name).map_err(|why| text(StatusCode::BAD_REQUEST, why.0))?;
+    caller.require(Action::UpdateSecrets, &Object::secret(name))?;
+    Ok(name)
+}
+
+async fn set(State(master): State<MasterHttp>, caller: Caller, head: Parts, body: Body) -> Answer {
+    let Set { name, value } = read(&master, &head, body).await?;
+    let name = writable(&caller, &name)?;
+    if value.0.len() > SECRET_BYTES_MAX {
+        let why = format!("A secret has at most {SECRET_BYTES_MAX} bytes.");
+        return Err(text(StatusCode::PAYLOAD_TOO_LARGE, why));
+    }
+    let (security, context) = (&master.security, secret_context(name));
+    // A script that stores all its secrets again must not restart their apps.
+    let stored = security.access().secrets.get(name).cloned();
+    let stored = stored.and_then(|one| security.unseal(&context, &one.value).ok());
+    if stored.is_none_or(|stored| stored != value.0) {
+        let sealed = security.seal(&context, &value.0).await;
+        let change = Change::SetSecret {
+            name: name.to_owned(),
+            value: sealed.map_err(IntoAnswer::into_answer)?,
+            at: master.clock.now().wall,
+        };
+        store(&master, &head, change, &format!("Set the secret {name}.")).await?;
+    }
+    Ok(json(&listing(&security.access(), |one| one == name), None))
+}
+
+async fn delete(
+    State(master): State<MasterHttp>,
+    caller: Caller,
+    head: Parts,
+    body: Body,
+) -> Answer {
+    let Delete { name } = read(&master, &head, body).await?;
+    let name = writable(&caller, &name)?.to_owned();
+    if !master.security.access().secrets.contains_key(&name) {
+        let why = format!("There is no secret {name}: see `tepui secret list`.");
+        return Err(text(StatusCode::NOT_FOUND, why));
+    }
+    let done = format!("Deleted the secret {name}.");
+    store(&master, &head, Change::DeleteSecret { name }, &done).await?;
+    Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// The secrets that the description of a task names, or that of its executor.
+fn named(task: &TaskInfo, of_executor: bool) -> BTreeSet<String> {
+    let found = match task.executor.as_ref().filter(|_| of_executor) {
+        Some(executor) => {
+            protobuf::decode::<v1::ExecutorInfo>(&executor.verbatim).map(|mut one| names(&mut one))
+        }
+        None => protobuf::decode::<v1::TaskInfo>(&task.verbatim).map(|mut one| names(&mut one)),
+    };
+    found.unwrap_or_default()
+}
+
+async fn fetch(
+    State(master): State<MasterHttp>,
+    caller: Caller,
+    head: Parts,
+    body: Body,
+) -> Answer {
+    let wanted: Fetch = read(&master, &head, body).await?;
+    let forbidden = || {
+        let what =
+            "have these secrets: this leader has sent no live task that names them to its host";
+        let object = wanted
+            .names
+            .first()
+            .map_or(Object::CLUSTER, |name| Object::secret(name));
+        text(
+            StatusCode::FORBIDDEN,
+            caller.forbid(Action::UseSecrets, &object, what),
+        )
+    };
+    let host = caller.host().map(|host| host.0);
+    if host.is_none() && !caller.is_open() {
+        return Err(forbidden());
+    }
+    let asked = wanted.clone();
+    let found = master.node.inspect(move |node| {
+        let executor = (&asked.framework_id, &asked.executor_id);
+        let (leading, agent) = (node.leading()?, (host, &asked.agent_id));
+        Some(
+            leading
+                .task_of_container(agent, executor, asked.task_id.as_ref())?
+                .cloned(),
+        )
+    });
+    // After an election, the agent repeats its request until it has registered again.
+    let task = found
+        .await
+        .flatten()
+        .ok_or_else(|| to_leader(None, api::FETCH))?;
+    let named = task.map(|task| named(&task, wanted.task_id.is_none()));
+    if !named.is_some_and(|named| wanted.names.is_subset(&named)) {
+        return Err(forbidden());
+    }
+    let (access, mut values) = (master.security.access(), Values::new());
+    for name in wanted.names {
+        if let Some(secret) = access.secrets.get(&name) {
+            let opened = master
+                .security
+                .unseal(&secret_context(&name), &secret.value);
+            values.insert(name, Value(opened.map_err(IntoAnswer::into_answer)?));
+        }
+    }
+    Ok(json(&values, None))
+}

@@ -1,0 +1,79 @@
+//! Sends the names and versions of the masters' secrets to the leading instance.
+
+use crate::instance::{Hosted, Instance, Leader, Status};
+use axum::http::StatusCode;
+use std::time::Duration;
+use tepui_http::cluster;
+use tepui_security::secrets::{LIST, List};
+use tepui_workload::SecretVersions;
+
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+/// The pause after a new list. It bounds the work while many secrets are set.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Starts a tokio task that follows the secrets while `instance` leads.
+pub fn follow<L: Hosted>(instance: &Instance<L>, request: fn(SecretVersions) -> L::Request) {
+    let (instance, mut statuses) = (instance.clone(), instance.statuses());
+    tokio::spawn(async move {
+        loop {
+            let Status { leader, master, .. } = statuses.borrow_and_update().clone();
+            let master = master.filter(|_| matches!(leader, Leader::This { .. }));
+            let feeding = async {
+                match master {
+                    Some(master) => feed(&instance, &master, request).await,
+                    None => std::future::pending().await,
+                }
+            };
+            // A new term needs the whole list, and a lost master may never answer.
+            tokio::select! {
+                () = feeding => {}
+                changed = statuses.changed() => if changed.is_err() { return },
+            }
+        }
+    });
+}
+
+async fn feed<L: Hosted>(
+    instance: &Instance<L>,
+    master: &str,
+    request: fn(SecretVersions) -> L::Request,
+) {
+    let (mut sent, mut logged) = (None::<String>, String::new());
+    loop {
+        let pause = match list(master, sent.as_deref()).await {
+            // A master of an earlier release answers at once, and has no stamp.
+            Ok(list) if sent.as_ref() == Some(&list.stamp) && list.stamp.is_empty() => RETRY,
+            Ok(list) if sent.as_ref() == Some(&list.stamp) => Duration::ZERO,
+            Ok(List { stamp, secrets, .. }) => {
+                let versions = secrets.into_iter().map(|one| (one.name, one.version));
+                let versions = SecretVersions::new(versions.collect());
+                sent = instance
+                    .ask(request(versions))
+                    .await
+                    .is_ok()
+                    .then_some(stamp);
+                PAUSE
+            }
+            Err(why) => {
+                if why != logged {
+                    tracing::info!("cannot list the secrets: {why}");
+                }
+                logged = why;
+                RETRY
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn list(master: &str, after: Option<&str>) -> Result<List, String> {
+    let after = tepui_http::encoded(after.unwrap_or_default());
+    let answer = cluster::get(master, &format!("{LIST}?after={after}")).await?;
+    match answer.status {
+        StatusCode::OK => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
+        // Masters of earlier releases store no secrets.
+        StatusCode::NOT_FOUND => Ok(List::default()),
+        status => Err(format!("{master} answers {status}")),
+    }
+}

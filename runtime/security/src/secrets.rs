@@ -1,0 +1,101 @@
+//! The JSON of the masters' routes for the secrets of tasks. Only the leader answers them.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
+use tepui_core::time::Wall;
+
+/// `GET` answers a [`List`]. With `?after=STAMP`, it waits a few seconds for another stamp.
+pub const LIST: &str = "/security/secrets";
+/// `POST` takes a [`Set`], and answers a [`List`] with that secret.
+pub const SET: &str = "/security/secrets/set";
+/// `POST` takes a [`Delete`].
+pub const DELETE: &str = "/security/secrets/delete";
+/// `POST` by an agent takes a [`Fetch`], and answers [`Values`].
+pub const FETCH: &str = "/security/secrets/fetch";
+
+/// The bytes of a secret. In JSON, they are Base64.
+#[derive(Clone)]
+pub struct Value(pub Vec<u8>);
+
+/// The values of those secrets that exist, by their names.
+pub type Values = BTreeMap<String, Value>;
+
+/// The secrets that the caller may see.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct List {
+    /// Changes whenever one of them is set or deleted.
+    pub stamp: String,
+    /// Whether callers without a name can use them.
+    pub is_open: bool,
+    /// Ordered by name.
+    pub secrets: Vec<Listed>,
+}
+
+/// A secret without its value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Listed {
+    /// Without a leading `/`.
+    pub name: String,
+    /// Higher than that of every earlier value.
+    pub version: u64,
+    /// When the value was set.
+    pub changed: Wall,
+}
+
+/// Adds a secret, or replaces its value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Set {
+    /// A leading `/` has no meaning.
+    pub name: String,
+    /// The new value.
+    pub value: Value,
+}
+
+/// Deletes a secret. Running tasks keep its value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Delete {
+    /// A leading `/` has no meaning.
+    pub name: String,
+}
+
+/// Requests the values that one container needs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Fetch {
+    /// The agent that runs the container.
+    pub agent_id: AgentId,
+    /// The container's framework.
+    pub framework_id: FrameworkId,
+    /// The container's executor.
+    pub executor_id: ExecutorId,
+    /// `None` for the executor's own container.
+    pub task_id: Option<TaskId>,
+    /// The description of the task or executor must name all of these.
+    pub names: BTreeSet<String>,
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Value(..)")
+    }
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+        // The errors of both decoders quote their input.
+        let text = String::deserialize(deserializer).ok();
+        let bytes = text.and_then(|text| STANDARD.decode(text).ok());
+        bytes
+            .map(Value)
+            .ok_or_else(|| Error::custom("the value must be a string of Base64"))
+    }
+}

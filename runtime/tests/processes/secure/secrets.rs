@@ -1,0 +1,369 @@
+//! Secrets that the masters store reach the tasks that name them, and nothing else.
+
+use crate::support::cluster::Cluster;
+use crate::support::framework::{Framework, default_executor, little, task};
+use crate::support::needs::{available, is_root};
+use crate::support::secure::SecureCluster;
+use crate::support::{Running, tepui, until};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use serde_json::{Value, json};
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const VALUE: &str = "a-value-that-nobody-may-see";
+const FETCH: &str = "/security/secrets/fetch";
+
+/// Shows the variable and the file in capitals, which a search for the value does not find.
+const SHOW: &str = "echo $A $(cat key) $(stat -c '%a %U' key) $(stat -fc %T key) | tr a-z A-Z";
+
+/// Runs `tepui secret set`, and returns its warnings.
+fn set(mut command: Command, name: &str, input: &[u8]) -> String {
+    command.args(["secret", "set", name]).stdin(Stdio::piped());
+    let mut child = (command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn())
+    .unwrap();
+    child.stdin.take().unwrap().write_all(input).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+fn app() -> Value {
+    json!({
+        "id": "/web", "cmd": format!("{SHOW}; exec sleep 600"), "cpus": 0.1, "user": "nobody",
+        "secrets": { "s": { "source": "/shop/db" } }, "env": { "A": { "secret": "s" } },
+        "container": { "type": "MESOS", "volumes": [{ "containerPath": "key", "secret": "s" }] },
+        "labels": { "TEPUI_RESTART_ON_SECRET_CHANGE": "true" },
+        "healthChecks": [{
+            "protocol": "COMMAND", "command": { "value": "test -n \"$A\" -a \"$A\" = $(cat key)" },
+            "intervalSeconds": 1, "delaySeconds": 0,
+        }],
+    })
+}
+
+fn job() -> Value {
+    json!({
+        "name": "once", "manual": true, "command": SHOW, "runAsUser": "nobody",
+        "secrets": { "s": { "source": "shop/db" } },
+        "environmentVariables": [{ "name": "A", "secret": "s" }],
+        "container": { "volumes": [{ "containerPath": "key", "secret": "s" }] },
+    })
+}
+
+/// The output of [`SHOW`].
+fn shown(value: &str) -> String {
+    format!("{value} {value} 400 nobody tmpfs").to_uppercase()
+}
+
+/// Waits until the app is deployed with this value, and returns its task.
+fn serving(cluster: &SecureCluster, value: &str) -> Value {
+    until("the app has the value", || {
+        let mut app =
+            (cluster.operator().get(cluster.service(), "/v2/apps/web")).json()["app"].take();
+        let is_settled = app["deployments"] == json!([]) && app["tasksHealthy"] == 1;
+        let output = cluster
+            .run(&["logs", app["tasks"][0]["id"].as_str()?])
+            .stdout;
+        let has_value = String::from_utf8_lossy(&output).contains(&shown(value));
+        (is_settled && has_value).then(|| app["tasks"][0].take())
+    })
+}
+
+#[test]
+fn apps_and_jobs_wait_for_a_secret_and_follow_it_and_nothing_reveals_it() {
+    if !is_root() || !available(&["curl"]) {
+        return;
+    }
+    let mut cluster = SecureCluster::new(None);
+    let run_dir = format!("--set=agent.runtime_dir={}", cluster.path("run").display());
+    let parts = ["master", "agent", "service", "cron"];
+    let verbose = parts.map(|part| format!("--set={part}.logging_level=DEBUG"));
+    cluster.init(&Vec::from_iter(
+        verbose.iter().chain([&run_dir]).map(String::as_str),
+    ));
+    let service = cluster.service();
+    let mut events = curl(&cluster);
+    events.args([
+        "-N",
+        "-H",
+        "Accept: text/event-stream",
+        &format!("https://{service}/v2/events"),
+    ]);
+    events.arg("-o").arg(cluster.path("events"));
+    let _events = Running::start(&mut events, &cluster.path("curl.log"));
+
+    post_and_see_them_wait(&cluster);
+    let warnings = set(cluster.command(), "shop/db", b"first\n");
+    assert!(warnings.contains("newline was removed") && !warnings.contains("open"));
+    serving(&cluster, "first");
+    set(cluster.command(), "shop/db", VALUE.as_bytes());
+    let task = serving(&cluster, VALUE);
+    assert!(
+        cluster
+            .says(&["run", "--job", "once", "--yes"])
+            .contains(&shown(VALUE))
+    );
+    cluster.hosts[0].restart_part("agent");
+    until("a command in the task has the value", || {
+        let output = cluster
+            .run(&["exec", task["id"].as_str()?, "--", "sh", "-c", SHOW])
+            .stdout;
+        String::from_utf8_lossy(&output)
+            .contains(&shown(VALUE))
+            .then_some(())
+    });
+    assert_eq!(serving(&cluster, VALUE)["id"], task["id"]);
+
+    cluster.says(&["masters", "save", cluster.path("backup").to_str().unwrap()]);
+    save_all_answers(&cluster, &task);
+    assert!(search(cluster.folder()) > 20);
+    for process in fs::read_dir("/proc").unwrap().flatten() {
+        let line = fs::read(process.path().join("cmdline")).unwrap_or_default();
+        assert!(!String::from_utf8_lossy(&line).contains(VALUE));
+    }
+    let deleted = cluster.run(&["secret", "delete", "shop/db", "--yes"]);
+    assert!(
+        deleted.status.success() && String::from_utf8_lossy(&deleted.stderr).contains("app /web")
+    );
+}
+
+fn post_and_see_them_wait(cluster: &SecureCluster) {
+    let (operator, service) = (cluster.operator(), cluster.service());
+    until("the scheduler warns", || {
+        let answer = operator.call(
+            service,
+            "PUT",
+            "/v2/apps/web?dryRun=true&embed=tepui",
+            &app(),
+        );
+        answer
+            .text()
+            .contains("waits for the secret shop/db")
+            .then_some(())
+    });
+    operator.post(service, "/v2/apps", &app()).expect(201);
+    operator
+        .post(cluster.cron(), "/scheduler/iso8601", &job())
+        .expect(204);
+    operator
+        .call(cluster.cron(), "PUT", "/scheduler/job/once", &json!({}))
+        .expect(204);
+    for name in ["/web", "once"] {
+        until("the reason is the secret", || {
+            cluster
+                .says(&["why", name])
+                .contains("tepui secret set shop/db")
+                .then_some(())
+        });
+    }
+    assert!(
+        cluster
+            .says(&["secret", "list"])
+            .contains("missing  app /web, job once")
+    );
+    assert_eq!(
+        operator.get(cluster.master(), "/tasks").json()["tasks"],
+        json!([])
+    );
+}
+
+fn curl(cluster: &SecureCluster) -> Command {
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-sg",
+        "--noproxy",
+        "*",
+        "--oauth2-bearer",
+        &cluster.token,
+        "--cacert",
+    ]);
+    curl.arg(cluster.authority_file());
+    curl
+}
+
+/// Writes the answers of all routes and pages to a file in the cluster's folder.
+fn save_all_answers(cluster: &SecureCluster, task: &Value) {
+    let (operator, mut urls, mut answers) = (cluster.operator(), Vec::new(), Vec::new());
+    let (master, agent) = (cluster.master(), cluster.agent());
+    for server in [master, agent, cluster.service(), cluster.cron()] {
+        let routes = operator.get(server, "/debug/routes").expect(200).json();
+        for route in routes.as_array().unwrap().iter().filter_map(Value::as_str) {
+            let name = if server == cluster.cron() {
+                "once"
+            } else {
+                "web"
+            };
+            let parts = route.split('/').map(|part| {
+                if part.contains(['{', '*']) {
+                    name
+                } else {
+                    part
+                }
+            });
+            urls.push(format!(
+                "https://{server}{}",
+                Vec::from_iter(parts).join("/")
+            ));
+        }
+    }
+    let of_task = format!(
+        "tasks/{}/{}",
+        framework_id(cluster),
+        task["id"].as_str().unwrap()
+    );
+    let pages = tepui_page::routes::ROUTES.iter().map(|route| route.path);
+    for page in pages.chain(["apps/web", "jobs/once"]) {
+        let page = page.replace("tasks/*/*", &of_task);
+        urls.extend(["ui", "tepui/v1"].map(|root| format!("https://{master}/{root}/{page}")));
+    }
+    // Streams have no end.
+    answers.extend(
+        curl(cluster)
+            .args(["-Z", "-m", "10"])
+            .args(urls)
+            .output()
+            .unwrap()
+            .stdout,
+    );
+    for server in [master, agent] {
+        for call in ["GET_STATE", "GET_TASKS", "GET_EXECUTORS", "GET_FLAGS"] {
+            answers.extend(
+                operator
+                    .post(server, "/api/v1", &json!({ "type": call }))
+                    .expect(200)
+                    .body,
+            );
+        }
+    }
+    assert!(String::from_utf8_lossy(&answers).matches("shop/db").count() > 10);
+    fs::write(cluster.path("answers"), answers).unwrap();
+}
+
+fn framework_id(cluster: &SecureCluster) -> String {
+    let info = cluster.operator().get(cluster.service(), "/v2/info").json();
+    info["frameworkId"].as_str().unwrap().to_owned()
+}
+
+/// Fails if a file has the value in clear, in hex or in Base64. Returns the number of files.
+fn search(folder: &Path) -> usize {
+    let hex: String = VALUE.bytes().map(|byte| format!("{byte:02x}")).collect();
+    // Base64 depends on the position within a group of three bytes.
+    let encoded = (0..3).map(|skip| STANDARD_NO_PAD.encode(&VALUE[skip..skip + 21]));
+    let numbers = format!("{:?}", &VALUE.as_bytes()[..8]).replace(['[', ']', ' '], "");
+    let forms = Vec::from_iter(encoded.chain([VALUE.into(), hex.to_uppercase(), hex, numbers]));
+    let mut count = 0;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let (kind, path) = (entry.file_type().unwrap(), entry.path());
+        if kind.is_dir() {
+            count += search(&path);
+        } else if kind.is_file()
+            && let Ok(bytes) = fs::read(&path)
+        {
+            let text = String::from_utf8_lossy(&bytes);
+            assert!(!forms.iter().any(|form| text.contains(form)), "{path:?}");
+            count += 1;
+        }
+    }
+    count
+}
+
+#[test]
+fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = SecureCluster::start(&[]);
+    let team = cluster.principal("team", &json!({ "may": ["run"], "secrets": ["shop/%"] }));
+    let (team, master) = (cluster.bearer(&team), cluster.master().to_owned());
+    set(cluster.command(), "bank", VALUE.as_bytes());
+    for (name, status) in [("shop/db", 200), ("bank", 403), ("shop/../bank", 400)] {
+        let secret = json!({ "name": name, "value": "b25l" });
+        team.post(&master, "/security/secrets/set", &secret)
+            .expect(status);
+    }
+    team.post(
+        &master,
+        "/security/secrets/delete",
+        &json!({ "name": "bank" }),
+    )
+    .expect(403);
+    let list = team.get(&master, "/security/secrets").text();
+    assert!(list.contains("shop/db") && !list.contains("bank"), "{list}");
+
+    cluster
+        .operator()
+        .post(cluster.service(), "/v2/apps", &app())
+        .expect(201);
+    let task = serving(&cluster, "one");
+    let other = cluster.join("agent", &[]);
+    let wanted = |name: &str| {
+        json!({
+            "agent_id": task["slaveId"], "framework_id": framework_id(&cluster),
+            "executor_id": task["id"], "task_id": task["id"], "names": [name],
+        })
+    };
+    let own = cluster.as_host(0);
+    let values = own
+        .post(&master, FETCH, &wanted("shop/db"))
+        .expect(200)
+        .json();
+    assert_eq!(values, json!({ "shop/db": "b25l" }));
+    own.post(&master, FETCH, &wanted("bank")).expect(403);
+    for caller in [cluster.as_host(other), cluster.operator(), team] {
+        caller.post(&master, FETCH, &wanted("shop/db")).expect(403);
+    }
+    cluster
+        .as_host(other)
+        .get(&master, "/security/secrets")
+        .expect(403);
+}
+
+#[test]
+fn an_open_cluster_keeps_its_secrets_for_any_framework_when_its_leader_is_lost() {
+    let mut cluster = Cluster::start(3, 1);
+    let first = cluster.leader();
+    for (name, input) in [
+        ("db/password", VALUE.as_bytes()),
+        ("binary", &[0; 500 << 10]),
+    ] {
+        let mut command = tepui();
+        command.env("TEPUI_MASTER", cluster.address((first + 1) % 3));
+        assert!(set(command, name, input).contains("This cluster is open"));
+    }
+    cluster.masters[first].kill();
+    let leader = cluster.until_agents();
+    let user = nix::unistd::User::from_uid(nix::unistd::geteuid())
+        .unwrap()
+        .unwrap();
+    let info = json!({ "user": user.name, "name": "test" });
+    let mut framework = Framework::subscribe(cluster.address(leader), &info);
+    let user = |id: &str, reference: &Value| {
+        let mut task = task(id, &format!("test ${{#A}} = {}", VALUE.len()), &little());
+        let secret = json!({ "type": "REFERENCE", "reference": reference });
+        let variable = json!({ "name": "A", "type": "SECRET", "secret": secret });
+        task["command"]["environment"] = json!({ "variables": [variable] });
+        task
+    };
+    let password = json!({ "name": "/db", "key": "password" });
+    framework.launch(&[user("single", &password)]);
+    framework.until("single", "TASK_FINISHED");
+    framework.launch_group(&default_executor("group"), &[user("member", &password)]);
+    framework.until("member", "TASK_FINISHED");
+    for (name, why) in [
+        ("binary", "use it as a file"),
+        ("missing", "no such secret"),
+    ] {
+        framework.launch(&[user(name, &json!({ "name": name }))]);
+        let failed = framework.until(name, "TASK_FAILED");
+        assert!(
+            failed["message"].as_str().unwrap().contains(why),
+            "{failed}"
+        );
+    }
+    assert!(search(cluster.folder()) > 10);
+}
