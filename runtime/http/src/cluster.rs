@@ -61,7 +61,8 @@ pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, Stri
     Expect::Master.post(address, path, json).await
 }
 
-/// Each method fails as the function of its name in [`crate::cluster`] does.
+/// Each method fails as the function of its name in [`crate::cluster`] does. In a secure cluster,
+/// only the redirects of masters are followed.
 impl Expect {
     /// Like [`get`].
     pub async fn get(&self, address: &str, path: &str) -> Result<Answer, String> {
@@ -190,6 +191,10 @@ async fn follow_from(
     let has_tls = matches!(route, Route::Cluster(_)) && secure::is_on();
     for _ in 0..REDIRECTS_MAX {
         let response = send_to(route, &url, json, login).await?;
+        // Another server could send this process, with its rights, to any route of a master.
+        if has_tls && !matches!(route, Route::Cluster(Expect::Master)) {
+            return Ok(response);
+        }
         match location(&response).and_then(|location| resolve(&url, location, has_tls)) {
             Some(next) => url = next,
             None => return Ok(response),

@@ -132,7 +132,7 @@ impl Link {
         if let Some(authorization) = self.authorization {
             headers.entry(AUTHORIZATION).or_insert(authorization);
         }
-        // Anybody on the network can cause a fallback, and must not get a token for it.
+        // An attacker on the network can cause a fallback, and must not get a token by it.
         let is_token = |value: &HeaderValue| value.as_bytes().starts_with(b"Bearer ");
         if self.is_fallback && headers.get(AUTHORIZATION).is_some_and(is_token) {
             headers.remove(AUTHORIZATION);

@@ -125,8 +125,9 @@ where
                 let to_input = |message| to_input(peer, message);
                 // When a running node gets an identity, it connects again to prove it.
                 let is_nameless = !secure::is_on();
+                let conversing = converse(halves(stream, room), requests, &node, to_input);
                 let ended = tokio::select! {
-                    ended = converse(halves(stream, room), requests, &node, to_input) => Some(ended),
+                    ended = conversing => Some(ended),
                     () = security::identified(), if is_nameless => None,
                 };
                 match ended {

@@ -18,9 +18,9 @@ use tokio::net::{TcpListener, TcpStream};
 pub const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a node without TLS logs when it connects to a secure cluster.
-const PLAIN_REFUSED: &str = "this cluster is secure, and the connection has no TLS. A host gets its \
-    identity from 'tepui join' or --join_token, and its programs find it with --security_dir. A \
-    scheduler may use a token, with --token_file";
+const PLAIN_REFUSED: &str = "this cluster is secure, and the connection has no TLS. A host gets \
+    its identity from 'tepui join' or --join_token, and its programs find it with --security_dir. \
+    A scheduler may use a token, with --token_file";
 
 /// An accepted connection.
 #[derive(Debug)]

@@ -23,8 +23,7 @@ static TURNS: Turns = Turns::new(2_048, 32);
 /// How long a server lets a client wait for its turn, and then for the handshake.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a client waits. If that were less than its server allows, a busy server would spend its
-/// time on clients that have left.
+/// How long a client waits: as long as its server may take.
 const CLIENT_TIMEOUT: Duration = SERVER_TIMEOUT.saturating_mul(2);
 
 /// The trust and the identity of a process. Certificates and keys are in DER.
@@ -196,7 +195,7 @@ impl Context {
             plain => return Ok(plain),
         };
         let turn = timeout(SERVER_TIMEOUT, TURNS.take(arrival.from.ip())).await;
-        let _turn = turn.map_err(|_| late())?;
+        let _turn = turn.ok().flatten().ok_or_else(late)?;
         // Most connections never get here, and their tasks should not have this size.
         let handshake = Box::pin(TlsAcceptor::from(server).accept(tcp));
         let tls = timeout(SERVER_TIMEOUT, handshake)

@@ -5,7 +5,12 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+/// How long a handshake waits while the whole server is busy. An agent gives up after two seconds,
+/// and a longer queue would spend the server's time on agents that have left.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Lets handshakes begin in the order of their arrival. Others wait instead of failing, because all
 /// agents connect at once after a failover.
@@ -34,8 +39,8 @@ impl Turns {
         }
     }
 
-    /// Waits until a handshake with `from` may begin.
-    pub(super) async fn take(&self, from: IpAddr) -> Turn<'_> {
+    /// Waits until a handshake with `from` may begin. `None` if the server stays busy.
+    pub(super) async fn take(&self, from: IpAddr) -> Option<Turn<'_>> {
         let new = || Arc::new(Semaphore::new(self.each_max));
         let share = Arc::clone(self.each.lock().entry(from).or_insert_with(new));
         // It exists before the wait, so that a cancelled wait removes the address too.
@@ -49,8 +54,9 @@ impl Turns {
         // The address comes first, so that its backlog does not delay other addresses. Neither
         // semaphore is ever closed.
         turn.of_address = share.acquire_owned().await.ok();
-        turn._of_all = self.all.acquire().await.ok();
-        turn
+        let of_all = tokio::time::timeout(BUSY_TIMEOUT, self.all.acquire()).await;
+        turn._of_all = of_all.ok()?.ok();
+        Some(turn)
     }
 }
 
@@ -67,19 +73,21 @@ impl Drop for Turn<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[tokio::test]
     async fn one_address_cannot_take_all_turns_and_leaves_nothing_behind() {
         let turns = Turns::new(3, 2);
         let take = async |host: u8| {
             let turn = turns.take([127, 0, 0, host].into());
-            tokio::time::timeout(Duration::ZERO, turn).await.ok()
+            tokio::time::timeout(Duration::ZERO, turn)
+                .await
+                .ok()
+                .flatten()
         };
         let first = [take(1).await.unwrap(), take(1).await.unwrap()];
         assert!(take(1).await.is_none());
         let second = take(2).await.unwrap();
-        assert!(take(3).await.is_none());
+        assert!(turns.take([127, 0, 0, 3].into()).await.is_none());
         drop(first);
         assert!(take(1).await.is_some() && take(3).await.is_some());
         drop(second);

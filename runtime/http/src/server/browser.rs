@@ -108,7 +108,7 @@ impl Guard {
         let elsewhere = matches!(site, Some("cross-site" | "same-site"));
         let origin = value(headers, &header::ORIGIN);
         let foreign = origin.is_some_and(|origin| {
-            // Anybody on the network can supply the plain page of this node's address.
+            // An attacker on the network can supply the plain page of this node's address.
             let host = host.filter(|_| !is_tls || origin.starts_with("https://"));
             let origin = Authority::of_url(origin);
             origin.is_none_or(|origin| host != Some(&origin) && !self.names.is_allowed(&origin))
