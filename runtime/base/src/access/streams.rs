@@ -1,7 +1,7 @@
 //! Ends a stream when its caller has lost the name or the rights with which it began.
 
 use super::caller::Caller;
-use super::credential::Denied;
+use super::credential::{Credential, Denied};
 use super::gate::{Gate, Proof};
 use super::places::Place;
 use super::remote::KEPT_FOR;
@@ -11,7 +11,12 @@ use axum::response::Response;
 use http_body_util::BodyExt;
 use std::sync::Arc;
 use tepui_core::access::Mode;
+use tepui_security::token::TICKET_PREFIX;
 use tokio::task::AbortHandle;
+
+/// The extension of an answer whose handler ends the stream itself when its caller loses the right.
+#[derive(Clone, Copy, Debug)]
+pub struct WatchedByHandler;
 
 /// Lives as long as the body of the answer.
 struct Watch {
@@ -28,12 +33,19 @@ impl Drop for Watch {
 pub(super) fn watched(
     answer: Response,
     gate: Arc<Gate>,
-    (caller, proof): (Caller, Proof),
+    (caller, mut proof): (Caller, Proof),
     hangup: Hangup,
     place: Option<Place>,
 ) -> Response {
-    if answer.body().size_hint().exact().is_some() {
+    let is_exempt = answer.extensions().get::<WatchedByHandler>().is_some();
+    if is_exempt || answer.body().size_hint().exact().is_some() {
         return answer;
+    }
+    // A stream outlasts its ticket, but not the token that the ticket was issued for.
+    if let (Some(Credential::Token(text)), Some(id)) = (&proof.credential, caller.known().token)
+        && text.starts_with(TICKET_PREFIX)
+    {
+        proof.credential = Some(Credential::Instance(id));
     }
     let task = tokio::spawn(async move {
         while is_unchanged(&gate, &caller, &proof).await {

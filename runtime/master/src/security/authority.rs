@@ -168,7 +168,9 @@ pub(super) async fn enforce(asked: &Asked) -> Done {
     latest(&asked.access)?;
     if asked.access.mode < Mode::Secure {
         let nodes = without_identity(asked).await?;
-        let cure = "Give each one with `tepui security join`, or lock them out with --force.";
+        let cure = "Run `tepui security join` on each agent's host, and restart each scheduler \
+                    with a token. --force disconnects them: a framework without TLS then returns \
+                    with its principal and secret.";
         refuse_for(asked, &nodes, "These nodes have no identity yet", cure)?;
         // Masters get their identities by themselves, but only while the cluster is being secured.
         let masters = nodes.iter().filter(|node| node.starts_with("master"));

@@ -180,7 +180,7 @@ pub(super) async fn join(asked: &Asked) -> Done<Joined> {
     let (key, digest) = public_key(&join.public_key)?;
     latest(&asked.access)?;
     // Public keys are no secret. Without this proof, a repeated join would give a master's keys to
-    // anybody.
+    // any caller.
     let is_proved = has_key(asked, &digest) && join.token.is_some();
     let is_enrolment =
         join.token.is_none() && asked.caller.is_open() && asked.access.mode == Mode::Securing;

@@ -23,7 +23,7 @@ use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
 use tepui_security::api;
 
-/// The longest body of an administrator, who may import many principals, and of anybody else.
+/// The longest body of an administrator, who may import many principals, and of other callers.
 const ADMIN_BYTES_MAX: usize = 1 << 20;
 const BODY_BYTES_MAX: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);

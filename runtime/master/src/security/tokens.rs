@@ -221,7 +221,7 @@ pub(crate) fn setting(access: &Access, new: api::SetPrincipal) -> Vec<Change> {
         password,
     } = new;
     let former = access.principals.get(&name);
-    // Somebody who knew the former password may have logged in with it. A session without a
+    // The former password may have been stolen, so its sessions end. A session without a
     // parent is not deleted with another one, so none is deleted twice.
     let mut ended = password
         .as_ref()
