@@ -33,3 +33,18 @@ fn check<C: Codec, M: Message>(bytes: &[u8]) -> Option<M> {
     assert_eq!(C::encode(&back), written);
     Some(message)
 }
+
+/// The input itself if its first byte is odd, and else `valid` with the input's bits flipped. A
+/// search would hardly find a valid input that has keys and signatures.
+pub fn near(valid: &[u8], input: &[u8]) -> Vec<u8> {
+    let (first, rest) = input.split_first().unwrap_or((&0, &[]));
+    if first % 2 == 1 {
+        return rest.to_vec();
+    }
+    let flips = rest.iter().chain(std::iter::repeat(&0));
+    valid
+        .iter()
+        .zip(flips)
+        .map(|(byte, flip)| byte ^ flip)
+        .collect()
+}
