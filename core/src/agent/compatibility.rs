@@ -177,6 +177,7 @@ mod tests {
             resources: resources.parse().unwrap(),
             attributes: attributes.parse().unwrap(),
             domain: None,
+            host: None,
         }
     }
 

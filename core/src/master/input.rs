@@ -1,3 +1,4 @@
+use super::Subscriber;
 use crate::durable::WriteSequence;
 use crate::ids::{MasterId, Peer};
 use crate::log;
@@ -82,5 +83,22 @@ pub enum Input {
     NotListening {
         /// As in the effect.
         address: String,
+    },
+    /// A message from a scheduler that has proved a principal. [`Input::FromScheduler`] has all
+    /// rights.
+    FromPrincipal {
+        /// The connection.
+        peer: Peer,
+        /// The principal and its rights.
+        subscriber: Arc<Subscriber>,
+        /// The message.
+        message: scheduler::ToMaster,
+    },
+    /// The rights of a scheduler's principal have changed.
+    RightsChanged {
+        /// The connection.
+        peer: Peer,
+        /// The principal and its new rights.
+        subscriber: Arc<Subscriber>,
     },
 }

@@ -74,7 +74,8 @@ impl MasterNode {
         let rng = self.rng.fork(&format!("{ballot}"));
         let me = self.me();
         let registry = &self.registry;
-        let leading = Leading::new(&self.config.leading, &rng, ballot, me, registry, out.now);
+        let mut leading = Leading::new(&self.config.leading, &rng, ballot, me, registry, out.now);
+        leading.launch_reader = self.launch_reader;
         out.notice(Notice::Leading {
             ballot,
             version: registry.version(),

@@ -21,6 +21,7 @@ mod out;
 pub mod registry;
 pub mod rescue;
 mod state;
+mod subscriber;
 
 pub use config::{Config, ConfigError};
 pub use effect::Effect;
@@ -29,3 +30,4 @@ pub use input::Input;
 pub use invariants::INVARIANTS;
 pub use node::MasterNode;
 pub use notice::Notice;
+pub use subscriber::{LaunchReader, Subscriber};

@@ -10,6 +10,7 @@ use super::invariants::INVARIANTS;
 use super::leading::{self, Leading};
 use super::out::Out;
 use super::state::MasterState;
+use super::subscriber::{LaunchReader, Subscriber};
 use crate::ids::Peer;
 use crate::invariant::{self, Cost, Violation};
 use crate::log::{self, Position};
@@ -22,6 +23,7 @@ use crate::rng::Rng;
 use crate::time::{Now, Time};
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// One master.
@@ -46,6 +48,7 @@ pub struct MasterNode {
     pub(super) membership_epoch: u64,
     pub(super) addresses: Addresses,
     pub(super) handover: Handover,
+    pub(super) launch_reader: Option<LaunchReader>,
     pub(super) log_fx: Outbox<log::Effect>,
     pub(super) registrar_fx: Outbox<registry::Effect>,
     pub(super) leading_fx: Outbox<leading::Effect>,
@@ -85,6 +88,7 @@ impl MasterNode {
             membership_epoch: log.membership().epoch(),
             addresses: Addresses::new(&config.log.bootstrap),
             handover: Handover::default(),
+            launch_reader: None,
             log,
             registry: Registry::default(),
             applied: Position::ZERO,
@@ -105,6 +109,11 @@ impl MasterNode {
         node.settle(out);
         node.assert_invariants();
         node
+    }
+
+    /// Call this before the first input. Without it, only schedulers with all rights can launch.
+    pub fn read_launches_with(&mut self, reader: LaunchReader) {
+        self.launch_reader = Some(reader);
     }
 
     /// Its replica of the log.
@@ -242,7 +251,13 @@ impl MasterNode {
         }
     }
 
-    fn on_scheduler(&mut self, peer: Peer, message: scheduler::ToMaster, out: &mut Out<'_>) {
+    fn on_scheduler(
+        &mut self,
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        message: scheduler::ToMaster,
+        out: &mut Out<'_>,
+    ) {
         match &mut self.state {
             MasterState::Leading(serving) => {
                 if matches!(
@@ -251,12 +266,12 @@ impl MasterNode {
                 ) {
                     self.connections.insert(peer);
                 }
-                let input = leading::Input::FromScheduler { peer, message };
+                let input = leading::Input::call(peer, subscriber, message);
                 serving.handle(out.now, input, &self.registry, &mut self.leading_fx);
             }
             MasterState::Recording(recording) if recording.held.len() < self.config.held_max => {
                 self.connections.insert(peer);
-                let input = leading::Input::FromScheduler { peer, message };
+                let input = leading::Input::call(peer, subscriber, message);
                 recording.held.push(input);
             }
             _ => {
@@ -267,6 +282,20 @@ impl MasterNode {
                 };
                 out.send_to_scheduler(peer, message);
             }
+        }
+    }
+
+    fn on_rights_changed(&mut self, now: Now, peer: Peer, subscriber: Arc<Subscriber>) {
+        let input = leading::Input::RightsChanged { peer, subscriber };
+        match &mut self.state {
+            MasterState::Leading(serving) => {
+                serving.handle(now, input, &self.registry, &mut self.leading_fx);
+            }
+            MasterState::Recording(recording) if self.connections.contains(&peer) => {
+                recording.held.push(input);
+            }
+            // The connection is not subscribed, and its next message has the new rights.
+            _ => {}
         }
     }
 
@@ -367,7 +396,15 @@ impl Machine for MasterNode {
                 self.feed_log(now, log::Input::Change { token, change });
             }
             Input::FromAgent { peer, message } => self.on_agent(peer, message, out),
-            Input::FromScheduler { peer, message } => self.on_scheduler(peer, message, out),
+            Input::FromScheduler { peer, message } => self.on_scheduler(peer, None, message, out),
+            Input::FromPrincipal {
+                peer,
+                subscriber,
+                message,
+            } => self.on_scheduler(peer, Some(subscriber), message, out),
+            Input::RightsChanged { peer, subscriber } => {
+                self.on_rights_changed(now, peer, subscriber)
+            }
             Input::Disconnected { peer } => self.on_disconnected(now, peer),
             Input::Operator { id, request } => self.on_operator(id, request, out),
             Input::SnapshotEncoded { through, state } => {

@@ -78,6 +78,7 @@ impl Serving {
         registry: &Registry,
         fx: &mut Outbox<leading::Effect>,
     ) {
+        self.leading.follow_access(registry);
         let mut cx = Context {
             now,
             registry,

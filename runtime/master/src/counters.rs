@@ -140,7 +140,9 @@ impl Counters {
         self.statistics().begin(now);
         match input {
             Input::FromAgent { message, .. } => self.heard_agent(message),
-            Input::FromScheduler { peer, message } => self.heard_scheduler(*peer, message),
+            Input::FromScheduler { peer, message } | Input::FromPrincipal { peer, message, .. } => {
+                self.heard_scheduler(*peer, message)
+            }
             Input::Disconnected { peer } => self.statistics().frameworks.hung_up(*peer),
             _ => {}
         }

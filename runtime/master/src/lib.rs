@@ -3,6 +3,8 @@
 //! - [`cli`]: the flags of `tepui master`, and its start.
 //! - [`node`]: the ports that perform its effects.
 //! - [`http`]: Mesos' APIs, its classic endpoints, and the web interface of `tepui-page`.
+//! - [`security`]: the authority of a secure cluster.
+//! - [`peers`]: who may connect.
 //! - [`counters`]: what the metrics count.
 //! - `zookeeper`: publishes the leader in ZooKeeper.
 
@@ -11,6 +13,9 @@ pub mod counters;
 pub mod http;
 mod listening;
 pub mod node;
+pub mod peers;
+mod secrets;
+pub mod security;
 pub mod version_1;
 #[cfg(feature = "zookeeper")]
 pub mod zookeeper;

@@ -7,6 +7,7 @@ use crate::http::operator::{Events, Requests};
 use crate::http::scheduler::Streams;
 use crate::http::ui::{Mirror, Unexplained};
 use crate::listening;
+use crate::peers::{self, Admitted, Connections, PeerGuard};
 use crate::version_1::OldCallers;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use tepui_base::disk::{ReplacedFile, SavedMasters, Wal};
 use tepui_base::driver::{Ended, Handle, Ports};
+use tepui_base::net::Wire;
 use tepui_base::net::connection::converse;
 use tepui_base::net::framing::FrameError;
 use tepui_base::net::masters::{ClusterIdentity, MasterLinks};
@@ -27,7 +29,6 @@ use tepui_core::message::{agent, scheduler};
 use tepui_core::model::MasterInfo;
 use tepui_core::registry::snapshot::Frozen;
 use tepui_core::time::Now;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
 
@@ -57,6 +58,10 @@ pub struct MasterPorts {
     pub streams: Streams,
     /// Which master leads, for the tokio tasks that serve clients.
     pub leader: Leader,
+    /// Who may do what, for the same tasks.
+    pub access: crate::security::Replica,
+    /// Where the refusals of the state machine go, for the audit log.
+    pub connections: Connections,
     /// Operators' requests that wait for an answer.
     pub requests: Requests,
     /// Requests that change the set of masters, and wait for an answer.
@@ -80,6 +85,20 @@ pub struct MasterPorts {
 }
 
 impl MasterPorts {
+    fn noticed(&mut self, now: Now, notice: &Notice) {
+        tell(notice);
+        if let Notice::Cluster(leading::Notice::Denied { who, action, why }) = notice {
+            self.connections.denied(who, action, why);
+        }
+        self.counters.noticed(now, notice);
+        self.events.noticed(notice);
+        self.mirror.changes().noticed(notice);
+        let event = self.mirror.timeline().event(now.wall, notice);
+        if let Some(event) = event.and_then(|event| self.unexplained.add(event)) {
+            self.mirror.timeline().add(event);
+        }
+    }
+
     /// Encodes a snapshot in a thread of its own.
     fn encode(&self, through: log::Position, registry: Frozen) -> ControlFlow<Ended> {
         let (encoded, progress) = (Arc::clone(&self.encoded), self.snapshot.progress());
@@ -146,16 +165,7 @@ impl Ports<MasterNode> for MasterPorts {
                 self.masters.keep(members);
                 *self.wakers.lock() = self.masters.wakers();
             }
-            Effect::Notice(notice) => {
-                tell(&notice);
-                self.counters.noticed(now, &notice);
-                self.events.noticed(&notice);
-                self.mirror.changes().noticed(&notice);
-                let event = self.mirror.timeline().event(now.wall, &notice);
-                if let Some(event) = event.and_then(|event| self.unexplained.add(event)) {
-                    self.mirror.timeline().add(event);
-                }
-            }
+            Effect::Notice(notice) => self.noticed(now, &notice),
             Effect::ToOperator { id, answer } => self.requests.answer(id, answer),
             Effect::MastersChange { token, state } => self.changes.answer(RequestId(token), state),
             Effect::Halt(fatal @ log::Fatal::Removed) => {
@@ -181,6 +191,8 @@ impl Ports<MasterNode> for MasterPorts {
 
     fn observe(&mut self, machine: &MasterNode) {
         self.counters.settle(machine);
+        // This is first: a handler that sees this master lead must see its state too.
+        self.access.observe(machine);
         self.leader.observe(machine);
         let membership = machine.log().membership();
         self.cluster.set(membership.cluster_id());
@@ -272,6 +284,8 @@ pub struct MasterPeers {
     pub own: Runtime,
     /// The nodes of the release 1cf39c78 that have connected.
     pub old_callers: Arc<OldCallers>,
+    /// Checks the names of peers.
+    pub guard: PeerGuard,
 }
 
 /// The newest link from each master. When a network works again the older links are dead, but the
@@ -309,14 +323,18 @@ impl NewestLinks {
 
 impl MasterPeers {
     /// Serves one native connection until it ends.
-    pub async fn serve(&self, hello: Hello, peer: Peer, stream: FrameReader<TcpStream>) {
+    pub async fn serve(&self, hello: Hello, peer: Peer, stream: FrameReader<Wire>) {
+        let admitted = match self.guard.admit(peer, &hello, stream.arrival()).await {
+            Ok(admitted) => admitted,
+            Err(why) => return stream.refuse(&why).await,
+        };
         let told = match hello.kind {
             Kind::Master(from) => {
                 if self.admits(from, &hello) {
                     let peers = self.clone();
                     self.own.spawn(async move {
                         peers.report_address(from, hello.address.clone()).await;
-                        peers.read_master(from, &hello, stream).await;
+                        peers.read_master(from, &hello, stream, &admitted).await;
                     });
                 }
                 return;
@@ -327,15 +345,25 @@ impl MasterPeers {
             }
             Kind::Agent => {
                 let requests = self.agents.open(peer);
-                let to_input = |message| Input::FromAgent { peer, message };
-                let ended = converse(stream.split(), requests, &self.node, to_input).await;
+                let to_input = |message| {
+                    let message = admitted.stamped(message);
+                    Input::FromAgent { peer, message }
+                };
+                let ended = tokio::select! {
+                    ended = converse(stream.split(), requests, &self.node, to_input) => Some(ended),
+                    () = admitted.cut() => None,
+                };
                 tracing::debug!(?peer, ?ended, "an agent's connection is over");
                 self.agents.ended(peer)
             }
             Kind::Scheduler => {
                 let requests = self.schedulers.open(peer);
-                let to_input = |message| Input::FromScheduler { peer, message };
-                let ended = converse(stream.split(), requests, &self.node, to_input).await;
+                let to_input = |message| peers::call(peer, admitted.subscriber(), message);
+                // A scheduler that is cut receives the reason when it connects again.
+                let ended = tokio::select! {
+                    ended = converse(stream.split(), requests, &self.node, to_input) => Ok(ended),
+                    why = admitted.follow(&self.node) => Err(why),
+                };
                 tracing::debug!(?peer, ?ended, "a scheduler's connection is over");
                 self.schedulers.ended(peer)
             }
@@ -379,7 +407,13 @@ impl MasterPeers {
     }
 
     /// Reads another master's messages. The answers are sent over this master's own link.
-    async fn read_master(&self, from: MasterId, hello: &Hello, stream: FrameReader<TcpStream>) {
+    async fn read_master(
+        &self,
+        from: MasterId,
+        hello: &Hello,
+        stream: FrameReader<Wire>,
+        admitted: &Admitted,
+    ) {
         let mut stream = match stream.moved_here() {
             Ok(stream) => stream,
             Err(error) => return tracing::warn!(%from, %error, "cannot read a master's link"),
@@ -390,6 +424,7 @@ impl MasterPeers {
             let read = tokio::select! {
                 read = stream.next::<log::Message>() => read,
                 () = replaced.notified() => return,
+                () = admitted.cut() => break None,
             };
             match read {
                 // This master's log may have become part of another cluster since the link began.

@@ -11,6 +11,7 @@ pub mod bytes;
 pub mod convert;
 pub mod duration;
 pub mod json;
+pub mod launch;
 pub mod media;
 pub mod recordio;
 pub mod secrets;

@@ -101,6 +101,11 @@ pub const CLUSTER_INVARIANTS: &[(&str, &str)] = &[
         "what was reported to an operator as done is in every later leader's registry",
     ),
     (
+        "operators.revoked-stays-revoked",
+        "after an operator was told that a host is revoked or a token is deleted, no leader \
+         accepts it again",
+    ),
+    (
         "operators.set-aside-is-not-offered",
         "after an operator was told that an agent is drained, deactivated or gone, or that its \
          machine is down, the agent's resources are not offered",

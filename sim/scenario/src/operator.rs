@@ -30,6 +30,15 @@ pub enum OperatorStep {
     MachinesDown(Target),
     /// Takes the machines of these agents up again.
     MachinesUp(Target),
+    /// Adds the host with this number to the registry. Simulated nodes have no certificates, so the
+    /// host is only a record.
+    JoinHost(u64),
+    /// Revokes the host with this number.
+    RevokeHost(u64),
+    /// Creates the token with this number.
+    CreateToken(u64),
+    /// Deletes the token with this number.
+    DeleteToken(u64),
 }
 
 /// The new quota of a role. Without any amounts, the role's quota is removed.
@@ -61,6 +70,10 @@ struct OperatorEntry {
     maintenance: Option<Target>,
     machines_down: Option<Target>,
     machines_up: Option<Target>,
+    join_host: Option<u64>,
+    revoke_host: Option<u64>,
+    create_token: Option<u64>,
+    delete_token: Option<u64>,
 }
 
 impl TryFrom<OperatorEntry> for OperatorStep {
@@ -82,20 +95,30 @@ impl TryFrom<OperatorEntry> for OperatorStep {
             entry.maintenance.map(OperatorStep::Maintenance),
             entry.machines_down.map(OperatorStep::MachinesDown),
             entry.machines_up.map(OperatorStep::MachinesUp),
+            entry.join_host.map(OperatorStep::JoinHost),
+            entry.revoke_host.map(OperatorStep::RevokeHost),
+            entry.create_token.map(OperatorStep::CreateToken),
+            entry.delete_token.map(OperatorStep::DeleteToken),
         ]);
         step.map_err(|_| {
             "an operator asks for one thing: quota, weights, drain, deactivate, reactivate, \
-             mark_gone, maintenance, machines_down or machines_up"
+             mark_gone, maintenance, machines_down, machines_up, join_host, revoke_host, \
+             create_token or delete_token"
         })
     }
 }
 
 impl OperatorStep {
-    /// The agents that the request is about. `None` for requests about roles.
+    /// The agents that the request is about. `None` for requests about anything else.
     #[must_use]
     pub fn target(&self) -> Option<&Target> {
         match self {
-            OperatorStep::Quota(_) | OperatorStep::Weights(_) => None,
+            OperatorStep::Quota(_)
+            | OperatorStep::Weights(_)
+            | OperatorStep::JoinHost(_)
+            | OperatorStep::RevokeHost(_)
+            | OperatorStep::CreateToken(_)
+            | OperatorStep::DeleteToken(_) => None,
             OperatorStep::Drain(target, _)
             | OperatorStep::Deactivate(target)
             | OperatorStep::Reactivate(target)

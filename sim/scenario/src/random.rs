@@ -13,6 +13,8 @@ pub const REQUESTS: &[&str] = &[
     "quota",
     "weight",
     "reserve",
+    "revoke_host",
+    "delete_token",
 ];
 
 /// Random events in the life of schedulers, executors and clocks.
@@ -119,6 +121,10 @@ pub struct Random {
     /// Agents are cut off from the leader, in one direction or both, and still reach the other
     /// masters. Without `of`, these are all agents in half of the cases, and else a random share.
     pub strand: Option<Rate>,
+    /// Operators join a new host, and revoke it some time later.
+    pub revoke_host: Option<Rate>,
+    /// Operators create a token, and delete it some time later.
+    pub delete_token: Option<Rate>,
 }
 
 /// How often one kind of fault happens, to which nodes, and for how long.
@@ -177,6 +183,8 @@ impl Random {
             ("drift", &self.drift),
             ("upgrade", &self.upgrade),
             ("strand", &self.strand),
+            ("revoke_host", &self.revoke_host),
+            ("delete_token", &self.delete_token),
         ];
         let given = all.into_iter();
         given

@@ -1,5 +1,6 @@
 //! Checks promises that the cluster must keep, whatever fails.
 
+mod access;
 mod ends;
 mod exits;
 mod log;
@@ -16,6 +17,7 @@ mod terms;
 mod volumes;
 mod words;
 
+pub use access::AccessChecker;
 pub use ends::EndsChecker;
 pub use exits::ExitChecker;
 pub use log::LogChecker;

@@ -41,6 +41,8 @@ impl Observer {
         if leads && master.leading().is_some() {
             let result = self.ends.on_registry(master.registry());
             self.judge(at, node, result);
+            let result = self.access.on_registry(master.registry().access());
+            self.judge(at, node, result);
         }
         if leads && !self.operators.is_idle() && master.leading().is_some() {
             let result = self.operators.on_registry(master.registry());
@@ -61,6 +63,7 @@ impl Observer {
             self.volumes.on_asked(operation);
         }
         self.operators.on_request(id, request);
+        self.access.on_request(id, request);
     }
 
     /// Called when a master answers an operator.
@@ -78,6 +81,7 @@ impl Observer {
             self.judge(at, node, result);
         }
         self.operators.on_answer(id, done);
+        self.access.on_answer(id, done);
         self.answers.push((id, answer.clone()));
         let name = if done {
             "operator-done"
@@ -236,6 +240,7 @@ impl Observer {
                 ("master.asked-to-leave", Some("asked-to-leave"), true)
             }
             ClusterNotice::Operation { .. } => ("master.operation", Some("operation"), true),
+            ClusterNotice::Denied { .. } => ("master.denied", None, true),
             ClusterNotice::Election { .. } => ("master.election", None, true),
             ClusterNotice::Ignored { .. } => ("master.ignored", None, false),
             ClusterNotice::Probe(probe) => (probe.name(), None, false),

@@ -14,9 +14,9 @@ pub use timeline::{Line, Timeline};
 pub use witnesses::{Witness, Witnesses};
 
 use crate::checker::{
-    EndsChecker, ExitChecker, LogChecker, MembershipChecker, OfferChecker, OperatorChecker,
-    OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker, TermChecker,
-    Violation, VolumeChecker,
+    AccessChecker, EndsChecker, ExitChecker, LogChecker, MembershipChecker, OfferChecker,
+    OperatorChecker, OutcomeChecker, QuotaChecker, ReceiptChecker, RegistryChecker, TaskChecker,
+    TermChecker, Violation, VolumeChecker,
 };
 use crate::framework::OwnPromises;
 use crate::node::{NodeIndex, Role};
@@ -185,6 +185,7 @@ pub struct Observer {
     pub tasks: TaskChecker,
     /// Checks the promises about the requests of operators.
     pub operators: OperatorChecker,
+    access: AccessChecker,
     /// Checks the terms of replicated schedulers.
     pub terms: TermChecker,
     ends: EndsChecker,
@@ -249,6 +250,7 @@ impl Observer {
             registry: RegistryChecker::default(),
             tasks: TaskChecker::default(),
             operators: OperatorChecker::default(),
+            access: AccessChecker::default(),
             terms: TermChecker::default(),
             ends: EndsChecker::default(),
             quota: QuotaChecker::default(),

@@ -1,6 +1,7 @@
 //! One run of a scenario with one seed: builds the cluster, injects faults, heals everything and
 //! judges the result.
 
+mod access;
 mod build;
 mod faults;
 mod goals;
@@ -29,7 +30,7 @@ pub use plan::Plan;
 
 use crate::net::{Cut, RuleKey};
 use crate::node::NodeIndex;
-use crate::scenario::Core;
+use crate::scenario::{Core, OperatorStep};
 use crate::time::SimTime;
 use crate::world::World;
 use std::collections::BTreeMap;
@@ -100,6 +101,8 @@ enum Planned {
     Reactivate(AgentId),
     /// An operator removes the quota of a role.
     NoQuota(String),
+    /// An operator revokes a host, or deletes a token.
+    Revoke(Box<OperatorStep>),
     /// An operator destroys a volume, or removes a reservation.
     Unmake(AgentId, ResourceOperation),
     /// An operator searches for frameworks without a scheduler.
@@ -232,6 +235,7 @@ impl<'a> Run<'a> {
             | Planned::Up(_)
             | Planned::Reactivate(_)
             | Planned::Unmake(..)
+            | Planned::Revoke(_)
             | Planned::NoQuota(_)) => self.undo_request(what),
             Planned::Spent => unreachable!("a step is planned once"),
         }

@@ -50,6 +50,7 @@ enum Subject {
     Agent(AgentId),
     Maintenance,
     Quota(String),
+    Access,
     Other,
 }
 
@@ -68,6 +69,7 @@ impl Want {
             Want::Ask(Request::UpdateQuota { configs, .. }) => {
                 Subject::Quota(configs[0].role.clone())
             }
+            Want::Ask(Request::ChangeAccess(_)) => Subject::Access,
             Want::Ask(_) => Subject::Other,
         }
     }
@@ -81,6 +83,7 @@ impl Want {
             Want::Ask(Request::UpdateQuota { configs, .. }) => {
                 configs[0].guarantees.is_empty() && configs[0].limits.is_empty()
             }
+            Want::Ask(Request::ChangeAccess(_)) => true,
             Want::Ask(_) => false,
         }
     }
@@ -91,7 +94,7 @@ impl Want {
 pub(super) struct Operators {
     last: u64,
     pub(super) orders: BTreeMap<u64, Order>,
-    next_order: u64,
+    pub(super) next_order: u64,
     /// The maintenance schedule that operators request.
     pub(super) schedule: BTreeMap<NodeIndex, Unavailability>,
     /// What must be undone when everything is healed: agents that get no new tasks, machines that
@@ -156,6 +159,13 @@ impl Run<'_> {
                 self.with_nodes(target, |run, nodes| run.take_down(&nodes))
             }
             OperatorStep::MachinesUp(target) => self.with_nodes(target, Run::take_up),
+            OperatorStep::JoinHost(_)
+            | OperatorStep::RevokeHost(_)
+            | OperatorStep::CreateToken(_)
+            | OperatorStep::DeleteToken(_) => {
+                self.change_access(step);
+                true
+            }
         }
     }
 

@@ -294,6 +294,7 @@ impl Builder<'_> {
                     resources: resources.clone(),
                     attributes,
                     domain: None,
+                    host: None,
                 };
                 specs.push(AgentSpec {
                     config: config.clone(),

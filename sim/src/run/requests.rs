@@ -21,7 +21,7 @@ impl Run<'_> {
     pub(super) fn random_request(&mut self, kind: &str, rate: &Rate, lasts: Duration) {
         let target = rate.of.clone().unwrap_or(Target::Random(1, Role::Agent));
         let nodes = match kind {
-            "quota" | "weight" => Vec::new(),
+            "quota" | "weight" | "revoke_host" | "delete_token" => Vec::new(),
             _ => self.resolve(&target),
         };
         let nodes: Vec<NodeIndex> = nodes.into_iter().take(1).collect();
@@ -29,6 +29,7 @@ impl Run<'_> {
         let undo_at = self.world.now + lasts;
         match (kind, agents.first().cloned()) {
             ("quota", _) => self.random_quota(undo_at),
+            ("revoke_host" | "delete_token", _) => self.random_access(kind, undo_at),
             ("weight", _) => {
                 if let Some(role) = self.random_role() {
                     let weight = 1 + self.world.streams.faults.below(8);
@@ -170,6 +171,7 @@ impl Run<'_> {
             Planned::Reactivate(agent_id) => {
                 self.order(Want::Ask(Request::ReactivateAgent { agent_id }));
             }
+            Planned::Revoke(step) => self.change_access(&step),
             Planned::NoQuota(role) => self.set_quota(&role, Vec::new(), Vec::new()),
             Planned::Unmake(agent_id, operation) => {
                 self.order(Want::Ask(Request::Operate {

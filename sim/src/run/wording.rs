@@ -1,6 +1,7 @@
 //! Describes the requests of operators for the timeline.
 
 use crate::kind;
+use tepui_core::access::Change;
 use tepui_core::ids::MasterId;
 use tepui_core::log::ChangeState;
 use tepui_core::message::operator::Request;
@@ -36,6 +37,7 @@ pub(super) fn request(request: &Request) -> String {
         | Request::DeactivateAgent { agent_id }
         | Request::ReactivateAgent { agent_id } => agent_id.to_string(),
         Request::RemoveScheduler { name, .. } => name.clone(),
+        Request::ChangeAccess(changes) => changes.iter().map(access_change).collect(),
         Request::Teardown { framework_id }
         | Request::RescindOffers { framework_id, .. }
         | Request::ForgetFilters { framework_id, .. } => framework_id.to_string(),
@@ -92,5 +94,15 @@ pub(super) fn change(state: &ChangeState) -> String {
             let leader = leader.map_or("nobody".to_owned(), |id: MasterId| id.to_string());
             format!("this master does not lead, {leader} does")
         }
+    }
+}
+
+fn access_change(change: &Change) -> String {
+    match change {
+        Change::Join { id, .. } => format!("to join host {}", id.0),
+        Change::Revoke { id, .. } => format!("to revoke host {}", id.0),
+        Change::AddToken { id, .. } => format!("to create token {}", id.0),
+        Change::DeleteToken { id } => format!("to delete token {}", id.0),
+        other => format!("{other:?}"),
     }
 }

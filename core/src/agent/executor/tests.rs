@@ -80,6 +80,7 @@ fn subscribed(killing: bool) -> Event {
             resources: Resources::default(),
             attributes: Attributes::default(),
             domain: None,
+            host: None,
         }),
         container_id: identity().container_id,
     }

@@ -80,6 +80,7 @@ pub fn agent_info() -> AgentInfo {
         resources: resources("cpus:1000;mem:100000;disk:1000"),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     }
 }
 

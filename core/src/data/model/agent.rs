@@ -30,4 +30,8 @@ pub struct AgentInfo {
     pub attributes: Attributes,
     /// The agent's failure domain, if the operator configured one.
     pub domain: Option<Domain>,
+    /// The host whose certificate the agent has registered with; `None` without a certificate. The
+    /// master's driver sets this in each registration, whatever the agent has sent.
+    #[serde(default)]
+    pub host: Option<u64>,
 }

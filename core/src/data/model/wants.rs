@@ -172,6 +172,7 @@ mod tests {
                 region: "eu".into(),
                 zone: "a".into(),
             }),
+            host: None,
         }
     }
 

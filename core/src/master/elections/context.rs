@@ -1,8 +1,10 @@
 //! What elections need from the rest of the master.
 
+use crate::access::Action;
 use crate::ids::{FrameworkId, Peer};
 use crate::log::Ballot;
 use crate::machine::Machine;
+use crate::master::Subscriber;
 use crate::master::leading::{Effect, Input, Leading, Notice};
 use crate::message::Reject;
 use crate::message::operator::{Refusal, RequestId};
@@ -60,6 +62,11 @@ impl<'a> Context<'a> {
         let message = ToScheduler::Event(Event::Error { message });
         self.fx.push(Effect::ToScheduler { peer, message });
         self.close(peer);
+    }
+
+    pub(super) fn deny(&mut self, subscriber: &Subscriber, action: Action, why: &str) {
+        let notice = Notice::denied(&subscriber.principal, action.name(), why);
+        self.fx.push(Effect::Notice(notice));
     }
 
     pub(super) fn refuse(&mut self, id: RequestId, refusal: Refusal) {

@@ -4,6 +4,7 @@ use super::Context;
 use super::members::{Member, Members};
 use super::store::Access;
 use crate::ids::Peer;
+use crate::master::Subscriber;
 use crate::message::replicated::{Part, SILENT_INTERVALS, ToInstance};
 use crate::registry::{Registry, SchedulerChange, SchedulerRecord, Term};
 use crate::time::Time;
@@ -151,6 +152,18 @@ impl Election {
     pub(super) fn on_disconnected(&mut self, peer: Peer, cx: &mut Context<'_>) {
         self.remove(peer, "its connection was closed", cx);
         self.review(cx);
+    }
+
+    pub(super) fn on_rights_changed(
+        &mut self,
+        peer: Peer,
+        subscriber: &Subscriber,
+        cx: &mut Context<'_>,
+    ) {
+        if !subscriber.may_join(&self.name) {
+            self.dismiss(peer, "its principal has lost the right to this name", cx);
+            self.review(cx);
+        }
     }
 
     /// The leader subscribes, so it has restored its state and handles requests.

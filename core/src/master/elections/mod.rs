@@ -17,7 +17,8 @@ mod store;
 
 pub(super) use context::Context;
 
-use super::leading;
+use super::{Subscriber, leading};
+use crate::access::{Action, Mode, Rights};
 use crate::ids::Peer;
 use crate::message::Reject;
 use crate::message::operator::{Refusal, Request};
@@ -28,6 +29,7 @@ use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use core::time::Duration;
 use election::Election;
 use members::{MEMBERS_MAX, Member};
@@ -58,7 +60,23 @@ impl Elections {
                 Ok(()) => cx.pass(input),
                 Err(refusal) => cx.refuse(id, refusal),
             },
-            leading::Input::FromScheduler { peer, message } => self.on_call(peer, message, cx),
+            leading::Input::FromScheduler { peer, message } => {
+                self.on_call(peer, None, message, cx)
+            }
+            leading::Input::FromPrincipal {
+                peer,
+                subscriber,
+                message,
+            } => self.on_call(peer, Some(subscriber), message, cx),
+            leading::Input::RightsChanged {
+                peer,
+                ref subscriber,
+            } => {
+                if let Some(election) = self.of(peer) {
+                    election.on_rights_changed(peer, subscriber, cx);
+                }
+                cx.pass(input);
+            }
             leading::Input::Stored {
                 operation: Operation::ChangeScheduler { name, change },
                 result,
@@ -131,14 +149,26 @@ impl Elections {
         elections.find(|election| election.members().contains(peer))
     }
 
-    fn on_call(&mut self, peer: Peer, message: scheduler::ToMaster, cx: &mut Context<'_>) {
+    fn on_call(
+        &mut self,
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        message: scheduler::ToMaster,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(subscriber) = &subscriber
+            && let Err(why) = authorize(subscriber, &message.call, cx.registry())
+        {
+            cx.deny(subscriber, Action::LeadSchedulers, &why);
+            return cx.reject(peer, message.id, Reject::Forbidden(why));
+        }
         if let Some(election) = self.of(peer) {
             election.on_any_message(peer);
         }
         let result = match message.call {
             Call::Replicated(call) => self.on_instance(peer, *call, cx),
-            _ => match self.admit(peer, &message.call, cx) {
-                Ok(()) => return cx.pass(leading::Input::FromScheduler { peer, message }),
+            _ => match self.admit(peer, subscriber, &message.call, cx) {
+                Ok(subscriber) => return cx.pass(leading::Input::call(peer, subscriber, message)),
                 Err(reject) => Err(reject),
             },
         };
@@ -148,20 +178,32 @@ impl Elections {
     }
 
     /// Rejects a subscription as a replicated scheduler's framework, unless its leader sends it.
-    fn admit(&mut self, peer: Peer, call: &Call, cx: &mut Context<'_>) -> Result<(), Reject> {
+    /// Returns under which name the call is handled.
+    fn admit(
+        &mut self,
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        call: &Call,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Arc<Subscriber>>, Reject> {
         let Call::Subscribe { framework, .. } = call else {
-            return Ok(());
+            return Ok(subscriber);
         };
         let mut records = cx.registry().schedulers().iter();
         let id = framework.id.as_ref();
         let Some((name, _)) = records.find(|(_, record)| Some(&record.term().framework_id) == id)
         else {
-            return Ok(());
+            return Ok(subscriber);
         };
         match self.by_name.get_mut(name) {
             Some(election) if election.leader() == Some(peer) => {
                 election.on_ready(cx);
-                Ok(())
+                if cx.registry().access().mode == Mode::Open {
+                    return Ok(subscriber);
+                }
+                let all = || Arc::new(Rights::all());
+                let rights = subscriber.map_or_else(all, |one| one.rights.clone());
+                Ok(Some(Arc::new(Subscriber::elected(name, rights))))
             }
             _ => Err(Reject::NotSubscribed(format!(
                 "only the elected instance of the replicated scheduler '{name}' may subscribe as \
@@ -285,4 +327,36 @@ impl Elections {
             self.count_at = has_members.then_some(now + PING_INTERVAL);
         }
     }
+}
+
+/// Checks that a principal does not pass for an instance of a scheduler to which it has no right.
+fn authorize(
+    subscriber: &Subscriber,
+    call: &Call,
+    registry: &registry::Registry,
+) -> Result<(), String> {
+    let principal = &subscriber.principal;
+    if subscriber.is_instance() {
+        return Err(format!(
+            "Not authorized to subscribe: the principal '{principal}' is reserved for a replicated \
+             scheduler. Use a principal without '/'"
+        ));
+    }
+    if let Call::Replicated(call) = call
+        && let ToMaster::Join { name, .. } = &**call
+        && !subscriber.may_join(name)
+    {
+        return Err(format!(
+            "Not authorized to run an instance of the scheduler '{name:.NAME_BYTES_MAX$}': add it \
+             to the schedulers of the principal '{principal}'"
+        ));
+    }
+    if let Call::Subscribe { framework, .. } | Call::UpdateFramework { framework, .. } = call
+        && let Some(name) = subscriber.imitated(&framework.name, registry)
+    {
+        return Err(format!(
+            "Not authorized to use the name of the scheduler '{name}': rename the framework"
+        ));
+    }
+    Ok(())
 }

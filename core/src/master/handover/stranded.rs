@@ -26,6 +26,9 @@ enum Identity {
     Id(AgentId),
     /// An agent that has no id yet.
     Nonce(u64),
+    /// A host's certificate, and whether its agent is admitted. A stolen host can invent any number
+    /// of ids and nonces.
+    Host(u64, bool),
 }
 
 /// The registrations of one run of an agent.
@@ -71,14 +74,23 @@ impl Registrations {
     /// Records a message if it is a registration. Returns whether it was recorded.
     pub(super) fn record(&mut self, now: Time, message: &ToMaster, registry: &Registry) -> bool {
         let (identity, run) = match message {
-            ToMaster::Register { run, nonce, .. } => (Identity::Nonce(*nonce), *run),
+            ToMaster::Register {
+                run, nonce, info, ..
+            } => match info.host {
+                Some(host) => (Identity::Host(host, false), *run),
+                None => (Identity::Nonce(*nonce), *run),
+            },
             // Every master refuses an agent of another cluster, so no other leader would help it.
             ToMaster::Reregister(report) if ![0, registry.cluster()].contains(&report.cluster) => {
                 return false;
             }
-            ToMaster::Reregister(report) => match &report.info.id {
-                Some(id) => (Identity::Id(id.clone()), report.run),
-                None => return false,
+            ToMaster::Reregister(report) => match (&report.info.id, report.info.host) {
+                (Some(id), None) => (Identity::Id(id.clone()), report.run),
+                (Some(id), Some(host)) => {
+                    let is_admitted = registry.admitted().contains_key(id);
+                    (Identity::Host(host, is_admitted), report.run)
+                }
+                (None, _) => return false,
             },
             _ => return false,
         };
@@ -116,9 +128,12 @@ impl Registrations {
         for (identity, agent) in self.0.iter().filter(|(_, agent)| agent.is_stranded()) {
             census.stranded += 1;
             census.latest = census.latest.max(agent.last);
-            if matches!(identity, Identity::Id(id) if admitted.contains_key(id)) {
-                census.others -= 1;
-            }
+            let is_admitted = match identity {
+                Identity::Id(id) => admitted.contains_key(id),
+                Identity::Nonce(_) => false,
+                Identity::Host(_, is_admitted) => *is_admitted,
+            };
+            census.others = census.others.saturating_sub(u32::from(is_admitted));
         }
         census
     }

@@ -1,6 +1,8 @@
 use crate::ids::Peer;
+use crate::master::Subscriber;
 use crate::message::{agent, operator, scheduler};
 use crate::registry::{Operation, Refused, Reject};
+use alloc::sync::Arc;
 
 /// The inputs of a leading master.
 #[derive(Clone, Debug)]
@@ -49,4 +51,39 @@ pub enum Input {
         /// The reason.
         why: Refused,
     },
+    /// A message from a scheduler that has proved a principal. [`Input::FromScheduler`] has all
+    /// rights.
+    FromPrincipal {
+        /// The connection.
+        peer: Peer,
+        /// The principal and its rights.
+        subscriber: Arc<Subscriber>,
+        /// The message.
+        message: scheduler::ToMaster,
+    },
+    /// The rights of a scheduler's principal have changed.
+    RightsChanged {
+        /// The connection.
+        peer: Peer,
+        /// The principal and its new rights.
+        subscriber: Arc<Subscriber>,
+    },
+}
+
+impl Input {
+    /// A scheduler's message, with or without a principal.
+    pub(in crate::master) fn call(
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        message: scheduler::ToMaster,
+    ) -> Input {
+        match subscriber {
+            None => Input::FromScheduler { peer, message },
+            Some(subscriber) => Input::FromPrincipal {
+                peer,
+                subscriber,
+                message,
+            },
+        }
+    }
 }

@@ -51,9 +51,11 @@ pub use read::{
     MaintenanceStatus, RoleView, Snapshot, Summary, TaskPart, Waiting,
 };
 
+use crate::access::{Access, Mode};
 use crate::ids::Peer;
 use crate::log::Ballot;
 use crate::machine::Machine;
+use crate::master::LaunchReader;
 use crate::master::arena::{AgentIndex, FrameworkIndex};
 use crate::message::agent::ToAgent;
 use crate::model::MasterInfo;
@@ -129,6 +131,9 @@ pub struct Leading {
     removal_permit_at: Time,
     /// The time of the last tick that marked silent agents unreachable, and how many it marked.
     given_up: (Time, usize),
+    /// As in the registry.
+    access: Access,
+    pub(super) launch_reader: Option<LaunchReader>,
 }
 
 /// The beginning of all ids that this leader creates. No other leader creates such ids, in this
@@ -196,7 +201,21 @@ impl Leading {
             timers,
             removal_permit_at: now.mono,
             given_up: (now.mono, 0),
+            access: registry.access().clone(),
+            launch_reader: None,
         }
+    }
+
+    /// Takes over the changes of the cluster's mode and hosts.
+    pub(super) fn follow_access(&mut self, registry: &Registry) {
+        if self.access.revision != registry.access().revision {
+            self.access = registry.access().clone();
+        }
+    }
+
+    /// Whether the cluster is secure or is being secured, so that agents are not trusted.
+    fn is_guarded(&self) -> bool {
+        self.access.mode != Mode::Open
     }
 
     /// The ballot that this leader was elected with.
@@ -234,7 +253,15 @@ impl Machine for Leading {
         match input {
             Input::Tick => self.on_tick(out),
             Input::FromAgent { peer, message } => self.on_agent(peer, message, out),
-            Input::FromScheduler { peer, message } => self.on_call(peer, message, out),
+            Input::FromScheduler { peer, message } => self.on_call(peer, None, message, out),
+            Input::FromPrincipal {
+                peer,
+                subscriber,
+                message,
+            } => self.on_call(peer, Some(subscriber), message, out),
+            Input::RightsChanged { peer, subscriber } => {
+                self.on_rights_changed(peer, &subscriber.rights, out)
+            }
             Input::Disconnected { peer } => self.on_disconnected(peer, out),
             Input::Operator { id, request } => self.on_request(id, request, out),
             Input::Stored { operation, result } => match result {

@@ -175,6 +175,15 @@ pub enum Notice {
         /// What happened, for operators.
         what: String,
     },
+    /// A scheduler or an agent has requested something to which it has no right.
+    Denied {
+        /// The principal, or the agent's host.
+        who: String,
+        /// The action's name, for the audit log.
+        action: String,
+        /// What was refused.
+        why: String,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -362,6 +371,7 @@ impl fmt::Display for Notice {
                 state,
             } => write!(f, "operation {name} ({uuid}) on {agent_id} is {state}"),
             Notice::Election { name, what } => write!(f, "scheduler {name}: {what}"),
+            Notice::Denied { who, why, .. } => write!(f, "denied to {who}: {why}"),
             Notice::Ignored { what } => write!(f, "ignored: {what}"),
             Notice::Probe(probe) => write!(f, "probe {}", probe.name()),
             of_agents => of_agents.fmt_of_agents(f),
@@ -370,6 +380,11 @@ impl fmt::Display for Notice {
 }
 
 impl Notice {
+    pub(in crate::master) fn denied(who: &str, action: &str, why: &str) -> Notice {
+        let (who, action, why) = (who.into(), action.into(), why.into());
+        Notice::Denied { who, action, why }
+    }
+
     /// Writes a notice about an agent.
     fn fmt_of_agents(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

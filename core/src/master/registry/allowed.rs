@@ -90,6 +90,7 @@ pub(super) fn check(registry: &Registry, operation: &Operation) -> Result<(), Re
         | Operation::Prune { .. }
         | Operation::MarkFrameworkAbsent { .. }
         | Operation::MarkFrameworkPresent { .. }
+        | Operation::SetFrameworkOwner { .. }
         | Operation::RemoveFramework { .. }
         | Operation::RecordLedTime { .. }
         | Operation::ChangeAccess(_)

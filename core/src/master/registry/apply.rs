@@ -103,6 +103,7 @@ impl Operation {
             | Operation::ReactivateAgent { .. } => allowed::check(registry, self),
             Operation::MarkFrameworkAbsent { .. }
             | Operation::MarkFrameworkPresent { .. }
+            | Operation::SetFrameworkOwner { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. } => registry.frameworks.apply(self),
             Operation::ChangeAccess(changes) => Ok(registry.access.apply(changes)?),

@@ -1,9 +1,9 @@
 //! The registry's records of frameworks: which ones have ended, and when those with disconnected
 //! schedulers will end.
 //!
-//! Nothing is stored when a framework subscribes or when its scheduler is disconnected only
-//! briefly. So the number of writes depends on how many frameworks end, not on the number of
-//! agents, tasks or connections.
+//! Nothing is stored when a framework subscribes, except once for its owner in a secure cluster, or
+//! when its scheduler is disconnected only briefly. So the number of writes does not depend on the
+//! number of agents, tasks or connections.
 //!
 //! # Clocks
 //! Failover timeouts must survive a change of leader, but the wall clocks of masters may differ by
@@ -35,6 +35,8 @@ pub struct FrameworkRecords {
     pub(super) led: Duration,
     pub(super) absent: BTreeMap<FrameworkId, Duration>,
     pub(super) removed: Tombstones<FrameworkId>,
+    #[serde(default)]
+    pub(super) owners: BTreeMap<FrameworkId, String>,
 }
 
 impl FrameworkRecords {
@@ -55,6 +57,12 @@ impl FrameworkRecords {
     #[must_use]
     pub const fn removed(&self) -> &Tombstones<FrameworkId> {
         &self.removed
+    }
+
+    /// The principals of frameworks whose schedulers have proved one, until these frameworks end.
+    #[must_use]
+    pub const fn owners(&self) -> &BTreeMap<FrameworkId, String> {
+        &self.owners
     }
 
     /// Applies an operation about frameworks.
@@ -78,8 +86,16 @@ impl FrameworkRecords {
             Operation::RemoveFramework { framework_id } => {
                 self.refuse_removed(framework_id)?;
                 self.absent.remove(framework_id);
+                self.owners.remove(framework_id);
                 self.removed
                     .insert(framework_id.clone(), REMOVED_FRAMEWORKS_MAX);
+            }
+            Operation::SetFrameworkOwner {
+                framework_id,
+                principal,
+            } => {
+                self.refuse_removed(framework_id)?;
+                self.owners.insert(framework_id.clone(), principal.clone());
             }
             Operation::RecordLedTime { led } => self.led = self.led.max(*led),
             other => unreachable!("{} is not about frameworks", other.name()),

@@ -150,6 +150,13 @@ pub enum Operation {
     },
     /// Changes hosts, principals, tokens or secrets: all of these changes, or none.
     ChangeAccess(Vec<access::Change>),
+    /// Records the only principal that may subscribe under a framework's id.
+    SetFrameworkOwner {
+        /// The framework.
+        framework_id: FrameworkId,
+        /// The principal.
+        principal: String,
+    },
 }
 
 /// Why an operation was rejected. The result is the same on every replica, and the registry was not
@@ -244,6 +251,7 @@ impl Operation {
             | Operation::StopMaintenance { .. }
             | Operation::MarkFrameworkAbsent { .. }
             | Operation::MarkFrameworkPresent { .. }
+            | Operation::SetFrameworkOwner { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. }
             | Operation::ChangeAccess(_)
@@ -257,6 +265,7 @@ impl Operation {
         match self {
             Operation::MarkFrameworkAbsent { framework_id, .. }
             | Operation::MarkFrameworkPresent { framework_id }
+            | Operation::SetFrameworkOwner { framework_id, .. }
             | Operation::RemoveFramework { framework_id } => Some(framework_id),
             _ => None,
         }

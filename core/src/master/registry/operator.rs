@@ -88,6 +88,7 @@ impl OperatorState {
             | Operation::Prune { .. }
             | Operation::MarkFrameworkAbsent { .. }
             | Operation::MarkFrameworkPresent { .. }
+            | Operation::SetFrameworkOwner { .. }
             | Operation::RemoveFramework { .. }
             | Operation::RecordLedTime { .. }
             | Operation::ChangeAccess(_)

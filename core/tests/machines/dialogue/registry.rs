@@ -190,6 +190,7 @@ fn parse(words: &[&str]) -> Operation {
         resources: Resources::default(),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     });
     let number = || words[2].parse().unwrap();
     match words[0] {

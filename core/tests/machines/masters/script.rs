@@ -17,6 +17,7 @@ pub fn info(nonce: u64) -> AgentInfo {
         resources: "cpus:4;mem:4096".parse::<Resources>().unwrap(),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     }
 }
 

@@ -7,6 +7,7 @@ mod audit;
 mod caller;
 mod credential;
 mod gate;
+pub mod objects;
 mod places;
 mod remote;
 mod streams;
@@ -19,3 +20,4 @@ pub use credential::{
 pub use gate::{AUTHORITY, Gate, Need, Needs, ROUTES};
 pub use places::PLACES_MAX;
 pub use remote::{Remote, WHOIS, Whois};
+pub use streams::WatchedByHandler;

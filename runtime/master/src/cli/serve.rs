@@ -1,5 +1,6 @@
 //! Starts the parts of a master, in their order.
 
+use super::mesos_access::store;
 use super::{Flags, agreement, owner};
 use crate::counters::Counters;
 use crate::http;
@@ -62,13 +63,7 @@ pub(super) async fn serve(
     let ports = ports(&node, lanes, links, saved, &cluster, &wakers, streams);
     let keeper = flags.keeper(&security, &ports)?;
     serving.spawn(perform_duties(keeper.clone()));
-    if let Some(files) = mesos_files {
-        serving.spawn(super::mesos_access::store(
-            files,
-            keeper.clone(),
-            ports.leader.clone(),
-        ));
-    }
+    serving.spawn(store(mesos_files, keeper.clone(), ports.leader.clone()));
     let peers = peers(flags, &ports, &keeper)?;
     serving.spawn(peers.guard.clone().run());
     let names = InboundNames::default();

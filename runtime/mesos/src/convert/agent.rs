@@ -30,6 +30,7 @@ pub fn to_core(info: &v1::AgentInfo) -> Result<AgentInfo, ConvertError> {
         resources: resources::to_core(&info.resources)?,
         attributes: attributes::to_core(&info.attributes)?,
         domain: info.domain.as_ref().and_then(domain_to_core),
+        host: None,
     })
 }
 

@@ -3,12 +3,12 @@
 use std::future::Future;
 use std::sync::Arc;
 use tepui_base::net::Kind;
+use tepui_base::net::Wire;
 use tepui_base::net::dial::connect;
 use tepui_core::ids::AgentId;
 use tepui_core::message::agent::{AgentRun, Reregistration, TaskReport, ToMaster};
 use tepui_core::model::{AgentInfo, FrameworkInfo};
 use tepui_core::resources::{Attributes, Resources, Role};
-use tokio::net::TcpStream;
 
 /// One simulated agent.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +50,7 @@ impl Agent {
             resources: resources.expect("written correctly"),
             attributes: attributes.expect("written correctly"),
             domain: None,
+            host: None,
         };
         ToMaster::Reregister(Arc::new(Reregistration {
             info: Arc::new(info),
@@ -72,7 +73,7 @@ impl Agent {
 pub async fn start<F>(
     count: usize,
     address: &str,
-    run: impl Fn(Agent, TcpStream) -> F,
+    run: impl Fn(Agent, Wire) -> F,
 ) -> Result<(), String>
 where
     F: Future<Output = Result<(), String>> + Send + 'static,

@@ -8,5 +8,6 @@ mod peers;
 mod authority;
 mod commands;
 mod gate;
+mod rotation;
 mod secrets;
 mod views;

@@ -131,6 +131,7 @@ impl Cluster {
             resources: offered::machine(&self.plan.machines[machine])?,
             attributes: Attributes::default(),
             domain: None,
+            host: None,
         };
         let spec = AgentSpec {
             config: agent::Config {

@@ -88,6 +88,7 @@ fn reregistration() -> ToMaster {
         resources: "cpus:64;mem:262144;ports:[31000-32000]".parse().unwrap(),
         attributes: Attributes::parse("rack:r1;zone:a").unwrap(),
         domain: None,
+        host: None,
     };
     ToMaster::Reregister(Arc::new(Reregistration {
         info: Arc::new(info),

@@ -87,6 +87,11 @@ impl Leading {
         data: Arc<[u8]>,
         out: &mut Out<'_>,
     ) {
+        let runs_here = |index| self.frameworks[index].presence.contains_key(&agent);
+        if self.is_guarded() && !self.frameworks.find(framework_id).is_some_and(runs_here) {
+            let what = alloc::format!("a message for {framework_id}, which has no executor there");
+            return self.deny_report(agent, &what, out);
+        }
         let agent_id = self.agents[agent].id.clone();
         let event = Event::Message {
             agent_id,

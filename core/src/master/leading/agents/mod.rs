@@ -2,6 +2,7 @@
 
 mod agent;
 mod executors;
+mod hosts;
 mod loss;
 mod messages;
 mod oversubscription;

@@ -104,6 +104,14 @@ impl Agents {
         &self.unreachable
     }
 
+    /// The description that the registry has of an admitted or unreachable agent.
+    pub fn info(&self, id: &AgentId) -> Option<&Arc<AgentInfo>> {
+        let registered = self.find(id).map(|index| &self.arena[index].info);
+        let missing = || Some(&self.recovered.get(id)?.info);
+        let unreachable = || Some(&self.unreachable.get(id)?.admission.info);
+        registered.or_else(missing).or_else(unreachable)
+    }
+
     pub fn unreachable_since(&self, id: &AgentId) -> Option<Wall> {
         Some(self.unreachable.get(id)?.since)
     }
@@ -152,9 +160,16 @@ impl Agents {
 impl Agents {
     /// Draws an id for a new agent.
     pub fn next_id(&mut self) -> AgentId {
-        let text = alloc::format!("{}-S{}", self.prefix, self.next);
-        self.next += 1;
-        AgentId::new(&text).expect("a ballot and a number make an id")
+        loop {
+            let text = alloc::format!("{}-S{}", self.prefix, self.next);
+            self.next += 1;
+            let id = AgentId::new(&text).expect("a ballot and a number make an id");
+            // Ids can be predicted, so an agent may have returned under this one already.
+            let is_used = self.is_of_the_cluster(&id) || self.is_removed(&id);
+            if !is_used && !self.pending.contains(&id) {
+                return id;
+            }
+        }
     }
 
     /// The agent that has registered with this nonce, or is being admitted with it.

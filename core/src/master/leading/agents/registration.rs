@@ -37,6 +37,9 @@ impl Leading {
         if self.framework_of(peer).is_some() {
             return self.refuse_agent(peer, None, "this connection is a framework's", out);
         }
+        if let Err(why) = self.check_host(info) {
+            return self.deny_agent(Some(peer), info, &why, out);
+        }
         if self.is_down(info) {
             return self.refuse_down(None, Some(peer), out);
         }
@@ -62,6 +65,10 @@ impl Leading {
         mut report: Reregistration,
         out: &mut Out<'_>,
     ) {
+        // The host cannot be compared until the admission is stored. The agent asks again.
+        if self.is_guarded() && self.agents.info(id).is_none() {
+            return;
+        }
         let pending = &mut self.agents.pending;
         if pending.repeat_admission(id, report.run, peer) {
             return;
@@ -122,7 +129,10 @@ impl Leading {
 
     /// Accepts a returning agent: at once if the registry has it as admitted with the same
     /// description, otherwise after the registry is changed.
-    pub(super) fn on_return(&mut self, id: &AgentId, returning: Returning, out: &mut Out<'_>) {
+    pub(super) fn on_return(&mut self, id: &AgentId, mut returning: Returning, out: &mut Out<'_>) {
+        if let Err(why) = self.check_returning(id, &mut returning) {
+            return self.deny_agent(returning.peer, &returning.report.info, &why, out);
+        }
         if self.agents.pending.contains(id) {
             return self.hold_return(id, returning, out);
         }

@@ -141,9 +141,14 @@ impl Leading {
     fn recover_frameworks(&mut self, report: &Reregistration, out: &mut Out<'_>) {
         for info in &report.frameworks {
             let Some(id) = &info.id else { continue };
-            if self.frameworks.find(id).is_some() || self.frameworks.is_removed(id) {
+            if let Some(index) = self.frameworks.find(id) {
+                self.on_reported_again(index, info, out);
                 continue;
             }
+            let info = self.reported_framework(id, info);
+            let Some(info) = &info.filter(|_| !self.frameworks.is_removed(id)) else {
+                continue;
+            };
             let index = self
                 .frameworks
                 .insert(id.clone(), info.clone(), out.now.wall);
@@ -239,20 +244,40 @@ impl Leading {
             None => record.info.agent_id == *agent_id,
         };
         if !ours {
-            // The framework reused the id while this agent was disconnected. Only one of the two
-            // tasks may run.
             if !over {
-                out.probe(Probe::DuplicateTaskKilled);
-                told.kills.push(ToAgent::Kill {
-                    framework_id: framework_id.clone(),
-                    task_id: task_id.clone(),
-                    grace: None,
-                });
+                self.on_duplicate(known, agent, report, told, out);
             }
             return None;
         }
         self.refresh(known, agent, report, told, out);
         Some(known)
+    }
+
+    /// Handles a live task whose id belongs to a task on another agent.
+    fn on_duplicate(
+        &self,
+        known: TaskIndex,
+        agent: AgentIndex,
+        report: &TaskReport,
+        told: &mut Consequences,
+        out: &mut Out<'_>,
+    ) {
+        let (framework_id, task_id) = (report.framework_id.clone(), report.info.task_id.clone());
+        // Only an agent has reported the other task, and may have invented it to end this one.
+        if self.is_guarded() && !self.tasks[known].is_launched && !told.was_marked {
+            let other = &self.tasks[known].info.agent_id;
+            let what = alloc::format!("agent {other} has reported task {task_id} too");
+            return self.deny_report(agent, &what, out);
+        }
+        // The framework reused the id while this agent was disconnected. Only one of the two tasks
+        // may run.
+        out.probe(Probe::DuplicateTaskKilled);
+        let grace = None;
+        told.kills.push(ToAgent::Kill {
+            framework_id,
+            task_id,
+            grace,
+        });
     }
 
     /// Completes the record of a task that this leader knows only from its agent's report.

@@ -11,8 +11,9 @@ use super::super::notice::Probe;
 use super::super::operator::failure;
 use super::super::out::Out;
 use super::super::{Leading, Timer};
-use super::changes::{Asker, Change};
+use super::changes::{Asker, Change, Held};
 use crate::ids::{FrameworkId, Peer};
+use crate::master::Subscriber;
 use crate::master::arena::FrameworkIndex;
 use crate::message::Reject;
 use crate::message::operator::Answer;
@@ -20,6 +21,7 @@ use crate::message::scheduler::{Call, CallId, ToMaster, ToScheduler};
 use crate::registry::{self, Operation};
 use crate::time::{Now, Time};
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -101,12 +103,12 @@ impl Leading {
         let change = Change {
             timed_out,
             askers: asker.into_iter().collect(),
-            held: Vec::new(),
+            ..Change::default()
         };
         self.store_change(change, Operation::RemoveFramework { framework_id }, out);
     }
 
-    fn store_change(&mut self, change: Change, operation: Operation, out: &mut Out<'_>) {
+    pub(super) fn store_change(&mut self, change: Change, operation: Operation, out: &mut Out<'_>) {
         let id = operation.framework_id();
         let id = id.expect("a change is about a framework");
         self.frameworks.changes.begin(id, change);
@@ -118,6 +120,7 @@ impl Leading {
     pub(super) fn hold_subscription(
         &mut self,
         peer: Peer,
+        subscriber: Option<&Arc<Subscriber>>,
         message: &ToMaster,
         out: &mut Out<'_>,
     ) -> bool {
@@ -136,11 +139,18 @@ impl Leading {
             } else if self.frameworks.absent().contains_key(id) {
                 let operation = Operation::MarkFrameworkPresent { framework_id };
                 self.store_change(Change::default(), operation, out);
+            } else if let Some(subscriber) = subscriber.filter(|_| self.lacks_owner(id)) {
+                self.store_owner(framework_id, subscriber, false, out);
             } else {
                 return false;
             }
         }
-        if !self.frameworks.changes.hold(id, peer, message) {
+        let (subscriber, message) = (subscriber.cloned(), message.clone());
+        let held = Held {
+            subscriber,
+            message,
+        };
+        if !self.frameworks.changes.hold(id, peer, held) {
             out.close(peer);
         }
         true
@@ -176,6 +186,9 @@ impl Leading {
             }
             Operation::MarkFrameworkPresent { .. } => {
                 self.frameworks.on_marked_present(id);
+            }
+            Operation::SetFrameworkOwner { principal, .. } => {
+                self.frameworks.on_owned(id, principal);
             }
             _ => {
                 self.frameworks.on_removed(id);
@@ -235,8 +248,14 @@ impl Leading {
         for asker in change.askers {
             self.remove_framework(id, asker, out);
         }
-        for (peer, message) in change.held {
-            self.on_call(peer, message, out);
+        for (peer, held) in change.held {
+            self.on_call(peer, held.subscriber, held.message, out);
+        }
+        // No scheduler has received the new id, so its owner's record would stay for ever.
+        let is_unused = change.is_new && self.frameworks.find(id).is_none();
+        if is_unused && self.frameworks.owner(id).is_some() && !self.frameworks.changes.contains(id)
+        {
+            self.store_removal(id.clone(), false, None, out);
         }
     }
 

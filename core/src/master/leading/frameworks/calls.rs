@@ -6,20 +6,33 @@ use super::super::Leading;
 use super::super::out::Out;
 use super::changes::Asker;
 use crate::ids::{FrameworkId, Peer};
+use crate::master::Subscriber;
 use crate::master::arena::FrameworkIndex;
 use crate::message::Reject;
 use crate::message::agent::ToAgent;
-use crate::message::scheduler::{CALL_ENTRIES_MAX, Call, Event, ToMaster, ToScheduler};
+use crate::message::scheduler::{CALL_ENTRIES_MAX, Call, CallId, Event, ToMaster, ToScheduler};
 use crate::resources::Role;
 use alloc::format;
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Leading {
     /// Handles a scheduler's call and answers it. Through a connection that is not a framework's
     /// event stream yet, only a subscription is allowed.
-    pub(in super::super) fn on_call(&mut self, peer: Peer, message: ToMaster, out: &mut Out<'_>) {
-        if self.hold_subscription(peer, &message, out) {
+    pub(in super::super) fn on_call(
+        &mut self,
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        mut message: ToMaster,
+        out: &mut Out<'_>,
+    ) {
+        if let Call::Subscribe { framework, .. } = &mut message.call
+            && let Err(reject) = self.admit_framework(peer, subscriber.as_deref(), framework, out)
+        {
+            return self.answer_call(peer, message.id, true, Err(reject), out);
+        }
+        if self.hold_subscription(peer, subscriber.as_ref(), &message, out) {
             return;
         }
         let ToMaster {
@@ -56,6 +69,21 @@ impl Leading {
                 Err(reject) => Err(reject),
             },
         };
+        if subscribes && result.is_ok() {
+            let index = self.framework_of(peer).expect("it has just subscribed");
+            self.frameworks.set_subscriber(index, subscriber);
+        }
+        self.answer_call(peer, id, subscribes, result, out);
+    }
+
+    fn answer_call(
+        &self,
+        peer: Peer,
+        id: CallId,
+        subscribes: bool,
+        result: Result<(), Reject>,
+        out: &mut Out<'_>,
+    ) {
         // Without a call id there is no reply, so a rejected subscription is reported as an error
         // event.
         if let (Err(reject), true, 0) = (&result, subscribes, id.0) {
@@ -182,9 +210,14 @@ impl Leading {
                 return self.send_to_executor(&agent_id, message, out);
             }
             Call::UpdateFramework {
-                framework,
+                mut framework,
                 suppressed_roles,
-            } => return self.update_framework(index, &framework, &suppressed_roles, out),
+            } => {
+                if let Some(subscriber) = &self.frameworks[index].subscriber {
+                    super::rights::describe_as(subscriber, &mut framework, out)?;
+                }
+                return self.update_framework(index, &framework, &suppressed_roles, out);
+            }
             call => unreachable!("{call:?} is handled before"),
         }
         Ok(())

@@ -1,10 +1,13 @@
 //! Operations about frameworks that are being stored. There is at most one for each framework, so
 //! that operations cannot overtake each other.
 
+use crate::access::Rights;
 use crate::ids::{FrameworkId, Peer};
+use crate::master::Subscriber;
 use crate::message::operator::RequestId;
 use crate::message::scheduler::{CallId, ToMaster};
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// How many subscriptions to one framework may wait for the registry. Further connections are
@@ -22,7 +25,16 @@ pub struct Change {
     /// Who requested the framework's removal. They are answered once it is durable.
     pub askers: Vec<Asker>,
     /// Subscriptions that arrived while the operation is being stored, in order.
-    pub held: Vec<(Peer, ToMaster)>,
+    pub held: Vec<(Peer, Held)>,
+    /// Whether the framework's id was drawn for the first of these subscriptions.
+    pub is_new: bool,
+}
+
+/// A subscription that waits.
+#[derive(Clone, Debug)]
+pub struct Held {
+    pub subscriber: Option<Arc<Subscriber>>,
+    pub message: ToMaster,
 }
 
 /// Who requested a framework's removal.
@@ -71,13 +83,30 @@ impl Changes {
 
     /// Holds a subscription to a framework about which something is being stored. Returns false if
     /// too many wait already.
-    pub fn hold(&mut self, id: &FrameworkId, peer: Peer, message: &ToMaster) -> bool {
+    pub fn hold(&mut self, id: &FrameworkId, peer: Peer, subscription: Held) -> bool {
         let held = self.by_framework.get_mut(id).map(|it| &mut it.held);
         let Some(held) = held.filter(|held| held.len() < HELD_MAX) else {
             return false;
         };
-        held.push((peer, message.clone()));
+        held.push((peer, subscription));
         true
+    }
+
+    /// The id that was drawn for a subscription of this connection that still waits.
+    pub fn drawn_for(&self, peer: Peer) -> Option<&FrameworkId> {
+        let mut new = self.by_framework.iter().filter(|(_, change)| change.is_new);
+        let found = new.find(|(_, change)| change.held.first().is_some_and(|held| held.0 == peer));
+        found.map(|(id, _)| id)
+    }
+
+    /// Replaces the rights of a connection's subscriptions that wait.
+    pub fn set_rights(&mut self, peer: Peer, rights: &Arc<Rights>) {
+        let all = self.by_framework.values_mut().flat_map(|it| &mut it.held);
+        for (_, held) in all.filter(|held| held.0 == peer) {
+            if let Some(subscriber) = &mut held.subscriber {
+                Arc::make_mut(subscriber).rights = rights.clone();
+            }
+        }
     }
 
     /// Handles a broken connection: drops its subscriptions that wait, and its requests to remove a

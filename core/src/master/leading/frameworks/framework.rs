@@ -2,6 +2,7 @@
 
 use super::super::tasks::Ended;
 use crate::ids::{FrameworkId, Peer};
+use crate::master::Subscriber;
 use crate::master::arena::AgentIndex;
 use crate::model::FrameworkInfo;
 use crate::resources::Role;
@@ -19,6 +20,8 @@ pub struct Framework {
     /// Whether a scheduler has subscribed to this leader; false if only agents reported the
     /// framework.
     pub has_subscribed: bool,
+    /// The name and rights of the last scheduler that has subscribed; `None` if it needed no name.
+    pub subscriber: Option<Arc<Subscriber>>,
     /// When the framework's scheduler disconnected; valid only while `ends_at` is set.
     pub away_since: Time,
     /// When the framework ends unless its scheduler returns; `None` while it is subscribed.
@@ -35,6 +38,12 @@ pub struct Framework {
 }
 
 impl Framework {
+    /// The framework's scheduler, unless it has all rights.
+    pub fn restricted(&self) -> Option<&Subscriber> {
+        let subscriber = self.subscriber.as_deref();
+        subscriber.filter(|subscriber| !subscriber.rights.is_admin())
+    }
+
     pub fn partition_aware(&self) -> bool {
         self.info.capabilities.partition_aware
     }

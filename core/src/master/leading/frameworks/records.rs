@@ -7,12 +7,14 @@ use super::super::config::Config;
 use super::changes::Changes;
 use super::framework::{EndedFramework, Framework};
 use crate::ids::{FrameworkId, Peer};
+use crate::master::Subscriber;
 use crate::master::arena::{AgentIndex, Arena, FrameworkIndex};
 use crate::model::FrameworkInfo;
 use crate::registry::{REMOVED_FRAMEWORKS_MAX, Registry, Tombstones};
 use crate::resources::Role;
 use crate::time::{Time, Wall};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops;
@@ -33,6 +35,8 @@ pub struct Frameworks {
     /// Frameworks whose schedulers are absent according to the registry. Each framework ends once
     /// masters have led for the given total time.
     absent: BTreeMap<FrameworkId, Duration>,
+    /// The principals that frameworks belong to, as in the registry.
+    owners: BTreeMap<FrameworkId, String>,
     /// The total time that earlier leaders have led.
     led_before: Duration,
     /// Operations about frameworks that are being stored.
@@ -50,6 +54,7 @@ impl Frameworks {
             ended_max: config.max_completed_frameworks,
             removed: records.removed().clone(),
             absent: records.absent().clone(),
+            owners: records.owners().clone(),
             led_before: records.led(),
             prefix,
             ..Frameworks::default()
@@ -94,6 +99,16 @@ impl Frameworks {
         &self.absent
     }
 
+    /// The only principal that may subscribe under this id, if the registry has one.
+    pub fn owner(&self, id: &FrameworkId) -> Option<&String> {
+        self.owners.get(id)
+    }
+
+    /// The owner of each framework that has one.
+    pub fn owners(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.owners.values()
+    }
+
     /// The total time that earlier leaders have led.
     pub fn led_before(&self) -> Duration {
         self.led_before
@@ -109,9 +124,16 @@ impl Frameworks {
 impl Frameworks {
     /// Draws an id for a new framework.
     pub fn next_id(&mut self) -> FrameworkId {
-        let text = alloc::format!("{}-{:04}", self.prefix, self.next);
-        self.next += 1;
-        FrameworkId::new(&text).expect("a ballot and a number make an id")
+        loop {
+            let text = alloc::format!("{}-{:04}", self.prefix, self.next);
+            self.next += 1;
+            let id = FrameworkId::new(&text).expect("a ballot and a number make an id");
+            // Ids can be predicted, so a peer may have claimed this one already.
+            let is_used = self.by_id.contains_key(&id) || self.owners.contains_key(&id);
+            if !is_used && !self.is_removed(&id) && !self.changes.contains(&id) {
+                return id;
+            }
+        }
     }
 
     /// Adds a framework whose scheduler is not subscribed yet.
@@ -126,6 +148,7 @@ impl Frameworks {
             info,
             peer: None,
             has_subscribed: false,
+            subscriber: None,
             away_since: Time::ZERO,
             ends_at: None,
             asks_all: false,
@@ -164,7 +187,13 @@ impl Frameworks {
     /// The registry has the framework as ended: no later leader accepts it again.
     pub fn on_removed(&mut self, id: &FrameworkId) {
         self.absent.remove(id);
+        self.owners.remove(id);
         self.removed.insert(id.clone(), REMOVED_FRAMEWORKS_MAX);
+    }
+
+    /// The registry has the framework's owner.
+    pub fn on_owned(&mut self, id: &FrameworkId, principal: &str) {
+        self.owners.insert(id.clone(), principal.into());
     }
 
     /// The registry has the framework as absent.
@@ -211,6 +240,10 @@ impl Frameworks {
     pub fn postpone_end(&mut self, index: FrameworkIndex, at: Time) {
         let ends_at = &mut self.arena[index].ends_at;
         *ends_at = ends_at.map(|before| before.max(at));
+    }
+
+    pub fn set_subscriber(&mut self, index: FrameworkIndex, subscriber: Option<Arc<Subscriber>>) {
+        self.arena[index].subscriber = subscriber;
     }
 
     pub fn describe(&mut self, index: FrameworkIndex, info: &Arc<FrameworkInfo>) {

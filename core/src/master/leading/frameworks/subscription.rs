@@ -73,8 +73,13 @@ impl Leading {
             }
             _ => {}
         }
-        validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
-        let info = with_fixed_fields(&known.info, info);
+        // A stolen agent may have invented the description that it has reported.
+        let is_doubtful = self.is_guarded() && !known.has_subscribed;
+        // The principal of a framework with an owner is checked already.
+        if !is_doubtful && self.frameworks.owner(id).is_none() {
+            validation::same_principal(&known.info, info).map_err(Reject::Refused)?;
+        }
+        let info = with_fixed_fields(if is_doubtful { info } else { &known.info }, info);
         self.fail_over(index, peer, &info, suppressed, out);
         Ok(())
     }

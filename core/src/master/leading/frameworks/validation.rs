@@ -10,6 +10,9 @@ use alloc::vec::Vec;
 /// How many roles one framework may have.
 const ROLES_MAX: usize = 1_024;
 
+/// Mesos' text for a subscription under the id of another principal's framework.
+pub(super) const OTHER_PRINCIPAL: &str = "Changing framework's principal is not allowed.";
+
 /// Checks a framework's description.
 pub(super) fn framework(info: &FrameworkInfo) -> Result<(), String> {
     if info.roles.len() > ROLES_MAX {
@@ -59,9 +62,7 @@ pub(super) fn same_principal(old: &FrameworkInfo, new: &FrameworkInfo) -> Result
     if old.principal == new.principal {
         return Ok(());
     }
-    Err(String::from(
-        "Changing framework's principal is not allowed.",
-    ))
+    Err(String::from(OTHER_PRINCIPAL))
 }
 
 /// Checks that a framework may change its description from `old` to `new`.

@@ -197,10 +197,14 @@ impl Leading {
         // Consecutive tasks of the same executor are sent in one message.
         let mut batch: Vec<Arc<TaskInfo>> = Vec::new();
         for task in tasks {
+            if let Err(why) = self.authorize_task(pool.framework, &task, None, out) {
+                self.refuse_task(pool.framework, &task, (Reason::TaskUnauthorized, why), out);
+                continue;
+            }
             let need = match self.check_task(pool.place(), &pool.left, &task) {
                 Ok(need) => need,
                 Err(why) => {
-                    self.refuse_task(pool.framework, &task, why, out);
+                    self.refuse_task(pool.framework, &task, (Reason::TaskInvalid, why), out);
                     continue;
                 }
             };
@@ -227,13 +231,21 @@ impl Leading {
         tasks: Vec<Arc<TaskInfo>>,
         out: &mut Out<'_>,
     ) {
-        let needs = self.check_group(pool.place(), &pool.left, executor, &tasks);
+        let authorize =
+            |task: &Arc<TaskInfo>| self.authorize_task(pool.framework, task, Some(executor), out);
+        let needs = match tasks.iter().try_for_each(authorize) {
+            Ok(()) => {
+                let needs = self.check_group(pool.place(), &pool.left, executor, &tasks);
+                needs.map_err(|why| (Reason::TaskGroupInvalid, why))
+            }
+            Err(why) => Err((Reason::TaskGroupUnauthorized, why)),
+        };
         let needs = match needs {
             Ok(needs) => needs,
-            Err(message) => {
+            Err((reason, message)) => {
                 let rejection = Rejection {
                     state: TaskState::Error,
-                    reason: Reason::TaskGroupInvalid,
+                    reason,
                     message,
                 };
                 for task in &tasks {
@@ -256,12 +268,12 @@ impl Leading {
         &mut self,
         framework: FrameworkIndex,
         task: &TaskInfo,
-        message: String,
+        (reason, message): (Reason, String),
         out: &mut Out<'_>,
     ) {
         let rejection = Rejection {
             state: TaskState::Error,
-            reason: Reason::TaskInvalid,
+            reason,
             message,
         };
         self.tell_of_unlaunched(framework, task, &rejection, out);

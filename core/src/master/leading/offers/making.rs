@@ -19,6 +19,9 @@ use core::time::Duration;
 /// The longest duration of a filter. Longer ones are reduced to it.
 const REFUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// How long a framework without all rights may hold an offer, if no timeout is configured.
+const HOLD_MAX: Duration = Duration::from_secs(60);
+
 /// Limits the duration of a scheduler's filter to `REFUSE_MAX`.
 pub(in super::super) fn capped(filters: Filters) -> Filters {
     let refuse = filters.refuse.min(REFUSE_MAX);
@@ -91,7 +94,8 @@ impl Leading {
             made_at: now.wall,
         };
         self.offers.insert(number, offered);
-        if let Some(timeout) = self.config.offer_timeout {
+        let most = self.frameworks[framework].restricted().map(|_| HOLD_MAX);
+        if let Some(timeout) = self.config.offer_timeout.or(most) {
             let at = now.mono + timeout;
             self.timers.set(Timer::Offer(number), at);
         }
@@ -100,7 +104,7 @@ impl Leading {
 
     /// Ends an offer. The caller must use or free the offer's resources.
     pub(super) fn take_offer(&mut self, number: u64) -> Option<Offered> {
-        if self.config.offer_timeout.is_some() {
+        if self.config.offer_timeout.is_some() || self.is_guarded() {
             self.timers.cancel(&Timer::Offer(number));
         }
         self.offers.remove(number)
@@ -177,8 +181,11 @@ impl Leading {
     }
 
     pub(in super::super) fn on_offer_timeout(&mut self, number: u64, out: &mut Out<'_>) {
-        if self.offers.get(number).is_some() {
-            self.take_back(&[number], None, OfferOutcome::Expired, out);
+        if let Some(offered) = self.offers.get(number) {
+            // Without a filter, the same framework would receive the resources again at once.
+            let restricted = self.frameworks[offered.framework].restricted();
+            let filters = restricted.map(|_| Filters::DEFAULT);
+            self.take_back(&[number], filters, OfferOutcome::Expired, out);
         }
     }
 

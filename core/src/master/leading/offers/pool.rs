@@ -97,10 +97,11 @@ impl Leading {
     ) -> Result<(), String> {
         let info = self.frameworks[pool.framework].info.clone();
         let requester = Requester {
-            principal: info.principal.as_deref(),
+            principal: self.signer(pool.framework),
             framework: Some((&*info, &pool.role)),
         };
         let (operation, steps) = self.check_operation(pool.agent, operation, &requester)?;
+        self.authorize_operation(pool.framework, &operation, out)?;
         let left = pool.left.apply(&steps).map_err(|e| e.to_string())?;
         self.rescind_shared(pool.agent, &steps, out);
         let resizes = matches!(

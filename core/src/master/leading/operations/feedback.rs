@@ -31,6 +31,12 @@ impl Leading {
                 "a report of operation {uuid}, which is another agent's"
             ));
         }
+        let is_same = record.framework_id == report.framework_id
+            && record.status.operation_id == report.status.operation_id;
+        if self.is_guarded() && !is_same {
+            let what = alloc::format!("operation {uuid} has another framework or id");
+            return self.deny_report(agent, &what, out);
+        }
         let news = !record.reported_by_agent;
         self.operations.take_report(agent, report);
         self.answer_outcome(uuid, &report.status, out);

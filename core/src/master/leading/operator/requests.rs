@@ -73,8 +73,10 @@ impl Leading {
                 name: name.clone(),
                 change: SchedulerChange::Remove(*term),
             },
+            Request::ChangeAccess(changes) => Operation::ChangeAccess(changes.clone()),
             Request::Teardown { framework_id } => {
-                if self.frameworks.find(framework_id).is_none() {
+                let is_owned = self.frameworks.owner(framework_id).is_some();
+                if self.frameworks.find(framework_id).is_none() && !is_owned {
                     let why = "No framework found with specified ID";
                     return Err(Refusal::Invalid(why.into()));
                 }
@@ -135,7 +137,7 @@ impl Leading {
             Operation::UpdateSchedule { .. } => self.on_schedule_updated(out),
             Operation::StartMaintenance { .. } => self.on_machines_down(out),
             Operation::StopMaintenance { .. } => self.on_schedule_updated(out),
-            Operation::ChangeScheduler { .. } => {}
+            Operation::ChangeScheduler { .. } | Operation::ChangeAccess(_) => {}
             other => unreachable!("{} is about an agent", other.name()),
         }
         self.finish(Ok(Answer::Done), out);

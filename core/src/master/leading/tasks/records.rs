@@ -135,6 +135,7 @@ impl Tasks {
             awaiting: arrival.awaiting,
             charged: arrival.charged,
             only_reported: arrival.only_reported,
+            is_launched: !arrival.only_reported,
             changed_at: at,
             healthy: None,
             history: History::default(),

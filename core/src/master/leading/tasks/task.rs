@@ -27,6 +27,8 @@ pub struct Task {
     /// Whether the task is known only from the report with which its agent returned to this leader.
     /// That report may have been delayed for a long time.
     pub only_reported: bool,
+    /// Whether this leader has launched the task, so that its description is the scheduler's.
+    pub is_launched: bool,
     pub changed_at: Wall,
     pub healthy: Option<bool>,
     pub history: History,

@@ -44,7 +44,9 @@ impl Leading {
                 let last = last.find(|ended| ended.info.task_id == status.task_id);
                 // The update is stale in two cases: the task was launched again on another agent,
                 // or the agent answers an old request about a task that it has forgotten.
-                last.is_some_and(|ended| {
+                // An agent reports all its tasks when it registers. So a task without any record
+                // may be that of an agent that has not returned to this leader yet.
+                last.map_or(self.is_guarded(), |ended| {
                     let is_answer = status.update_id.is_none() && ended.state.is_terminal();
                     ended.info.agent_id != *agent_id || is_answer
                 })

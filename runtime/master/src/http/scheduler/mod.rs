@@ -8,27 +8,33 @@
 mod stream;
 mod streams;
 
-pub use stream::{CutOff, EventStream, Held};
+pub use stream::{CutOff, EventStream, Held, set_scheme};
 pub use streams::{Answer, Reading, RouteError, Streams};
 
 use super::leader::{Leader, LeaderView, to_leader};
-use axum::Router;
+use crate::peers::{self, Admitted, PeerGuard};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use axum::{Extension, Router};
+use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::{Caller, Credential, WatchedByHandler};
 use tepui_base::driver::Handle;
 use tepui_base::http::body::Bodies;
 use tepui_base::http::hangup::Hangup;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
+use tepui_base::net::Kind;
 use tepui_base::net::listener::InboundNames;
+use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, Peer};
-use tepui_core::master::{Input, MasterNode};
+use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::Reject;
-use tepui_core::message::scheduler::{Call, CallId, ToMaster};
+use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
+use tepui_http::secure::Arrival;
 use tepui_mesos::convert::scheduler::{Called, call_to_core};
 use tepui_mesos::media::{self, Codec, Headers, Refusal};
 use tepui_mesos::v1::scheduler::{Call as Wire, call::Type};
@@ -52,6 +58,8 @@ pub struct SchedulerHttp {
     pub names: InboundNames,
     /// Reads the bodies of calls.
     pub bodies: Bodies,
+    /// Watches the names and rights of subscribed schedulers.
+    pub guard: PeerGuard,
 }
 
 /// The scheduler API, with and without the master's prefix.
@@ -156,16 +164,48 @@ impl SchedulerHttp {
         };
         let name = reading.stream_id.clone();
         let stream = EventStream::new(reading, codec, held);
+        let Some(admitted) = self.admitted(peer, parts) else {
+            return tepui_base::http::ending();
+        };
+        let subscriber = admitted.subscriber();
+        if let Some(subscriber) = &subscriber {
+            self.streams.set_principal(peer, &subscriber.principal);
+        }
         let answer = match call {
-            Ok(called) => self.ask(peer, called).await,
+            Ok(called) => self.ask(peer, subscriber, called).await,
             Err(why) => Some(Err(why)),
         };
         match answer {
-            Some(Ok(())) => streaming(stream, &name, codec),
+            Some(Ok(())) => {
+                let stream = stream.watched(self.clone().watch(peer, admitted));
+                (Extension(WatchedByHandler), streaming(stream, &name, codec)).into_response()
+            }
             Some(Err(why @ (Reject::NotLeading { .. } | Reject::Busy(_)))) => refusal(&why, parts),
             Some(Err(why)) => streaming(stream.refused(why.to_string()), &name, codec),
             None => tepui_base::http::ending(),
         }
+    }
+
+    fn admitted(&self, peer: Peer, parts: &Parts) -> Option<Admitted> {
+        let arrival = parts.extensions.get::<Arrival>()?.clone();
+        let port = arrival.is_tls.then(|| arrival.to.port());
+        let credential = Credential::in_headers(&parts.headers, port).ok().flatten();
+        let (caller, proof) = (Caller::in_head(parts), (arrival, credential));
+        Some(self.guard.watch(peer, Kind::Scheduler, caller, proof))
+    }
+
+    /// Ends a subscription when its caller loses its name. The gate would end it at any change of
+    /// rights, and a framework without a failover timeout would lose its tasks.
+    async fn watch(self, peer: Peer, admitted: Admitted) {
+        let message = admitted.follow(&self.node).await;
+        self.streams
+            .send(peer, ToScheduler::Event(Event::Error { message }));
+        let (streams, node) = (self.streams, self.node);
+        drop(Held {
+            peer,
+            streams,
+            node,
+        });
     }
 
     async fn call(&self, parts: &Parts, call: &Head, called: Result<Called, Reject>) -> Response {
@@ -176,7 +216,7 @@ impl SchedulerHttp {
         }
         let named = call.framework_id.as_deref().unwrap_or_default();
         let stream_id = stream_id(&parts.headers);
-        let peer = match self.find(named, stream_id).await {
+        let peer = match self.find(parts, named, stream_id).await {
             Ok(peer) => peer,
             Err(refusal) => return refusal,
         };
@@ -192,7 +232,10 @@ impl SchedulerHttp {
             Call::UpdateFramework { .. } => StatusCode::OK,
             _ => StatusCode::ACCEPTED,
         };
-        match self.ask(peer, called).await {
+        // The core has the rights of the subscription. Only a new description needs more.
+        let describes = matches!(called.call, Call::UpdateFramework { .. });
+        let subscriber = describes.then(|| peers::subscriber(&Caller::in_head(parts)));
+        match self.ask(peer, subscriber.flatten(), called).await {
             Some(Ok(())) => taken.into_response(),
             Some(Err(why)) => refusal(&why, parts),
             // The subscription ended before the call was handled. If that is because this master
@@ -207,7 +250,12 @@ impl SchedulerHttp {
 
     /// Sends a call to the core and waits for the answer. `None` if the subscription or the node
     /// ended before.
-    async fn ask(&self, peer: Peer, called: Called) -> Option<Answer> {
+    async fn ask(
+        &self,
+        peer: Peer,
+        subscriber: Option<Arc<Subscriber>>,
+        called: Called,
+    ) -> Option<Answer> {
         let Called { framework_id, call } = called;
         let capabilities = match &call {
             Call::Subscribe { framework, .. } | Call::UpdateFramework { framework, .. } => {
@@ -222,7 +270,7 @@ impl SchedulerHttp {
             framework_id,
             call,
         };
-        let input = Input::FromScheduler { peer, message };
+        let input = peers::call(peer, subscriber, message);
         if !self.node.input(input).await {
             return None;
         }
@@ -249,10 +297,23 @@ impl SchedulerHttp {
     }
 
     /// Finds the subscription that a call belongs to.
-    async fn find(&self, named: &str, stream_id: Option<&str>) -> Result<Peer, Response> {
+    async fn find(
+        &self,
+        parts: &Parts,
+        named: &str,
+        stream_id: Option<&str>,
+    ) -> Result<Peer, Response> {
         let Ok(framework_id) = FrameworkId::new(named) else {
             return Err(bad_request("Framework cannot be found"));
         };
+        let caller = Caller::in_head(parts);
+        if let Some(principal) = peers::principal(&caller)
+            && self.streams.is_of_another(&framework_id, principal)
+        {
+            let what = format!("call for framework {named}, which another has subscribed");
+            let why = caller.forbid(Action::RegisterFrameworks, &Object::CLUSTER, &what);
+            return Err((StatusCode::FORBIDDEN, why).into_response());
+        }
         let astray = match self.streams.route(&framework_id, stream_id) {
             Ok(peer) => return Ok(peer),
             Err(astray) => astray,

@@ -14,6 +14,7 @@ use tepui_mesos::convert::scheduler::event_to_v1;
 use tepui_mesos::media::Codec;
 use tepui_mesos::recordio;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// Ends a subscription in the core when this value is dropped, which happens when the client
 /// disconnects for any reason.
@@ -61,6 +62,8 @@ pub struct EventStream {
     /// The error event that is sent last if the subscription was rejected.
     last: Option<Event>,
     _held: Held,
+    /// Watches the caller's name and rights. Dropping the set ends it.
+    watching: JoinSet<()>,
 }
 
 impl EventStream {
@@ -73,7 +76,15 @@ impl EventStream {
             codec,
             last: None,
             _held: held,
+            watching: JoinSet::new(),
         }
+    }
+
+    /// Runs `watch` as long as the stream exists.
+    #[must_use]
+    pub fn watched(mut self, watch: impl Future<Output = ()> + Send + 'static) -> EventStream {
+        self.watching.spawn(watch);
+        self
     }
 
     /// Makes the stream end after an error event with this message.
@@ -82,6 +93,13 @@ impl EventStream {
         self.events.close();
         self.last = Some(Event::Error { message });
         self
+    }
+}
+
+/// The agents of a secure cluster have TLS, as this master has.
+pub fn set_scheme(url: &mut tepui_mesos::v1::Url) {
+    if tepui_http::secure::is_on() {
+        url.scheme = Some(String::from("https"));
     }
 }
 
@@ -104,11 +122,20 @@ impl Body for EventStream {
                 None => return Poll::Ready(None),
             },
         };
-        let event = event_to_v1(
+        let mut event = event_to_v1(
             &event,
             self.backlog.capabilities(),
             Clock::start().now().wall,
         );
+        let offers = event.offers.iter_mut().flat_map(|all| &mut all.offers);
+        let inverse = event
+            .inverse_offers
+            .iter_mut()
+            .flat_map(|all| &mut all.inverse_offers);
+        let urls = offers
+            .map(|one| &mut one.url)
+            .chain(inverse.map(|one| &mut one.url));
+        urls.flatten().for_each(set_scheme);
         let record = recordio::encode(&self.codec.encode(&event));
         Poll::Ready(Some(Ok(Frame::data(Bytes::from(record)))))
     }

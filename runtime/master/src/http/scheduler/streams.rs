@@ -81,6 +81,8 @@ struct Stream {
     hangup: Option<Hangup>,
     stream_id: String,
     framework_id: Option<FrameworkId>,
+    /// The principal that has opened the stream, if it needed one.
+    principal: Option<String>,
     waiting: BTreeMap<CallId, Waiting>,
 }
 
@@ -153,6 +155,7 @@ impl Streams {
             hangup,
             stream_id: stream_id.clone(),
             framework_id: None,
+            principal: None,
             waiting: BTreeMap::new(),
         };
         let former = self.table().streams.insert(peer, stream);
@@ -162,6 +165,24 @@ impl Streams {
             backlog,
             stream_id,
         }
+    }
+
+    /// Records the principal that has opened a stream.
+    pub fn set_principal(&self, peer: Peer, principal: &str) {
+        if let Some(stream) = self.table().streams.get_mut(&peer) {
+            stream.principal = Some(principal.to_owned());
+        }
+    }
+
+    /// Whether a framework's stream was opened by another than `principal`.
+    #[must_use]
+    pub fn is_of_another(&self, framework: &FrameworkId, principal: &str) -> bool {
+        let table = self.table();
+        let stream = table
+            .frameworks
+            .get(framework)
+            .and_then(|peer| table.streams.get(peer));
+        stream.is_some_and(|stream| stream.principal.as_deref() != Some(principal))
     }
 
     /// Finds the stream for a call of `framework`.

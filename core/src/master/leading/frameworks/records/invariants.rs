@@ -33,6 +33,9 @@ impl Frameworks {
     /// Checks that the same frameworks have ended or are absent as in the registry.
     pub fn matches(&self, registry: &Registry) -> Result<(), String> {
         let records = registry.frameworks();
+        if self.owners != *records.owners() {
+            return Err(String::from("frameworks have other owners in the registry"));
+        }
         if self.removed == *records.removed() && self.absent == *records.absent() {
             return Ok(());
         }

@@ -50,6 +50,7 @@ pub(in super::super) fn agent_info(id: Option<&str>) -> AgentInfo {
         resources: resources("cpus:4;mem:4096;disk:1000"),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     }
 }
 

@@ -111,7 +111,7 @@ impl Harness {
         }
     }
 
-    fn handle(&mut self, input: Input) {
+    pub(super) fn handle(&mut self, input: Input) {
         self.with(|leading, now, fx| leading.handle(now, input, fx));
     }
 
@@ -128,6 +128,7 @@ impl Harness {
             return false;
         };
         let result = operation.apply(&mut self.registry);
+        self.leading.follow_access(&self.registry);
         self.handle(Input::Stored { operation, result });
         true
     }

@@ -155,6 +155,7 @@ pub fn gone(id: &str, since: Wall, texts: &mut Texts) -> Agent {
         resources: Resources::default(),
         attributes: Attributes::default(),
         domain: None,
+        host: None,
     };
     Agent {
         id: texts.share(id),

@@ -1,0 +1,370 @@
+//! Who may connect to a master, and for how long.
+//!
+//! This decides by certificates and tokens. What a peer may then request is decided in the core.
+
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::access::{Caller, Credential, Denied, Gate, How, Known};
+use tepui_base::driver::Handle;
+use tepui_base::net::{Hello, Kind};
+use tepui_core::access::{Access, HostId, Mode};
+use tepui_core::ids::Peer;
+use tepui_core::master::{Input, MasterNode, Subscriber};
+use tepui_core::message::agent::ToMaster;
+use tepui_core::message::scheduler;
+use tepui_http::secure::{Arrival, Name};
+use tokio::sync::{Notify, watch};
+
+/// How often the mode and the expiry of tokens are checked. Changes of the registry are not polled.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// How many refusals of the core may wait for the audit log. Further ones are only logged.
+const DENIALS_MAX: usize = 1_024;
+
+const NO_NAME: &str = "The cluster is secure now, and this connection has proved no name.";
+
+/// The open connections of masters, agents and schedulers.
+#[derive(Clone, Debug, Default)]
+pub struct Connections(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    open: Mutex<BTreeMap<Peer, Entry>>,
+    /// Who was refused by the core, the action, and why.
+    denials: Mutex<Vec<[String; 3]>>,
+    has_denials: Notify,
+}
+
+#[derive(Debug)]
+struct Entry {
+    kind: Kind,
+    from: SocketAddr,
+    caller: Caller,
+    cut: Arc<Notify>,
+}
+
+impl Entry {
+    /// Why the connection must end. Tokens are checked by [`Admitted::follow`].
+    fn flaw(&self, mode: Mode, access: &Access) -> Option<&'static str> {
+        let is_revoked = |host| access.is_revoked(host);
+        match self.caller.is_open() {
+            true => (mode == Mode::Secure).then_some(NO_NAME),
+            false => self
+                .caller
+                .host()
+                .is_some_and(is_revoked)
+                .then_some("Its host was revoked."),
+        }
+    }
+}
+
+impl Connections {
+    /// The peers that have proved no name. They lose their connections when the cluster is secure.
+    #[must_use]
+    pub fn plain(&self) -> Vec<String> {
+        let open = self.0.open.lock();
+        let plain = open.values().filter(|entry| entry.caller.is_open());
+        plain
+            .map(|entry| format!("{} at {}", name(entry.kind), entry.from))
+            .collect()
+    }
+
+    /// Queues a refusal for the audit log, so that the node's loop does not wait for a disk.
+    pub(crate) fn denied(&self, who: &str, action: &str, why: &str) {
+        let mut denials = self.0.denials.lock();
+        if denials.len() < DENIALS_MAX {
+            denials.push([who, action, why].map(String::from));
+            self.0.has_denials.notify_one();
+        }
+    }
+}
+
+fn name(kind: Kind) -> String {
+    match kind {
+        Kind::Master(id) => format!("master {}", id.0),
+        Kind::Agent => String::from("agent"),
+        Kind::Scheduler => String::from("scheduler"),
+        Kind::Executor => String::from("executor"),
+    }
+}
+
+/// Admits peers, and ends their connections when they lose their names.
+#[derive(Clone, Debug)]
+pub struct PeerGuard {
+    /// Checks certificates and tokens.
+    pub gate: Gate,
+    /// The registry's hosts, principals and tokens.
+    pub access: watch::Receiver<Access>,
+    /// The admitted peers.
+    pub connections: Connections,
+}
+
+impl PeerGuard {
+    /// Cuts the connections of revoked hosts and of peers without a name, and audits the core's
+    /// refusals. One task does this for all, so that a host that joins does not wake all agents.
+    pub async fn run(mut self) {
+        let shared = Arc::clone(&self.connections.0);
+        let mut checked = None;
+        loop {
+            let (mode, access) = (self.gate.mode(), self.access.borrow_and_update().clone());
+            if checked.replace((mode, access.revision)) != Some((mode, access.revision)) {
+                let mut cut = Vec::new();
+                shared.open.lock().retain(|_, entry| {
+                    let Some(why) = entry.flaw(mode, &access) else {
+                        return true;
+                    };
+                    entry.cut.notify_one();
+                    cut.push((entry.caller.clone(), entry.kind, why));
+                    false
+                });
+                for (caller, kind, why) in cut {
+                    self.audit(&caller, kind, Some(why));
+                }
+            }
+            let denials = std::mem::take(&mut *shared.denials.lock());
+            for [name, action, why] in denials {
+                let how = if name.starts_with("host ") {
+                    How::Certificate
+                } else {
+                    How::Token
+                };
+                let caller = Caller::of(Known {
+                    name,
+                    how,
+                    ..Known::anonymous()
+                });
+                self.gate
+                    .audit(&caller, &action, StatusCode::FORBIDDEN, Some(&why));
+            }
+            tokio::select! {
+                changed = self.access.changed() => if changed.is_err() { return },
+                () = shared.has_denials.notified() => {}
+                () = tokio::time::sleep(CHECK_EVERY) => {}
+            }
+        }
+    }
+
+    fn audit(&self, caller: &Caller, kind: Kind, why: Option<&str>) {
+        let request = format!("connection as {}", name(kind));
+        self.gate
+            .audit(caller, &request, StatusCode::FORBIDDEN, why);
+    }
+
+    /// Checks that a native connection may be what its hello claims.
+    ///
+    /// # Errors
+    /// The sentence for the peer. It is audited.
+    pub async fn admit(
+        &self,
+        peer: Peer,
+        hello: &Hello,
+        arrival: &Arrival,
+    ) -> Result<Admitted, String> {
+        let refuse = |caller: &Caller, why: String| {
+            self.audit(caller, hello.kind, Some(&why));
+            why
+        };
+        let nameless = |why: Denied| refuse(&self.gate.anonymous(arrival), why.to_string());
+        let has_token =
+            hello.kind == Kind::Scheduler && arrival.is_tls && !hello.credential.is_empty();
+        let credential = has_token.then(|| Credential::parse(hello.credential.as_bytes()));
+        let credential = credential.transpose().map_err(nameless)?;
+        let caller = match self.gate.identify(arrival, credential.as_ref()).await {
+            Ok(caller) => caller,
+            // The gate's sentence is for clients of HTTP, and suggests a token.
+            Err(_) if hello.kind != Kind::Scheduler && arrival.peer.is_none() => {
+                self.gate.anonymous(arrival)
+            }
+            Err(why) => return Err(nameless(why)),
+        };
+        if let Some(needed) = lacking(hello.kind, &caller) {
+            let why = format!(
+                "This cluster is secure: to connect as {}, {needed}.",
+                name(hello.kind)
+            );
+            return Err(refuse(&caller, why));
+        }
+        Ok(self.watch(peer, hello.kind, caller, (arrival.clone(), credential)))
+    }
+
+    /// Adds a connection whose caller has proved its name with `proof`.
+    pub(crate) fn watch(
+        &self,
+        peer: Peer,
+        kind: Kind,
+        caller: Caller,
+        proof: (Arrival, Option<Credential>),
+    ) -> Admitted {
+        let cut = Arc::new(Notify::new());
+        let entry = Entry {
+            kind,
+            from: proof.0.from,
+            caller: caller.clone(),
+            cut: Arc::clone(&cut),
+        };
+        let mut open = self.connections.0.open.lock();
+        // `run` may have handled a change since the caller was identified.
+        let (mode, access) = (self.gate.mode(), self.access.borrow().clone());
+        match entry.flaw(mode, &access) {
+            Some(_) => cut.notify_one(),
+            None => drop(open.insert(peer, entry)),
+        }
+        Admitted {
+            guard: self.clone(),
+            peer,
+            subscriber: Mutex::new(subscriber(&caller).filter(|_| kind == Kind::Scheduler)),
+            caller,
+            proof,
+            cut,
+        }
+    }
+}
+
+/// What a caller lacks to connect as `kind`.
+fn lacking(kind: Kind, caller: &Caller) -> Option<&'static str> {
+    match (kind, caller.node()) {
+        _ if caller.is_open() => None,
+        (Kind::Master(claimed), Some(Name::Master { id, .. })) if claimed.0 == *id => None,
+        (Kind::Master(_), _) => {
+            Some("a host needs the certificate of that master. Add the host with `tepui join`")
+        }
+        (Kind::Agent, Some(Name::Master { .. } | Name::Agent { .. })) => None,
+        (Kind::Agent, _) => Some("a host needs a certificate. Start the agent with --join_token"),
+        (Kind::Scheduler, Some(Name::Agent { .. })) => {
+            Some("an agent's certificate is not enough. Give the scheduler a token")
+        }
+        (Kind::Scheduler, _) => None,
+        (Kind::Executor, _) => Some("use the address of the agent"),
+    }
+}
+
+/// The principal that a caller acts for; `None` for masters, and in open clusters.
+pub(crate) fn principal(caller: &Caller) -> Option<&str> {
+    let is_master = matches!(caller.node(), Some(Name::Master { .. }));
+    (!is_master && !caller.is_open()).then_some(&caller.known().name)
+}
+
+/// The caller as the core sees it.
+pub(crate) fn subscriber(caller: &Caller) -> Option<Arc<Subscriber>> {
+    Some(Arc::new(Subscriber {
+        principal: principal(caller)?.to_owned(),
+        rights: Arc::clone(&caller.known().rights),
+        scheduler: match caller.node() {
+            Some(Name::Instance { scheduler, .. }) => Some(scheduler.clone()),
+            _ => None,
+        },
+    }))
+}
+
+/// One admitted connection. It is listed until this is dropped.
+#[derive(Debug)]
+pub struct Admitted {
+    guard: PeerGuard,
+    peer: Peer,
+    caller: Caller,
+    proof: (Arrival, Option<Credential>),
+    subscriber: Mutex<Option<Arc<Subscriber>>>,
+    cut: Arc<Notify>,
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        self.guard.connections.0.open.lock().remove(&self.peer);
+    }
+}
+
+impl Admitted {
+    /// Completes when the host is revoked, or when the peer needs a name and has none.
+    pub(crate) async fn cut(&self) {
+        self.cut.notified().await;
+    }
+
+    /// The scheduler's principal, with its latest rights.
+    pub(crate) fn subscriber(&self) -> Option<Arc<Subscriber>> {
+        self.subscriber.lock().clone()
+    }
+
+    /// Writes the connection's host into a registration, over what the agent has claimed.
+    pub(crate) fn stamped(&self, mut message: ToMaster) -> ToMaster {
+        let info = match &mut message {
+            ToMaster::Register { info, .. } => info,
+            ToMaster::Reregister(report) => &mut Arc::make_mut(report).info,
+            _ => return message,
+        };
+        Arc::make_mut(info).host = self.caller.host().map(|HostId(host)| host);
+        message
+    }
+
+    /// Waits until a scheduler's rights change.
+    ///
+    /// # Errors
+    /// Why its connection must end.
+    async fn next_rights(&self) -> Result<Arc<Subscriber>, String> {
+        let Some(before) = self.subscriber() else {
+            self.cut().await;
+            return Err(String::from(if self.caller.is_open() {
+                NO_NAME
+            } else {
+                "This host was revoked."
+            }));
+        };
+        let (mut access, (arrival, credential)) = (self.guard.access.clone(), &self.proof);
+        loop {
+            access.mark_unchanged();
+            match self.guard.gate.identify(arrival, credential.as_ref()).await {
+                Ok(now) if *now.rights() != *before.rights => {
+                    let rights = Arc::clone(&now.known().rights);
+                    let changed = Arc::new(Subscriber {
+                        rights,
+                        ..Subscriber::clone(&before)
+                    });
+                    *self.subscriber.lock() = Some(Arc::clone(&changed));
+                    return Ok(changed);
+                }
+                Ok(_) | Err(Denied::Unavailable(_)) => {}
+                Err(Denied::Refused(why)) => {
+                    self.guard.audit(&self.caller, Kind::Scheduler, Some(&why));
+                    return Err(why);
+                }
+            }
+            let expires = self.caller.known().token.is_some();
+            tokio::select! {
+                changed = access.changed() => changed.map_err(|_| "The master is stopping.")?,
+                () = tokio::time::sleep(CHECK_EVERY), if expires => {}
+            }
+        }
+    }
+
+    /// Passes the changes of a scheduler's rights to the core. Returns why its connection must end.
+    pub(crate) async fn follow(&self, node: &Handle<MasterNode>) -> String {
+        loop {
+            match self.next_rights().await {
+                Ok(subscriber) => {
+                    let peer = self.peer;
+                    node.input(Input::RightsChanged { peer, subscriber }).await;
+                }
+                Err(why) => return why,
+            }
+        }
+    }
+}
+
+/// A scheduler's message as an input of the core.
+pub(crate) fn call(
+    peer: Peer,
+    subscriber: Option<Arc<Subscriber>>,
+    message: scheduler::ToMaster,
+) -> Input {
+    match subscriber {
+        None => Input::FromScheduler { peer, message },
+        Some(subscriber) => Input::FromPrincipal {
+            peer,
+            subscriber,
+            message,
+        },
+    }
+}

@@ -1,0 +1,318 @@
+//! What a task needs beyond its resources, for
+//! [`Rights::may_launch`](tepui_core::access::Rights::may_launch).
+//!
+//! A scheduler of our own protocol sends the core's model and Mesos' message independently, and the
+//! agent uses parts of both. So both are read.
+
+use crate::protobuf;
+use crate::reflect::Message;
+use crate::secrets;
+use crate::v1::volume::Mode;
+use crate::v1::{self, executor_info, linux_info::IpcMode, mount_propagation};
+use tepui_core::access::{HostPath, Launch};
+use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
+
+/// The parameters of `docker run` that affect only the container itself.
+const HARMLESS: &str = "add-host cap-drop dns dns-opt dns-option dns-search domainname e \
+    entrypoint env expose hostname init interactive label log-driver log-opt memory-swappiness \
+    name pids-limit read-only restart rm shm-size stop-signal stop-timeout tmpfs tty ulimit \
+    workdir";
+
+/// The limits whose increase can delay other tasks.
+const PRIORITIES: [&str; 3] = ["RLMT_NICE", "RLMT_RTPRIO", "RLMT_RTTIME"];
+
+/// What a task and its executor need. `user` is that of their framework.
+///
+/// # Errors
+/// If a description cannot be decoded.
+pub fn of_task(
+    task: &TaskInfo,
+    executor: Option<&ExecutorInfo>,
+    user: &str,
+) -> Result<Launch, String> {
+    let mut launch = Launch::default();
+    let mut inherited = user;
+    if let Some(executor) = executor {
+        let mut message: v1::ExecutorInfo = decode(&executor.verbatim)?;
+        // The agent's executor for groups has no process, but files are fetched for it.
+        let has_files = message
+            .command
+            .as_ref()
+            .is_some_and(|own| !own.uris.is_empty());
+        if message.r#type != Some(executor_info::Type::Default) || has_files {
+            add_user(&mut launch, Some(&executor.command), user);
+        }
+        add_parts(
+            &mut launch,
+            message.command.as_ref(),
+            message.container.as_deref(),
+        );
+        launch.secrets.extend(secrets::names(&mut message));
+        inherited = executor.command.user.as_deref().unwrap_or(user);
+    }
+    let mut message: v1::TaskInfo = decode(&task.verbatim)?;
+    // A task of a group runs with the user in its message, and a command task with the model's.
+    let in_message = message
+        .command
+        .as_ref()
+        .is_some_and(|own| own.user.is_some());
+    match executor {
+        None => add_user(&mut launch, task.command.as_ref(), user),
+        Some(_) if in_message => {}
+        Some(_) => launch.users.push(inherited.to_owned()),
+    }
+    launch
+        .users
+        .extend(task.command.iter().filter_map(|own| own.user.clone()));
+    add_parts(
+        &mut launch,
+        message.command.as_ref(),
+        message.container.as_deref(),
+    );
+    let health = message
+        .health_check
+        .as_ref()
+        .and_then(|check| check.command.as_ref());
+    let check = message
+        .check
+        .as_ref()
+        .and_then(|check| check.command.as_ref()?.command.as_ref());
+    add_parts(&mut launch, health, None);
+    add_parts(&mut launch, check, None);
+    launch.secrets.extend(secrets::names(&mut message));
+    Ok(named(launch))
+}
+
+/// What one container needs. It runs as `user` unless its command names another.
+#[must_use]
+pub fn of_parts(
+    user: &str,
+    command: Option<&v1::CommandInfo>,
+    container: Option<&v1::ContainerInfo>,
+) -> Launch {
+    let mut launch = Launch::default();
+    if command.is_none_or(|command| command.user.is_none()) {
+        launch.users.push(user.to_owned());
+    }
+    add_parts(&mut launch, command, container);
+    launch.secrets.extend(secrets::names(&mut command.cloned()));
+    launch
+        .secrets
+        .extend(secrets::names(&mut container.cloned()));
+    named(launch)
+}
+
+/// An agent takes an empty name for its own user.
+fn named(mut launch: Launch) -> Launch {
+    for user in launch.users.iter_mut().filter(|user| user.is_empty()) {
+        user.push_str("root");
+    }
+    launch
+}
+
+fn decode<M: Message>(verbatim: &[u8]) -> Result<M, String> {
+    match verbatim.is_empty() {
+        true => Ok(M::default()),
+        false => protobuf::decode(verbatim).map_err(|error| format!("{}: {error}", M::NAME)),
+    }
+}
+
+fn add_user(launch: &mut Launch, command: Option<&CommandInfo>, of_framework: &str) {
+    let named = command.and_then(|command| command.user.as_deref());
+    launch.users.push(named.unwrap_or(of_framework).to_owned());
+    // Which of the two it is depends on the agent's flags.
+    let instead = command.and_then(CommandInfo::user_instead_of_root);
+    let instead = instead.filter(|_| of_framework == "root");
+    launch.users.extend(instead.map(str::to_owned));
+}
+
+fn add_path(launch: &mut Launch, path: &str, is_writable: bool) {
+    let path = path.to_owned();
+    launch.host_paths.push(HostPath { path, is_writable });
+}
+
+fn add_parts(
+    launch: &mut Launch,
+    command: Option<&v1::CommandInfo>,
+    container: Option<&v1::ContainerInfo>,
+) {
+    if let Some(command) = command {
+        launch.users.extend(command.user.clone());
+        for uri in &command.uris {
+            add_uri(launch, uri.value.as_deref().unwrap_or_default());
+        }
+    }
+    let Some(container) = container else {
+        return;
+    };
+    let docker = container.docker.as_deref();
+    let has_driver = docker.is_some_and(|docker| docker.volume_driver.is_some());
+    for volume in &container.volumes {
+        add_volume(launch, volume, has_driver);
+    }
+    if let Some(docker) = docker {
+        add_privilege(launch, docker.privileged == Some(true), "docker.privileged");
+        docker
+            .parameters
+            .iter()
+            .for_each(|one| add_parameter(launch, one));
+    }
+    for limit in container.rlimit_info.iter().flat_map(|info| &info.rlimits) {
+        let name = limit.r#type.map_or("", |kind| kind.name());
+        add_privilege(launch, PRIORITIES.contains(&name), name);
+    }
+    if let Some(linux) = &container.linux_info {
+        let sets = [
+            &linux.capability_info,
+            &linux.effective_capabilities,
+            &linux.bounding_capabilities,
+        ];
+        for capability in sets.into_iter().flatten().flat_map(|set| &set.capabilities) {
+            launch
+                .privileges
+                .push(format!("the capability {}", capability.name()));
+        }
+        add_privilege(
+            launch,
+            linux.share_pid_namespace == Some(true),
+            "linux_info.share_pid_namespace",
+        );
+        add_privilege(
+            launch,
+            linux.ipc_mode == Some(IpcMode::ShareParent),
+            "linux_info.ipc_mode",
+        );
+        // A named profile may allow more than the default one.
+        add_privilege(launch, linux.seccomp.is_some(), "linux_info.seccomp");
+    }
+}
+
+fn add_privilege(launch: &mut Launch, is_used: bool, name: &str) {
+    launch.privileges.extend(is_used.then(|| name.to_owned()));
+}
+
+/// Reads an address as the agent's fetcher does.
+fn add_uri(launch: &mut Launch, value: &str) {
+    let value = value.trim_start();
+    match value.split_once("://") {
+        None => add_path(launch, value, false),
+        Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
+            "file" => add_path(
+                launch,
+                rest.strip_prefix("localhost").unwrap_or(rest),
+                false,
+            ),
+            "http" | "https" | "ftp" | "ftps" | "hdfs" | "hftp" | "s3" | "s3a" | "s3n" => {}
+            // Hadoop's client gets all others, and some of its schemes read the host's files.
+            _ => launch
+                .privileges
+                .push(format!("the scheme '{scheme}' in a URI")),
+        },
+    }
+}
+
+fn add_volume(launch: &mut Launch, volume: &v1::Volume, has_driver: bool) {
+    let is_writable = volume.mode != Some(Mode::Ro);
+    match volume.host_path.as_deref() {
+        Some(path) if path.starts_with('/') => add_path(launch, path, is_writable),
+        // Without a driver, a relative path is in the sandbox.
+        Some(_) => add_privilege(launch, has_driver, "docker.volume_driver"),
+        None => {}
+    }
+    let Some(source) = volume.source.as_deref() else {
+        return;
+    };
+    // These volumes outlast the task, and may be those of another principal.
+    add_privilege(launch, source.docker_volume.is_some(), "a Docker volume");
+    add_privilege(launch, source.csi_volume.is_some(), "a CSI volume");
+    if let Some(own) = &source.host_path {
+        add_path(launch, own.path.as_deref().unwrap_or_default(), is_writable);
+        let mode = own.mount_propagation.as_ref().and_then(|one| one.mode);
+        add_privilege(
+            launch,
+            mode == Some(mount_propagation::Mode::Bidirectional),
+            "mount_propagation",
+        );
+    }
+}
+
+fn add_parameter(launch: &mut Launch, parameter: &v1::Parameter) {
+    let key = parameter.key.as_deref().unwrap_or_default();
+    let value = parameter.value.as_deref().unwrap_or_default();
+    match (key, value) {
+        ("user" | "u" | "group-add", _) => launch.users.push(value.to_owned()),
+        ("volume" | "v", _) if value.starts_with('/') => {
+            let mut parts = value.split(':');
+            let path = parts.next().unwrap_or_default();
+            add_path(launch, path, parts.nth(1) != Some("ro"));
+        }
+        // All tasks may use the host's network.
+        ("net" | "network", _) if !value.contains(':') => {}
+        ("ipc", "none" | "private") | ("privileged", "false") => {}
+        (
+            "security-opt",
+            "no-new-privileges" | "no-new-privileges:true" | "no-new-privileges=true",
+        ) => {}
+        _ if HARMLESS.split(' ').any(|harmless| harmless == key) => {}
+        _ => launch
+            .privileges
+            .push(format!("the Docker parameter '{key}'")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{convert, json};
+    use tepui_core::ids::FrameworkId;
+
+    fn task(fields: &str) -> TaskInfo {
+        let ids = r#""task_id": { "value": "t" }, "agent_id": { "value": "a" }"#;
+        let text = format!(r#"{{ "name": "t", {ids}, {fields} }}"#);
+        let message = json::decode(text.as_bytes()).unwrap();
+        convert::task::to_core(&message, &FrameworkId::new("f").unwrap()).unwrap()
+    }
+
+    fn users(task: &TaskInfo) -> Vec<String> {
+        let mut users = of_task(task, task.executor.as_deref(), "own")
+            .unwrap()
+            .users;
+        users.sort();
+        users.dedup();
+        users
+    }
+
+    #[test]
+    fn each_user_that_an_agent_could_choose_is_found() {
+        let executor = r#""executor": { "executor_id": { "value": "e" }"#;
+        let cases: [(&str, &[&str]); 6] = [
+            (r#""command": {}"#, &["own"]),
+            (r#""command": { "user": "a" }"#, &["a"]),
+            (r#""command": { "user": "" }"#, &["root"]),
+            (
+                r#""command": {}, "health_check": { "command": { "user": "a" } }"#,
+                &["a", "own"],
+            ),
+            (
+                &format!(r#"{executor}, "command": {{ "user": "a" }} }}"#),
+                &["a"],
+            ),
+            (
+                &format!(r#"{executor}, "type": "DEFAULT" }}, "command": {{ "user": "a" }}"#),
+                &["a"],
+            ),
+        ];
+        for (fields, expected) in cases {
+            assert_eq!(users(&task(fields)), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_model_cannot_hide_its_message() {
+        let mut forged = task(r#""command": { "user": "root" }"#);
+        forged.command = Some(CommandInfo::shell("true"));
+        assert_eq!(users(&forged), ["own", "root"]);
+        forged.verbatim = [0xff].into();
+        assert!(of_task(&forged, None, "own").is_err());
+    }
+}
