@@ -30,6 +30,7 @@ mod pulls;
 mod restarts;
 mod revocable;
 mod secrets;
+mod secure;
 mod seeds;
 mod statistics;
 mod systemd;

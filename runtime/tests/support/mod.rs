@@ -4,6 +4,7 @@
 pub mod fake_master;
 pub mod golden;
 pub mod outcomes;
+pub mod puppet;
 pub mod table;
 
 pub use tepui_testkit::support::*;

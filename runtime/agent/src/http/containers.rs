@@ -61,9 +61,11 @@ pub(super) async fn serve(
             format!("Expecting 'Content-Type' to be {RECORDIO} for ATTACH_CONTAINER_INPUT call");
         return Err(refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
-    let part = part(kind, call)?;
+    let mut part = part(kind, call)?;
     let name = part.name.clone();
-    sender.check(agent, (kind, &name), part.needs.as_deref())?;
+    let needs = part.launches.then(|| rights::needs_of(agent, &part));
+    sender.check(agent, (kind, &name), needs.as_ref())?;
+    part.needs = needs.unwrap_or_default().into();
     match kind {
         Type::LaunchNestedContainer | Type::LaunchContainer => {
             launch(agent, &name, part, None).await?;
@@ -150,7 +152,7 @@ async fn launch(
         session: stop.is_some(),
         share: part.share,
         stop: stop.unwrap_or_default(),
-        needs: part.needs.unwrap_or_default(),
+        needs: part.needs,
     };
     let nested = agent.nested.clone();
     let launched = aside(move || nested.launch(&wanted)).await;

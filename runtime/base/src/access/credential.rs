@@ -118,6 +118,8 @@ pub enum How {
     Token,
     Password,
     Certificate,
+    /// An executor at its own agent, by its token or by its socket.
+    Executor,
 }
 
 /// A caller whose credential was checked.

@@ -4,7 +4,6 @@
 use super::{Isolation, Isolator};
 use rustix::process::geteuid;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tepui_http::secure;
@@ -87,18 +86,13 @@ impl Isolation {
     /// The mounts that hide the files. They have these mount points.
     pub(in crate::container) fn covers(&self, points: &[PathBuf]) -> Vec<Mount> {
         let cover = |target: PathBuf| {
-            let found = fs::metadata(&target).ok()?;
             let below = points.iter().flat_map(|point| point.strip_prefix(&target));
-            let folders: Vec<PathBuf> = below.map(Path::to_owned).collect();
-            // Each mount delays the start, and permissions are enough for what only root can open.
-            let is_closed = found.uid() == 0 && found.mode() & 0o077 == 0 && !self.trusts_tasks();
-            let text = String::new();
-            match found.is_dir() {
-                _ if is_closed && folders.is_empty() => None,
-                true => Some(Mount::Cover { target, folders }),
-                false => Some(Mount::Text { target, text }),
+            let (folders, text) = (below.map(Path::to_owned).collect(), String::new());
+            match target.is_dir() {
+                true => Mount::Cover { target, folders },
+                false => Mount::Text { target, text },
             }
         };
-        self.hidden().into_iter().filter_map(cover).collect()
+        self.hidden().into_iter().map(cover).collect()
     }
 }

@@ -1,7 +1,6 @@
 //! Reads which container a call is about, with the same checks as Mesos' agents.
 
 use super::super::answer::{inner, invalid, refused};
-use super::rights::needs_of;
 use crate::container::nested::Name;
 use crate::container::share::Share;
 use axum::http::StatusCode;
@@ -27,8 +26,10 @@ pub(super) struct Part {
     /// What the container may use. `None` if that is not limited.
     pub(super) share: Option<Share>,
     pub(super) signal: Option<i32>,
-    /// The rights that the container needs, if the call launches one.
-    pub(super) needs: Option<Arc<Launch>>,
+    /// Whether the call starts the container.
+    pub(super) launches: bool,
+    /// The rights that this needs, once they were checked.
+    pub(super) needs: Arc<Launch>,
 }
 
 /// Reads the part of `call` that belongs to its type.
@@ -43,16 +44,15 @@ pub(super) fn part(kind: Type, call: Call) -> Result<Part, Refusal> {
     let (command, container) = described.unwrap_or_default();
     let nested = field.contains("nested");
     let name = name_of(&id.unwrap_or_default(), &field, nested)?;
-    let mut part = Part {
+    Ok(Part {
         name,
         command,
         container,
         share: share.flatten(),
         signal,
-        needs: None,
-    };
-    part.needs = launches.then(|| Arc::new(needs_of(&part)));
-    Ok(part)
+        launches,
+        needs: Arc::default(),
+    })
 }
 
 /// What a standalone container may use.

@@ -134,13 +134,14 @@ impl Sender {
     }
 }
 
-/// What a new container needs. Without a user of its own, it has one of those around it.
-pub(super) fn needs_of(part: &Part) -> Launch {
-    let command = part.command.as_ref();
-    let user = command.and_then(|command| command.user.as_deref());
-    let user = user.or(Some("").filter(|_| part.name.len() == 1));
-    Launch {
-        users: Vec::from_iter(user.map(|user| named(user).to_owned())),
-        ..of_parts("", command, part.container.as_ref())
+/// What a new container needs. Without a user of its own, it has that of the executor around it,
+/// which may differ from the users of all its tasks.
+pub(super) fn needs_of(agent: &AgentHttp, part: &Part) -> Launch {
+    let around = super::parent(agent, &part.name[..1]).filter(|_| part.name.len() > 1);
+    let user = around.map(|(_, user)| user).unwrap_or_default();
+    let mut needs = of_parts(&user, part.command.as_ref(), part.container.as_ref());
+    for user in &mut needs.users {
+        *user = named(user).to_owned();
     }
+    needs
 }
