@@ -49,7 +49,7 @@ fn running(cluster: &SecureCluster, start: &str) -> [String; 2] {
 fn view(who: &Identity, at: &str, what: &str) -> (u16, String) {
     let answer = match what.starts_with('/') {
         true => who.get(at, what),
-        false => who.post(at, "/api/v1", &json!({ "type": what })),
+        false => who.post(at, "/api/v1", &json!({ "type": what, "get_metrics": {} })),
     };
     (answer.status, answer.text())
 }
@@ -95,6 +95,7 @@ fn principals_see_and_change_only_what_is_theirs() {
     };
     reserve(&teams);
     views_are_filtered(&teams);
+    acls_filter_by_user(&teams);
     views_of_the_master_are_refused(&teams);
     sandboxes_belong_to_their_apps(&teams);
     changes_need_the_right_to_their_object(&teams);
@@ -154,6 +155,27 @@ fn views_are_filtered(teams: &Teams) {
     let why = |app: &str| view(&teams.shop, master, &format!("/tepui/v1/why?app={app}")).0;
     let [own, other] = ["shop_web", "bank_db"].map(|start| running(&teams.cluster, start));
     assert_eq!([why(&own[1]), why(&other[1])], [200, 400]);
+}
+
+fn acls_filter_by_user(teams: &Teams) {
+    for (user, sees) in [("root", true), ("www", false)] {
+        let rules = json!([
+            { "action": "view_tasks", "objects": [user], "allows": true },
+            { "action": "view_tasks", "objects": null, "allows": false },
+        ]);
+        let rights = json!({ "may": ["view"], "acls": { "rules": rules, "permissive": true } });
+        let who = teams
+            .cluster
+            .bearer(&teams.cluster.principal(user, &rights));
+        for what in ["/tasks", "/tepui/v1/tasks"] {
+            let (status, text) = view(&who, teams.cluster.master(), what);
+            assert_eq!(
+                (status, text.contains(POSER)),
+                (200, sees),
+                "{user}: {what}"
+            );
+        }
+    }
 }
 
 fn views_of_the_master_are_refused(teams: &Teams) {
@@ -305,13 +327,25 @@ fn a_follower_logs_in_and_passes_on_the_rights() {
         Exchange::begin_as(&nobody, &at, method, path, headers, body.as_bytes()).finish()
     };
     let log_in = |form: &str| {
-        let answer = send("POST", "/ui/login", &[IN_FORM], form);
-        let cookie = answer.header("set-cookie")?;
-        Some(cookie.split(';').next()?.to_owned())
+        // On a loaded host, a password's hash can take longer than a follower waits.
+        let answer = until("the leader answers", || {
+            Some(send("POST", "/ui/login", &[IN_FORM], form))
+                .filter(|one| one.status != 503 && !one.text().contains("Try again"))
+        });
+        let cookie = answer.header("set-cookie").ok_or_else(|| answer.text())?;
+        Ok::<_, String>(cookie.split(';').next().unwrap().to_owned())
     };
-    assert_eq!(log_in("principal=bo&password=wrong"), None);
-    assert_eq!(log_in(&format!("code={shop}")), None);
-    assert!(log_in("principal=bo&password=p+w").is_some());
+    assert!(
+        log_in("principal=none&password=p+w")
+            .unwrap_err()
+            .contains("is wrong")
+    );
+    assert!(
+        log_in(&format!("code={shop}"))
+            .unwrap_err()
+            .contains("login --link")
+    );
+    log_in("principal=bo&password=p+w").unwrap();
     let cookie = log_in(&format!("token={shop}")).unwrap();
     assert!(!cookie.contains(&shop));
     let cookie = ("Cookie", cookie.as_str());

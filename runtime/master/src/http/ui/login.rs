@@ -13,11 +13,15 @@ use tepui_base::access::{COOKIE, Credential};
 use tepui_base::http::ending;
 use tepui_base::http::reply::Parameters;
 use tepui_core::access::Mode;
+use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
 use tepui_page::login::{LOGIN, LOGOUT, form, own_page};
 use tepui_page::routes::Method;
 use tepui_page::{Response as Page, encoded};
 use tepui_security::api::Issued;
+
+const SPENT: &str = "This link was used already, has expired, or is incomplete. \
+                     `tepui login --link` prints a new one.";
 
 /// Answers [`LOGIN`] and [`LOGOUT`].
 pub async fn answer(State(master): State<MasterHttp>, request: Request) -> Response {
@@ -101,11 +105,10 @@ async fn begin(
     let field = |name| fields.get(name).unwrap_or_default().to_owned();
     let credential = match (fields.get("code"), fields.get("token")) {
         (Some(code), _) => {
-            return master
-                .security
-                .redeem(code)
-                .await
-                .map_err(|why| why.to_string());
+            return master.security.redeem(code).await.map_err(|why| match why {
+                Refusal::Invalid(_) => String::from(SPENT),
+                other => other.to_string(),
+            });
         }
         (None, Some(token)) => Credential::Token(token.trim().to_owned()),
         (None, None) => Credential::Password {

@@ -104,6 +104,15 @@ impl<'a> CallerPolicy<'a> {
         }
     }
 
+    /// Whether the verb concerns apps or jobs, and the caller's rights list none.
+    fn has_none(&self, verb: Verb) -> bool {
+        match verb {
+            Verb::ViewApps | Verb::UpdateApps => self.caller.rights().apps.is_empty(),
+            Verb::ViewJobs | Verb::UpdateJobs => self.caller.rights().jobs.is_empty(),
+            _ => false,
+        }
+    }
+
     fn check(&self, verb: Verb, named: &Named, may: &dyn Fn(Action, &Object<'_>) -> bool) -> bool {
         if !may(Action::ViewCluster, &Object::CLUSTER) {
             return false;
@@ -126,6 +135,8 @@ impl<'a> CallerPolicy<'a> {
                 may(Action::Administer, &Object::CLUSTER)
             }
             Named::All if is_of_hosts(verb) => whole(),
+            // Their scheduler is hidden, so the page would advise to start one.
+            Named::All if self.has_none(verb) => whole(),
             Named::All => some(),
             Named::Agent(_) | Named::Machine(_) => whole(),
             Named::Role(name) => may(action, &Object::role(name)),
