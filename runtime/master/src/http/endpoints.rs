@@ -18,6 +18,8 @@ pub fn of_master(master: &MasterHttp) -> Router {
         .merge(operator::router(master.clone()))
         .merge(classic::router(master))
         .merge(masters::router(master.clone()))
+        .merge(crate::security::router(master.clone()))
+        .merge(crate::secrets::router(master.clone()))
         .merge(ui::router(master.clone()))
         .fallback(async || not_found())
 }
