@@ -1,5 +1,6 @@
 //! Finds out where an agent answers.
 
+use crate::credentials;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -20,12 +21,16 @@ pub(super) async fn find_agent(masters: &Masters, agent_id: &AgentId) -> Result<
     for master in masters.addresses() {
         let target = masters.target(master.clone());
         let answer = match target.find().await {
-            Ok(address) => client::get(&address, "/slaves").await,
+            Ok(address) => {
+                credentials::admit_plain_agents(&address).await;
+                client::get(&address, "/slaves").await
+            }
             Err(why) => Err(why.to_string()),
         };
         match answer {
             Err(why) => error = why,
             Ok(answer) => {
+                allowed(master, &answer)?;
                 let found = serde_json::from_slice::<Value>(&answer.body)
                     .ok()
                     .and_then(|value| addresses_of(&value, agent_id));
@@ -63,9 +68,10 @@ fn addresses_of(slaves: &Value, agent_id: &AgentId) -> Option<Vec<String>> {
 async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, String> {
     let mut errors = Vec::new();
     for address in addresses {
-        let answer = client::get(address, "/state");
+        let answer = client::Expect::Agent.get(address, "/state");
         match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
             Ok(Ok(answer)) => {
+                allowed(address, &answer)?;
                 let state = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
                 if state["id"] == agent_id.as_str() {
                     return Ok(address.clone());
@@ -77,6 +83,12 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
         }
     }
     Err(errors.join("; "))
+}
+
+/// Fails if the caller was refused. No other server would answer differently.
+pub(super) fn allowed(address: &str, answer: &client::Answer) -> Result<(), String> {
+    let refusal = credentials::refusal(address, answer.status.as_u16(), &answer.body);
+    refusal.map_or(Ok(()), |refusal| Err(refusal.message))
 }
 
 /// Requests a page from one master after another until one answers.
@@ -97,7 +109,10 @@ pub async fn leader_page(masters: &Masters, path: &str) -> Result<Vec<u8>, Strin
                 let asked = masters.called().unwrap_or_else(|| address.clone());
                 failures.push(crate::absence_at(&asked).await);
             }
-            Ok(answer) => failures.push(format!("{address} answers {} to {path}", answer.status)),
+            Ok(answer) => {
+                allowed(address, &answer)?;
+                failures.push(format!("{address} answers {} to {path}", answer.status));
+            }
             Err(error) => failures.push(error),
         }
     }

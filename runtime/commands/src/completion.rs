@@ -3,7 +3,7 @@
 //! The script of each shell calls the hidden command `complete` with the words so far. The flags
 //! and subcommands come from the command line's own definition.
 
-use crate::contexts::{Contexts, To, target};
+use crate::contexts::{Contexts, To, target_within};
 use crate::failure::Failure;
 use crate::list::{Asked, first, term};
 use crate::session::Session;
@@ -203,8 +203,9 @@ fn names(
     let to = To {
         master: flag(words, "--master").or_else(|| flags.to.master.clone()),
         context: flag(words, "--context"),
+        token_file: (flag(words, "--token_file").map(Into::into)).or(flags.to.token_file.clone()),
     };
-    let target = target(&to, around)?;
+    let target = target_within(&to, around, TIMEOUT)?;
     let session = &mut Session {
         around,
         target,

@@ -1,5 +1,7 @@
 //! Which cluster a command talks to, and the file that names clusters.
 
+use crate::credentials::{self, PATIENCE};
+use crate::daily::settings;
 use crate::failure::{Failure, code};
 use crate::world::Surroundings;
 use clap::Args;
@@ -7,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tepui_base::cli;
 use tepui_base::disk::replaced;
 use tepui_base::net::find::Masters;
@@ -33,6 +36,11 @@ pub struct To {
     /// Instead of --master: a name from `tepui context`.
     #[arg(long, value_name = "CONTEXT", global = true)]
     pub context: Option<String>,
+    /// The file with your token for a secure cluster. Without it: the variable TEPUI_TOKEN, then
+    /// what `tepui login` has stored.
+    #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE", hide_env_values = true)]
+    #[arg(value_name = "PATH", global = true)]
+    pub token_file: Option<PathBuf>,
 }
 
 /// Like [`To`], for the commands that Mesos has too. There the variable `MESOS_MASTER` counts as
@@ -46,6 +54,11 @@ pub struct Reach {
     /// Instead of --master: a name from `tepui context`.
     #[arg(long, value_name = "CONTEXT")]
     pub context: Option<String>,
+    /// The file with your token for a secure cluster. Without it: the variable TEPUI_TOKEN, then
+    /// what `tepui login` has stored.
+    #[arg(long = "token_file", env = "TEPUI_TOKEN_FILE", hide_env_values = true)]
+    #[arg(value_name = "PATH")]
+    pub token_file: Option<PathBuf>,
 }
 
 /// What a command does with a cluster.
@@ -57,29 +70,60 @@ pub enum Access {
 }
 
 impl Reach {
-    /// Finds the masters as the daily commands do.
-    ///
-    /// # Errors
-    /// If the address is invalid, or the context is unknown or protected.
-    pub fn masters(&self, access: Access) -> Result<Masters, cli::Failure> {
+    fn target(&self) -> Result<Target, Failure> {
         let to = To {
             master: (!self.master.is_empty()).then(|| self.master.join(",")),
             context: self.context.clone(),
+            token_file: None,
         };
         let mesos_master = std::env::var("MESOS_MASTER").ok();
-        let target = find(
-            &to,
-            crate::daily::settings().as_deref(),
-            mesos_master.as_deref(),
-        );
-        let target = target.map_err(|Failure { message, code }| cli::Failure { message, code })?;
+        find(&to, settings().as_deref(), mesos_master.as_deref())
+    }
+
+    /// Makes this process use the token of `--token_file` or `TEPUI_TOKEN`, and returns whether
+    /// there is one. Stored tokens are not used, as befits a daemon.
+    ///
+    /// # Errors
+    /// If the token is invalid.
+    pub fn use_given_token(&self) -> Result<bool, cli::Failure> {
+        let Some(token) = credentials::given(self.token_file.as_deref())? else {
+            return Ok(false);
+        };
+        credentials::install(token, &self.target()?.masters)?;
+        Ok(true)
+    }
+
+    /// Makes this process use the token for `server`, the `HOST:PORT` of a scheduler, if there is
+    /// one. The masters only issue tickets.
+    ///
+    /// # Errors
+    /// If the token is invalid, or the context is unknown.
+    pub fn use_token_for(&self, server: &str) -> Result<(), cli::Failure> {
+        if self.use_given_token()? {
+            return Ok(());
+        }
+        let tokens = credentials::file::Stored::read(settings().as_deref())?;
+        match credentials::probe(&tokens, server, PATIENCE)? {
+            Some(token) => Ok(credentials::install(token, &self.target()?.masters)?),
+            None => Ok(()),
+        }
+    }
+
+    /// Finds the masters and the token for them, as the daily commands do.
+    ///
+    /// # Errors
+    /// If the address or the token is invalid, or the context is unknown or protected.
+    pub fn masters(&self, access: Access) -> Result<Masters, cli::Failure> {
+        let target = self.target()?;
         let is_guarded = access == Access::Change && target.is_protected && !target.is_named;
-        if let Some(name) = target.name.filter(|_| is_guarded) {
+        if let Some(name) = target.name.as_ref().filter(|_| is_guarded) {
             return Err(cli::Failure {
                 message: format!("{name} is protected: add --context {name}"),
                 code: code::REFUSED,
             });
         }
+        let token_file = self.token_file.as_deref();
+        credentials::choose(&target, token_file, settings().as_deref(), PATIENCE)?;
         let masters = target.masters.parse();
         masters.map_err(|error| cli::Failure::usage(format!("--master: {error}")))
     }
@@ -153,13 +197,21 @@ fn wrong(path: &Path, error: &dyn std::fmt::Display) -> Failure {
     Failure::new(code::FAILED, format!("{}: {error}", path.display()))
 }
 
-/// Finds out which cluster to ask.
+/// Finds out which cluster to ask, and with which token.
 pub fn target(to: &To, around: &Surroundings<'_>) -> Result<Target, Failure> {
-    find(
-        to,
-        around.settings.as_deref(),
-        around.mesos_master.as_deref(),
-    )
+    target_within(to, around, PATIENCE)
+}
+
+/// Like [`target`]. Without an answer within `patience`, no stored token is used.
+pub fn target_within(
+    to: &To,
+    around: &Surroundings<'_>,
+    patience: Duration,
+) -> Result<Target, Failure> {
+    let settings = around.settings.as_deref();
+    let target = find(to, settings, around.mesos_master.as_deref())?;
+    credentials::choose(&target, to.token_file.as_deref(), settings, patience)?;
+    Ok(target)
 }
 
 fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<Target, Failure> {

@@ -4,7 +4,7 @@ mod container;
 
 use super::output::{Source, follow};
 use super::waiting::{self, Waiting};
-use crate::{Access, Reach, answering, plain};
+use crate::{Access, Reach, answering, credentials, plain};
 use clap::Args;
 use container::ContainerFlags;
 use std::collections::{BTreeMap, BTreeSet};
@@ -204,7 +204,7 @@ async fn serve(
         end_with_parent: false,
     };
     let mut signals = Signals::listen(&parent)?;
-    let masters = answering::ordered(&masters).await;
+    let masters = credentials::checked(answering::ordered(&masters).await).await?;
     let (node, inputs) = Handle::queue();
     let (notices, shown) = mpsc::channel(NOTICES_MAX);
     let ports = FrameworkPorts::new(masters.clone(), node.clone(), notices);

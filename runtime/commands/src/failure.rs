@@ -79,3 +79,9 @@ impl From<Unreachable> for Failure {
         Failure::new(code::NO_MASTER, text)
     }
 }
+
+impl From<Failure> for tepui_base::cli::Failure {
+    fn from(Failure { message, code }: Failure) -> Self {
+        tepui_base::cli::Failure { message, code }
+    }
+}

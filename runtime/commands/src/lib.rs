@@ -1,7 +1,7 @@
 //! The daily commands of operators: what runs, what is wrong, why something waits; and how to
 //! change it. They read the JSON API below `/tepui/v1`, which is also what the web interface shows.
 //!
-//! These commands reach the network only through a [`World`]. [`daily`] implements it for real
+//! These commands reach the masters through a [`World`]. [`daily`] implements it for real
 //! clusters, and tests with samples. [`exec`] and [`execute`] speak Mesos' APIs instead.
 //!
 //! | module | contents |
@@ -9,6 +9,8 @@
 //! | [`world`](World) | what the program provides: masters to ask, a clock, a user |
 //! | `command` | the commands |
 //! | `contexts` | which cluster a command asks |
+//! | [`credentials`] | with which token it asks a secure one |
+//! | `admin` | tokens, principals, hosts, the authority, the audit log |
 //! | `session` | requests to the API, and output |
 //! | `list`, `changes` | lists: filtered, sorted, watched, or waited for |
 //! | `leader` | whether a master leads, and where |
@@ -23,6 +25,7 @@
 )]
 
 mod act;
+mod admin;
 mod agents;
 mod answering;
 mod attention;
@@ -31,6 +34,7 @@ mod check;
 mod command;
 mod completion;
 mod contexts;
+pub mod credentials;
 pub mod daily;
 mod events;
 pub mod exec;

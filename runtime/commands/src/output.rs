@@ -1,6 +1,6 @@
 //! Follows the output of tasks: reads their files from the agents' sandboxes as they grow.
 
-use super::agents::find_agent;
+use super::agents::{allowed, find_agent};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,7 +171,9 @@ async fn round(
             encoded(source.framework_id.as_str()),
             encoded(source.task_id.as_str()),
         );
-        let answer = client::get_start(&agent, &path, READ_BYTES).await?;
+        let answer = client::Expect::Agent
+            .get_start(&agent, &path, READ_BYTES)
+            .await?;
         // A task that never started has no files.
         if answer.status == hyper::StatusCode::NOT_FOUND {
             continue;
@@ -191,6 +193,7 @@ async fn round(
             (shown.offset, grown) = (first, true);
             continue;
         }
+        allowed(&agent, &answer)?;
         if !answer.status.is_success() {
             let error = format!("{agent}{path}: {}", answer.status);
             return Err(Trouble::Read(error));

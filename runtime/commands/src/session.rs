@@ -1,11 +1,12 @@
 //! One run of a command: the cluster that it asks, and where its output goes.
 
 use crate::contexts::Target;
+use crate::credentials;
 use crate::failure::{Failure, code};
 use crate::text::{cut, plain};
 use crate::world::{Reply, Request, Surroundings};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::fmt::Arguments;
 use std::io::Read;
 use std::time::Duration;
@@ -20,7 +21,7 @@ pub const API: &str = "/tepui/v1/";
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How much of an answer is shown that is not from our API.
-const SHOWN: usize = 200;
+const SHOWN: usize = 600;
 
 /// The longest text in a sentence on a terminal, in columns.
 const TEXT_MAX: usize = 400;
@@ -71,7 +72,7 @@ impl Session<'_, '_> {
     /// Sends a request, and returns the answer only if it is a success.
     pub fn open(&mut self, request: &Request<'_>) -> Result<Box<dyn Read>, Failure> {
         let mut reply = self.send(request)?;
-        if reply.status == 200 {
+        if (200..300).contains(&reply.status) {
             return Ok(reply.body);
         }
         let mut body = Vec::new();
@@ -116,6 +117,17 @@ impl Session<'_, '_> {
         self.parsed(&body)
     }
 
+    /// Reads any path of the leader, or sends it `body` as JSON. An empty answer counts as `null`.
+    pub fn call<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: Option<&impl Serialize>,
+    ) -> Result<T, Failure> {
+        let json = body.map(|body| serde_json::to_string(body).expect("keys are texts"));
+        let answer = self.read(path, json.as_deref())?;
+        self.parsed(if answer.is_empty() { b"null" } else { &answer })
+    }
+
     pub fn parsed<'b, T: Deserialize<'b>>(&self, body: &'b [u8]) -> Result<T, Failure> {
         serde_json::from_slice(body).map_err(|error| {
             let masters = &self.target.masters;
@@ -141,6 +153,9 @@ fn refused(status: u16, body: &[u8], masters: &str) -> Failure {
             next => format!("{} {}", plain(&error), plain(next)),
         },
         Err(_) => {
+            if let Some(refused) = credentials::refusal(masters, status, body) {
+                return Failure::new(code, refused.message);
+            }
             let text = String::from_utf8_lossy(&body[..body.len().min(SHOWN)]);
             let text = plain(text.trim()).into_owned();
             format!("{masters} answered {status}: {text}")

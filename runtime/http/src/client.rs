@@ -2,6 +2,7 @@ use crate::dial::dial;
 use crate::failure::Failure;
 use crate::link::{Link, Stream};
 use crate::proxy::{Proxies, Proxy};
+use crate::secure::{self, Expect};
 use crate::timeouts::Timeouts;
 use crate::tls::certificate_problem;
 use crate::url::{Url, escaped};
@@ -77,6 +78,7 @@ pub struct Http {
     timeouts: Timeouts,
     proxies: Proxies,
     advice: &'static str,
+    cluster: Option<Expect>,
 }
 
 impl Http {
@@ -88,7 +90,16 @@ impl Http {
             timeouts,
             proxies,
             advice: "add it or its authority to the host's certificates, or to SSL_CERT_FILE",
+            cluster: None,
         }
+    }
+
+    /// For servers of this kind in our own cluster. If the process is [`secure`], its requests use
+    /// its TLS and its credentials, whatever their URL's scheme is, and no proxy.
+    #[must_use]
+    pub fn in_cluster(self, expect: Expect) -> Http {
+        let cluster = Some(expect);
+        Http { cluster, ..self }
     }
 
     /// Replaces what errors advise to do about a certificate that is not trusted.
@@ -108,9 +119,24 @@ impl Http {
     ///
     /// # Errors
     /// When the server cannot be reached, does not answer in time or speaks no HTTP.
-    pub async fn send(&self, url: &Url, request: Request) -> Result<Response, Failure> {
-        let stream = self.connect(url).await?;
-        self.exchange(stream, url, request).await
+    pub async fn send(&self, url: &Url, mut request: Request) -> Result<Response, Failure> {
+        let Some(expect) = self.cluster.as_ref().filter(|_| secure::is_on()) else {
+            return self.exchange(self.connect(url).await?, url, request).await;
+        };
+        let failed = |error: &dyn Display| Failure::temporary(url, &error.to_string());
+        let (limit, address) = (self.timeouts.connect, url.host_and_port());
+        let wire = timeout(limit, secure::connect(&address, expect)).await;
+        let wire = wire.map_err(|_| failed(&format!("no connection within {limit:?}")))?;
+        let wire = wire.map_err(|error| failed(&error))?;
+        let login = secure::authorization(&wire).await;
+        if let Some(login) = login.map_err(|error| failed(&error))? {
+            let mut login = HeaderValue::try_from(login).map_err(|error| failed(&error))?;
+            login.set_sensitive(true);
+            request.headers.insert(AUTHORIZATION, login);
+        }
+        let mut url = url.clone();
+        url.secure = true;
+        self.exchange(Box::new(wire), &url, request).await
     }
 
     /// Like [`Http::send`], but follows redirects. Only the server of `url` receives the header

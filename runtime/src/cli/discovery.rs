@@ -1,16 +1,22 @@
 //! `tepui dns` and `tepui haproxy`: the processes through which clients find tasks.
 
 use clap::Args;
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 use tepui_base::cli::flags::{EndWithParent, Logging};
 use tepui_base::cli::process::{self, Signals};
 use tepui_base::cli::{Failure, logging};
+use tepui_commands::Reach;
 use tepui_discovery::{dns, haproxy};
+use tepui_security::folder::Folder;
 
 #[derive(Debug, Args)]
 pub(super) struct DnsFlags {
     #[command(flatten)]
     own: dns::Flags,
+    #[command(flatten)]
+    proof: Proof,
     #[command(flatten)]
     logging: Logging,
 }
@@ -20,24 +26,88 @@ pub(super) struct HaproxyFlags {
     #[command(flatten)]
     own: haproxy::Flags,
     #[command(flatten)]
+    proof: Proof,
+    #[command(flatten)]
     logging: Logging,
+}
+
+/// How these processes prove their name to a secure cluster.
+#[derive(Debug, Args)]
+#[command(rename_all = "snake_case")]
+struct Proof {
+    /// For a secure cluster: the file with the token of a principal that may view all tasks.
+    /// Without it: the variable TEPUI_TOKEN.
+    #[arg(
+        long,
+        env = "TEPUI_TOKEN_FILE",
+        hide_env_values = true,
+        value_name = "PATH"
+    )]
+    token_file: Option<PathBuf>,
+    /// Instead of a token, on a master's host: the folder with that host's identity.
+    #[arg(long, env = "TEPUI_SECURITY_DIR", value_name = "DIR")]
+    security_dir: Option<PathBuf>,
+}
+
+impl Proof {
+    /// Returns the host's folder, if that is used.
+    fn install(&self) -> Result<Option<Folder>, Failure> {
+        let reach = Reach {
+            // The masters issue the tickets for a scheduler that runs as a task.
+            master: Vec::from_iter(std::env::var("TEPUI_MASTER")),
+            context: None,
+            token_file: self.token_file.clone(),
+        };
+        let (false, Some(path)) = (reach.use_given_token()?, &self.security_dir) else {
+            return Ok(None);
+        };
+        let folder = Folder::new(path);
+        let identity = folder.install().map_err(Failure::run)?;
+        match identity.and_then(|identity| identity.signer) {
+            Some(_) => Ok(Some(folder)),
+            None => Err(Failure::usage(format!(
+                "--security_dir: {} has no master's identity, and an agent's may not view tasks. \
+                 Use --token_file, with a token from `tepui principal add NAME --may view`",
+                path.display()
+            ))),
+        }
+    }
+}
+
+/// The host's master renews the certificate in the folder.
+async fn follow_renewals(folder: Folder) {
+    let mut installed = None;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        // After an error the former certificate stays in use, and the next round tries again.
+        if folder.identity().is_ok_and(|stored| stored != installed) {
+            installed = folder.install().unwrap_or_default();
+        }
+    }
 }
 
 pub(super) fn dns(flags: DnsFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "dns")?;
-    until_signal(dns::run(flags.own))
+    until_signal(&flags.proof, dns::run(flags.own))
 }
 
 pub(super) fn haproxy(flags: HaproxyFlags) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, "haproxy")?;
-    until_signal(haproxy::run(flags.own))
+    until_signal(&flags.proof, haproxy::run(flags.own))
 }
 
-fn until_signal(work: impl Future<Output = Result<(), String>>) -> Result<ExitCode, Failure> {
+fn until_signal(
+    proof: &Proof,
+    work: impl Future<Output = Result<(), String>>,
+) -> Result<ExitCode, Failure> {
+    let folder = proof.install()?;
     process::block_on(2, async {
         let mut signals = Signals::listen(&EndWithParent {
             end_with_parent: false,
         })?;
+        if let Some(folder) = folder {
+            tokio::spawn(follow_renewals(folder));
+        }
         tokio::select! {
             result = work => result.map_err(Failure::run)?,
             _ = signals.next() => {}

@@ -7,6 +7,7 @@
 
 use crate::support::cluster::{Cluster, leads, local};
 use crate::support::needs::python_with;
+use crate::support::secure::SecureCluster;
 use crate::support::{Folder, http_get, shared, until};
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader};
@@ -144,6 +145,35 @@ fn real_clients_work_through_a_follower() {
     for script in SCRIPTS {
         let log = folder.path().join(script).with_extension("log");
         clients.pass_sent_on(script, follower(&masters), &log);
+    }
+}
+
+#[test]
+fn real_clients_work_with_a_secret_from_a_named_network() {
+    let Some(clients) = Clients::here() else {
+        return;
+    };
+    let mut cluster = SecureCluster::new(None);
+    let file = cluster.path("credentials");
+    std::fs::write(&file, "acc sesame\ntaskproc sesame\n").unwrap();
+    let credentials = format!("--set=master.credentials={}", file.display());
+    cluster.init(&[&credentials, "--set=agent.task_users=root"]);
+    until("the principals are stored", || {
+        cluster
+            .says(&["principal"])
+            .contains("taskproc")
+            .then_some(())
+    });
+    cluster.says(&["security", "plain", "127.0.0.1"]);
+    let named = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/accept/named");
+    for script in SCRIPTS {
+        let mut command = clients.command(&clients.scripts.join(script), cluster.master());
+        command.envs([("PRINCIPAL", "acc"), ("SECRET", "sesame")]);
+        command
+            .env("PYTHONPATH", &named)
+            .env("PYTHONDONTWRITEBYTECODE", "1");
+        let (status, said) = ended(command.spawn().unwrap());
+        assert!(status.success(), "{script}: {status}\n{said}");
     }
 }
 

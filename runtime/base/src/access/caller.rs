@@ -169,6 +169,13 @@ impl Caller {
         why
     }
 
+    /// Replaces the object of the latest decision in the audit log by what was done.
+    pub fn specify(&self, done: &str) {
+        if let Some(latest) = self.0.decisions.lock().last_mut() {
+            done.clone_into(&mut latest.object);
+        }
+    }
+
     fn note(&self, action: Action, object: &Object<'_>, refusal: Option<String>) {
         if self.is_open() {
             return;

@@ -127,10 +127,10 @@ impl Agent {
     where
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
-        let stream = client::connect(None, &self.0).await;
+        let stream = tepui_http::secure::connect(&self.0, &client::Expect::Agent).await;
         let stream = stream.map_err(|error| self.failed(&error))?;
         // Without this setting, a lost host is only noticed later.
-        let _ = Patience::HTTP.apply(&stream);
+        let _ = Patience::HTTP.apply(stream.tcp());
         let link = Link::over(stream, &self.0).await;
         let link = link.map_err(|error| self.failed(&error))?;
         let request = Request::post("/api/v1")

@@ -6,6 +6,7 @@ use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use std::fmt;
 use std::time::Duration;
+use tepui_http::secure::Expect;
 use tepui_http::{Http, Proxies, Request, Response, Timeouts, Url, connector};
 
 /// The largest answer or event. The state of 100,000 tasks has about 200 MB.
@@ -58,7 +59,7 @@ impl fmt::Display for Server {
 pub struct Client(Http);
 
 impl Client {
-    pub fn new() -> Result<Client, String> {
+    pub fn new(expect: Expect) -> Result<Client, String> {
         let timeouts = Timeouts {
             connect: Duration::from_secs(1),
             // Streams have a heartbeat of a few bytes every 10 or 15 seconds.
@@ -67,7 +68,8 @@ impl Client {
             ..Timeouts::default()
         };
         let tls = connector(None).map_err(|error| error.to_string())?;
-        Ok(Client(Http::new(tls, timeouts, Proxies::default())))
+        let http = Http::new(tls, timeouts, Proxies::default());
+        Ok(Client(http.in_cluster(expect)))
     }
 
     /// Sends a GET, or a POST if there is a `body` of JSON. The answer may have any status.
@@ -113,6 +115,11 @@ impl Client {
 pub fn successful(response: Response) -> Result<Response, String> {
     match response.status {
         StatusCode::OK => Ok(response),
+        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(format!(
+            "{} has the status {status}. A secure cluster needs --token_file with a token that may \
+             view all apps, or a master's --security_dir",
+            response.url
+        )),
         status => Err(format!("{} has the status {status}", response.url)),
     }
 }

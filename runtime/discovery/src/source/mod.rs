@@ -10,6 +10,7 @@ use client::{Client, Server};
 use marathon::Confirmation;
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_http::secure::Expect;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -64,11 +65,15 @@ impl Source {
             let cluster = masters::Cluster::new(servers.iter().map(Server::endpoint).collect());
             (servers, State::Masters(cluster))
         };
+        let client = Client::new(match state {
+            State::Masters(_) => Expect::Master,
+            State::Marathon(..) => Expect::Scheduler,
+        })?;
         let (publisher, catalogs) = watch::channel(None);
         let (resolved, snapshots) = watch::channel(None);
         let (failed, failure) = watch::channel(String::from("no answer"));
         let mut tasks = JoinSet::new();
-        tasks.spawn(follow(Client::new()?, servers, state, publisher, failed));
+        tasks.spawn(follow(client, servers, state, publisher, failed));
         tasks.spawn(hosts::resolve(catalogs, resolved));
         Ok(Source {
             snapshots,

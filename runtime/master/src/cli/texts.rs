@@ -37,7 +37,7 @@ const ALWAYS: [(&str, &str); 27] = [
     ("require_agent_domain", "false"),
     ("role_sorter", "drf"),
     ("root_submissions", "true"),
-    // Tepui has no authentication, whatever the flag is called.
+    // These name modules of Mesos. A secure cluster authenticates without them.
     ("authenticators", "none"),
     ("http_authenticators", "none"),
     ("authorizers", "none"),

@@ -132,6 +132,7 @@ impl Asked {
 
     pub(super) fn record(&self, done: &str) {
         tracing::info!(by = self.caller.name(), from = %self.caller.address(), "{done}");
+        self.caller.specify(done);
         audit::record(&self.master.mirror, &audit::caller(&self.head), done);
     }
 

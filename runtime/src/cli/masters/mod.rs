@@ -16,6 +16,7 @@ use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_base::cli::process;
 use tepui_base::http::client;
+use tepui_commands::credentials::refusal;
 use tepui_commands::{Access, Reach, daily};
 use tepui_master::http::masters::Masters;
 use tepui_mesos::duration;
@@ -29,6 +30,7 @@ use tepui_master::cli::{Member, member};
 // The commands below have a `--master` of their own, with another meaning in `rescue`.
 #[command(mut_arg("master", |flag| flag.global(false)))]
 #[command(mut_arg("context", |flag| flag.global(false)))]
+#[command(mut_arg("token_file", |flag| flag.global(false)))]
 #[group(skip)]
 pub struct Flags {
     /// Without a command, the masters are shown as the leader sees them.
@@ -265,7 +267,7 @@ impl Question {
         }
     }
 
-    async fn answered(self) -> Result<Vec<u8>, String> {
+    async fn answered(self) -> Result<Vec<u8>, Failure> {
         loop {
             let answer = match &self.json {
                 Some(json) => client::post(&self.address, &self.path, json).await,
@@ -280,7 +282,9 @@ impl Question {
                 ),
                 Ok(answer) => {
                     let why = String::from_utf8_lossy(&answer.body);
-                    return Err(format!("{} refuses: {why}", self.address));
+                    let other = || Failure::run(format!("{} refuses: {why}", self.address));
+                    let refusal = refusal(&self.address, answer.status.as_u16(), &answer.body);
+                    return Err(refusal.unwrap_or_else(other));
                 }
                 Err(why) => (why, None),
             };
@@ -326,7 +330,7 @@ impl Cluster<'_> {
             asking.join_next().await
         };
         match tokio::time::timeout(self.asked.timeout, answered).await {
-            Ok(Some(Ok(answer))) => answer.map_err(Failure::run),
+            Ok(Some(Ok(answer))) => answer,
             _ => Err(Failure::run(format!(
                 "no leader answered within {:?}; the last thing tried: {}. Name the masters that \
                  run with --master=HOST:PORT,HOST:PORT. If a majority of them is lost for ever, \

@@ -48,6 +48,18 @@ pub struct Flags {
     only: Vec<String>,
 }
 
+impl Flags {
+    /// The `HOST:PORT` of a scheduler that receives definitions. `None` if its URL is invalid.
+    #[must_use]
+    pub fn receiver(&self) -> Option<String> {
+        let url = self
+            .marathon
+            .as_ref()
+            .map_or(&self.to_cron, |_| &self.to_service);
+        Some(tepui_http::Url::with_login(url).ok()?.0.authority())
+    }
+}
+
 /// Runs the command. Returns its exit code: 0, or 1 if something was refused or failed.
 pub fn run(flags: &Flags) -> u8 {
     let mut rows = Vec::new();
@@ -72,13 +84,13 @@ async fn import(flags: &Flags, rows: &mut Vec<Row>) -> Result<(), String> {
     // Read all four first, so that a wrong address changes nothing.
     let mut apps = None;
     if let Some(source) = &flags.marathon {
-        let target = Server::new("--to_service", &flags.to_service)?;
+        let target = Server::new("--to_service", &flags.to_service)?.in_cluster();
         let source = Source::new("--marathon", source)?;
         apps = Some(apps::Import::read(&source, target, flags).await?);
     }
     let mut jobs = None;
     if let Some(source) = &flags.chronos {
-        let target = Server::new("--to_cron", &flags.to_cron)?;
+        let target = Server::new("--to_cron", &flags.to_cron)?.in_cluster();
         let source = Source::new("--chronos", source)?;
         jobs = Some(jobs::Import::read(&source, target, flags).await?);
     }

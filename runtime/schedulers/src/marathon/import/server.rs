@@ -5,6 +5,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde_json::Value;
 use std::path::PathBuf;
+use tepui_http::secure::Expect;
 use tepui_http::{Failure, Http, Proxies, Request, Timeouts, Url, excerpt};
 
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -64,6 +65,12 @@ impl Server {
         })
     }
 
+    /// Marks one of our own schedulers. Only these receive the user's token.
+    pub fn in_cluster(self) -> Server {
+        let http = self.http.in_cluster(Expect::Scheduler);
+        Server { http, ..self }
+    }
+
     /// The answer for the first of `paths` that the server has.
     pub async fn get(&self, paths: &[&str]) -> Result<Value, String> {
         let mut problems = Vec::new();
@@ -73,8 +80,13 @@ impl Server {
                 (StatusCode::OK, Ok(value)) => return Ok(value),
                 (StatusCode::OK, Err(_)) => format!("GET {path} is not answered with JSON"),
                 (StatusCode::UNAUTHORIZED, _) => {
-                    return Err(self.failed("it needs a login: use http://USER:PASSWORD@HOST:PORT"));
+                    return Err(self.failed(&format!(
+                        "it needs a login: use http://USER:PASSWORD@HOST:PORT, or for a secure \
+                         cluster `tepui login` or TEPUI_TOKEN ({})",
+                        reason(status, &body)
+                    )));
                 }
+                (StatusCode::FORBIDDEN, _) => return Err(self.failed(&reason(status, &body))),
                 _ => format!("GET {path} is answered with {status}"),
             });
         }

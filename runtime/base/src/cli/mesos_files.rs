@@ -1,0 +1,183 @@
+//! Reads Mesos' credentials and ACL files as principals.
+
+use crate::json_file;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::Read;
+use tepui_core::access::{Rights, Verb};
+use tepui_security::acls::{AclFile, repeated};
+
+/// The largest file.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// The contents of both files. It has no `Debug`, because it holds secrets.
+pub struct MesosFiles {
+    /// The secret of each principal. `None` without a credentials file.
+    secrets: Option<BTreeMap<String, String>>,
+    /// `None` without an ACL file.
+    acls: Option<AclFile>,
+}
+
+/// What the files change in a cluster.
+#[derive(Debug, Default)]
+pub struct Imported {
+    /// The new rights of each principal that the files concern.
+    pub rights: BTreeMap<String, Rights>,
+    /// What an operator should know, one sentence each.
+    pub notes: Vec<String>,
+}
+
+impl MesosFiles {
+    /// Reads the values of `--credentials` and `--acls`: a path or `file://PATH`. ACLs may also be
+    /// the JSON itself.
+    ///
+    /// # Errors
+    /// If a file is unreadable or invalid. The text contains no secret.
+    pub fn read(credentials: Option<&str>, acls: Option<&str>) -> Result<MesosFiles, String> {
+        let secrets = credentials.map(|place| match place.trim_start().starts_with('{') {
+            true => Err(String::from("give the path of a file, not its content")),
+            false => secrets(&content(place)?),
+        });
+        let acls = acls.map(|place| {
+            let bytes = match place.trim_start().starts_with('{') {
+                true => place.as_bytes().to_vec(),
+                false => content(place)?,
+            };
+            AclFile::parse(&json_file::parse(&bytes)?)
+        });
+        Ok(MesosFiles {
+            secrets: (secrets.transpose()).map_err(|why| format!("--credentials: {why}"))?,
+            acls: acls.transpose().map_err(|why| format!("--acls: {why}"))?,
+        })
+    }
+
+    /// The secret that the credentials file has for `principal`.
+    #[must_use]
+    pub fn secret(&self, principal: &str) -> Option<&str> {
+        Some(self.secrets.as_ref()?.get(principal)?)
+    }
+
+    /// Whether there is a credentials file, and `principal` is not in it.
+    #[must_use]
+    pub fn lacks(&self, principal: &str) -> bool {
+        self.secrets.is_some() && self.secret(principal).is_none()
+    }
+
+    /// Combines the files with the principals that a cluster has. Those keep their other rights.
+    #[must_use]
+    pub fn import(&self, known: &BTreeMap<String, Rights>) -> Imported {
+        let mut imported = Imported::default();
+        let absent = AclFile::parse(&json!({})).expect("an empty file is valid");
+        let file = self.acls.as_ref().unwrap_or(&absent);
+        let mut names = file.principals();
+        names.extend(self.secrets.iter().flatten().map(|(name, _)| &**name));
+        // Entries for ANY apply to those of earlier imports, too.
+        let earlier = known.iter().filter(|(_, rights)| rights.acls.is_some());
+        names.extend(earlier.map(|(name, _)| &**name));
+        let mut is_file_used = self.acls.is_some();
+        for name in names {
+            let mut rights = match known.get(name) {
+                // ACLs do not limit an administrator, so the secret would get all rights.
+                Some(rights) if rights.is_admin() => {
+                    let note = format!("{name} is an administrator here, and is left as it is");
+                    imported.notes.push(note);
+                    continue;
+                }
+                Some(rights) => rights.clone(),
+                // Mesos shows masters and agents to every principal. This verb does that.
+                None => Rights {
+                    may: vec![Verb::View],
+                    ..Rights::default()
+                },
+            };
+            // New secrets alone must not widen the rights of a known principal.
+            if self.acls.is_some() || !known.contains_key(name) {
+                rights.acls = Some(file.of(name));
+                is_file_used = true;
+            }
+            if self.lacks(name) {
+                let note = format!("{name} has no secret in the credentials file");
+                imported.notes.push(note);
+            }
+            imported.rights.insert(name.to_owned(), rights);
+        }
+        if is_file_used {
+            imported.notes.extend(file.notes.iter().cloned());
+        }
+        imported
+    }
+}
+
+fn content(place: &str) -> Result<Vec<u8>, String> {
+    let path = place.strip_prefix("file://").unwrap_or(place);
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path);
+    let read = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    match read.map_err(|error| format!("cannot read {path}: {error}"))? {
+        size if size as u64 > BYTES_MAX => Err(format!("{path} has over {BYTES_MAX} bytes")),
+        _ => Ok(bytes),
+    }
+}
+
+/// Reads JSON, or the older form with `PRINCIPAL SECRET` on each line.
+fn secrets(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    // This skips byte order marks, and the zeros of wide encodings.
+    let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
+    if matches!(first, Some(b'{' | b'[')) {
+        let file = json_file::parse(bytes)?;
+        let list = file.get("credentials");
+        let list = list.ok_or(r#"it needs "credentials": [{"principal": .., "secret": ..}]"#)?;
+        let pair = |(entry, number): (&Value, u32)| {
+            let text = |key| entry[key].as_str().filter(|text: &&str| !text.is_empty());
+            let pair = text("principal").zip(text("secret"));
+            let pair = pair.map(|(name, secret)| (name.to_owned(), secret.to_owned()));
+            pair.ok_or_else(|| format!(r#"entry {number} needs a "principal" and a "secret""#))
+        };
+        return repeated(list).iter().zip(1..).map(pair).collect();
+    }
+    let text = str::from_utf8(bytes).map_err(|_| "save the file as UTF-8")?;
+    let lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
+    let pair = |(line, number): (&str, u32)| match *line.split_whitespace().collect::<Vec<_>>() {
+        [name, secret] => Ok((name.to_owned(), secret.to_owned())),
+        _ => Err(format!("line {number} must be PRINCIPAL SECRET")),
+    };
+    let lines = lines.filter(|(line, _)| !line.trim().is_empty());
+    lines.map(pair).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_json_or_lines_and_errors_quote_no_secret() {
+        let json = "\u{feff}{\"credentials\": [{\"principal\": \"ana\", \"secret\": \"hush\"}]}";
+        let wide: Vec<u8> = json.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [json.as_bytes(), &wide, b"\r\nana  hush\r\n"] {
+            assert_eq!(secrets(file), Ok([("ana".into(), "hush".into())].into()));
+        }
+        for (file, text) in [
+            ("ana hush more", "line 1"),
+            (r#"{"principal": "ana", "secret": "hush"}"#, "credentials"),
+            (r#"{"credentials": [{"secret": "hush"}]}"#, "entry 1"),
+            (r#"{"credentials": [{"secret": 'hush'}]}"#, "quotation"),
+        ] {
+            let error = secrets(file.as_bytes()).unwrap_err();
+            assert!(error.contains(text) && !error.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn new_secrets_widen_no_rights_and_pass_over_administrators() {
+        let files = MesosFiles {
+            secrets: Some(secrets(b"operator a\nci b\nnew c").unwrap()),
+            acls: None,
+        };
+        let known = [("operator", Rights::all()), ("ci", Rights::default())];
+        let imported = files.import(&known.map(|(name, all)| (name.into(), all)).into());
+        assert_eq!(Vec::from_iter(imported.rights.keys()), ["ci", "new"]);
+        assert_eq!(imported.rights["ci"], Rights::default());
+        assert!(imported.notes[0].starts_with("operator is an administrator"));
+        assert!(imported.notes[1].starts_with("`permissive` is on"));
+    }
+}

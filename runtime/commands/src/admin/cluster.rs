@@ -1,0 +1,376 @@
+//! `tepui security`, `tepui authority` and `tepui hosts`.
+
+use super::{Changing, facts, get, send, time};
+use crate::contexts::To;
+use crate::credentials::{self, file::save_in};
+use crate::failure::{Failure, code};
+use crate::list::span;
+use crate::session::Session;
+use crate::text::{command, counted};
+use crate::world::Request;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use tepui_base::net::address;
+use tepui_core::access::Mode;
+use tepui_security::api::{self, Force, Issued, ListedHost, NewAuthority, Purpose, Status};
+use tepui_security::folder::{self, Folder};
+use tepui_security::token::Token;
+
+/// How many names of hosts a sentence has.
+const NAMES_MAX: usize = 10;
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+To secure a running cluster, without restarting a task:
+  tepui security enable
+  tepui token create --join agent
+  tepui security join MASTERS TOKEN --ip IP --security_dir WORK_DIR/security   # on each agent
+  tepui security enforce")]
+pub struct Security {
+    #[command(subcommand)]
+    step: Option<Step>,
+    #[command(flatten)]
+    pub(super) how: Changing,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Step {
+    /// Give the cluster an authority, and store the token of its first administrator. Callers
+    /// without a name keep all rights until `enforce`.
+    Enable(Own),
+    /// Give the agent of this host its identity, while it runs.
+    Join(Join),
+    /// Refuse all callers without a name, for ever.
+    Enforce {
+        /// Go on although some nodes have no identity. They are refused from then on.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Set the networks from which principals may call without TLS. Others there can read their
+    /// secrets.
+    #[command(after_help = "Example:\n  tepui security plain 10.0.3.0/24 127.0.0.1")]
+    Plain {
+        /// ADDRESS or ADDRESS/BITS. These replace the former ones.
+        #[arg(required_unless_present = "none", value_delimiter = ',')]
+        networks: Vec<String>,
+        /// Allow no network.
+        #[arg(long, conflicts_with = "networks")]
+        none: bool,
+    },
+}
+
+/// An authority of the operator's own.
+#[derive(Clone, Debug, Args)]
+struct Own {
+    /// Your own authority's certificate in PEM. Without it, the leader makes an authority.
+    #[arg(long = "ca_file", value_name = "PATH", requires = "ca_key_file")]
+    ca_file: Option<PathBuf>,
+    /// Its private key in PEM.
+    #[arg(long = "ca_key_file", value_name = "PATH", requires = "ca_file")]
+    ca_key_file: Option<PathBuf>,
+}
+
+impl Own {
+    fn read(&self) -> Result<NewAuthority, Failure> {
+        let (Some(certificate), Some(key)) = (&self.ca_file, &self.ca_key_file) else {
+            return Ok(NewAuthority::default());
+        };
+        let read = |path: &PathBuf| {
+            let failed = |error| Failure::usage(format!("{}: {error}", path.display()));
+            std::fs::read_to_string(path).map_err(failed)
+        };
+        let (certificate, key) = (read(certificate)?, read(key)?);
+        let own = Some(api::OwnAuthority { certificate, key });
+        Ok(NewAuthority { own })
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+struct Join {
+    /// The masters: HOST:PORT[,HOST:PORT..].
+    masters: String,
+    /// A token from `tepui token create --join agent`.
+    #[arg(env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
+    token: Hidden,
+    /// The agent's --security_dir, which by default is the folder `security` in its --work_dir.
+    #[arg(long = "security_dir", value_name = "DIR")]
+    security_dir: PathBuf,
+    /// The address at which others reach this host.
+    #[arg(long)]
+    ip: IpAddr,
+    /// A DNS name for its certificate.
+    #[arg(long)]
+    hostname: Option<String>,
+}
+
+/// A text that `Debug` and the errors of the command line do not show.
+#[derive(Clone)]
+struct Hidden(String);
+
+impl From<String> for Hidden {
+    fn from(text: String) -> Hidden {
+        Hidden(text)
+    }
+}
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("..")
+    }
+}
+
+impl Join {
+    fn run(&self) -> Result<(), Failure> {
+        let token: Token = self.token.0.parse().map_err(Failure::usage)?;
+        if token.purpose != Purpose::Agent {
+            let text = "this needs a token from `tepui token create --join agent`";
+            return Err(Failure::usage(text));
+        }
+        let names = [Some(self.ip.to_string()), self.hostname.clone()];
+        let names = Vec::from_iter(names.into_iter().flatten());
+        let folder = Folder::new(&self.security_dir);
+        let masters: Result<Vec<_>, _> = self.masters.split(',').map(address::parse).collect();
+        let masters = masters.map_err(Failure::usage)?;
+        let joining = folder::join(&folder, &masters, &token, "", &names);
+        match credentials::wait(joining)? {
+            Ok(_) => Ok(()),
+            Err(refused) if refused.is_final => Err(Failure::new(code::REFUSED, refused.why)),
+            Err(refused) => Err(Failure::new(code::NO_MASTER, refused.why)),
+        }
+    }
+}
+
+impl Security {
+    pub(super) fn to(&self) -> To {
+        match &self.step {
+            // It names its masters itself, so no others are probed.
+            Some(Step::Join(join)) => To {
+                master: Some(join.masters.clone()),
+                ..To::default()
+            },
+            _ => self.how.asking.to.clone(),
+        }
+    }
+
+    pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        let how = &self.how;
+        match &self.step {
+            None => {}
+            Some(Step::Enable(own)) => return self.enable(session, &own.read()?),
+            Some(Step::Join(join)) => {
+                join.run()?;
+                return how.asking.done(session, "This host has its identity.");
+            }
+            Some(Step::Enforce { force }) => {
+                how.confirm(session, "Refuse callers without a name, for ever?".into())?;
+                send(session, api::ENFORCE, &Force { force: *force })?;
+                return how.asking.done(session, "The cluster is secure.");
+            }
+            Some(Step::Plain { networks, .. }) => {
+                how.protect(session, "Replace the networks that need no TLS?".into())?;
+                let networks = networks.clone();
+                send(session, api::PLAIN_NETWORKS, &api::Networks { networks })?;
+            }
+        }
+        let status: Status = get(session, api::STATUS)?;
+        how.asking
+            .show(session, &status, &describe(&status, session))
+    }
+
+    fn enable(&self, session: &mut Session<'_, '_>, new: &NewAuthority) -> Result<(), Failure> {
+        let question = "Begin to secure the cluster? Earlier releases cannot run it afterwards.";
+        self.how.confirm(session, question.into())?;
+        let issued: Issued = session.call(api::ENABLE, Some(new))?;
+        let token = credentials::parse(&issued.token, "the leader's token")?;
+        let (settings, target) = (session.around.settings.as_deref(), &session.target);
+        let saved = save_in(settings, &token, &target.masters, target.name.as_deref());
+        let kept = match &saved {
+            Ok(context) => format!("It is stored with the context {context}"),
+            // It cannot be requested again.
+            Err(why) => format!("It cannot be stored ({}): {}", why.message, issued.token),
+        };
+        let text = format!(
+            "The cluster has an authority, and you have the token of the principal {}. {kept}\n\
+             Callers without a name still may do everything. `tepui security` shows what is left.",
+            api::OPERATOR
+        );
+        let json = json!({ "token": issued.token, "context": saved.ok() });
+        self.how.asking.show(session, &json, &text)
+    }
+}
+
+fn some_of(names: &[String]) -> String {
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+fn describe(status: &Status, session: &Session<'_, '_>) -> String {
+    let (mode, next) = match status.mode {
+        Mode::Open => ("open: anybody may do everything", "tepui security enable"),
+        Mode::Securing => (
+            "securing: callers without a name still may do everything",
+            match status.without_identity.is_empty() {
+                true => "give your scripts tokens, then: tepui security enforce",
+                false => "on these hosts: tepui security join --help",
+            },
+        ),
+        Mode::Secure => ("secure", ""),
+    };
+    let authority = status.pin.as_ref().zip(status.authority_expires);
+    let authority = authority.map(|(pin, end)| {
+        let (number, end) = (status.authority, time(end, session.now()));
+        format!("number {number}, pin {pin}, valid until {end}")
+    });
+    let hosts = authority.as_ref().map(|_| status.hosts.to_string());
+    let rotation = status.is_rotating.then(|| progress(status));
+    facts([
+        ("mode", mode.into()),
+        ("authority", authority.unwrap_or_default()),
+        ("rotation", rotation.unwrap_or_default()),
+        ("hosts", hosts.unwrap_or_default()),
+        ("no identity", some_of(&status.without_identity)),
+        ("plain from", status.plain_networks.join(", ")),
+        ("next", next.into()),
+    ])
+}
+
+fn progress(status: &Status) -> String {
+    let renewed = status.hosts.saturating_sub(status.behind.len());
+    let text = format!("{renewed} of {} renewed", counted(status.hosts, "hosts"));
+    match status.behind.is_empty() {
+        true => text,
+        false => format!("{text}; waiting for {}", some_of(&status.behind)),
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tepui authority >authority.crt
+  curl --cacert authority.crt -H \"Authorization: Bearer $TEPUI_TOKEN\" https://MASTER/state
+  tepui authority rotate")]
+pub struct Authority {
+    #[command(subcommand)]
+    verb: Option<Rotation>,
+    #[command(flatten)]
+    pub(super) how: Changing,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Rotation {
+    /// Replace the authority, and wait until all hosts have renewed. Tokens stay valid.
+    Rotate {
+        #[command(flatten)]
+        own: Own,
+        /// Stop waiting after this time, with exit code 124. The rotation goes on.
+        #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
+        timeout: Duration,
+    },
+    /// Stop trusting the former authorities now. That happens by itself when all hosts have
+    /// renewed.
+    Retire {
+        /// Go on although some hosts have not renewed.
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+impl Authority {
+    pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        let how = &self.how;
+        match &self.verb {
+            None => {
+                let request = Request::new(api::AUTHORITY, None, Some(session.timeout));
+                let pem = std::io::read_to_string(session.open(&request)?);
+                let pem = pem.map_err(|error| session.broken(&error))?;
+                how.asking.show(session, &json!({ "pem": pem }), &pem)
+            }
+            Some(Rotation::Rotate { own, timeout }) => {
+                let new = own.read()?;
+                how.confirm(session, "Replace the cluster's authority?".into())?;
+                send(session, api::ROTATE, &new)?;
+                let status = rotated(session, *timeout)?;
+                let text = "All hosts have certificates of the new authority. `tepui authority` \
+                            prints it for other programs.";
+                how.asking.show(session, &status, text)
+            }
+            Some(Rotation::Retire { force }) => {
+                how.confirm(session, "Stop trusting the former authorities?".into())?;
+                send(session, api::RETIRE, &Force { force: *force })?;
+                (how.asking).done(session, "Only the newest authority is trusted.")
+            }
+        }
+    }
+}
+
+/// Shows the progress of a rotation until it is complete.
+fn rotated(session: &mut Session<'_, '_>, timeout: Duration) -> Result<Status, Failure> {
+    let (start, mut shown) = (session.now(), String::new());
+    while Duration::from_millis(session.now().0.saturating_sub(start.0)) <= timeout {
+        let text = match get::<Status>(session, api::STATUS) {
+            Ok(status) if !status.is_rotating => return Ok(status),
+            Ok(status) => session.shown(&progress(&status)),
+            // The rotation outlasts a change of leader.
+            Err(failure) if failure.code == code::NO_MASTER => failure.message,
+            Err(failure) => return Err(failure),
+        };
+        if text != shown {
+            session.hint(format_args!("{text}"));
+            shown = text;
+        }
+        session.around.world.sleep(Duration::from_millis(500));
+    }
+    let text = "the rotation goes on: `tepui security` shows it. Revoke the hosts that never \
+                return with `tepui hosts revoke`";
+    Err(Failure::new(code::TIMEOUT, text))
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = "Example:\n  tepui hosts revoke 10.0.0.7")]
+pub struct Hosts {
+    #[command(subcommand)]
+    verb: Option<Revocation>,
+    #[command(flatten)]
+    pub(super) how: Changing,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Revocation {
+    /// Refuse a host's certificate for ever, and cut its connections.
+    Revoke {
+        /// Its id, or an address or a name that only this host has.
+        host: String,
+    },
+}
+
+impl Hosts {
+    pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        if let Some(Revocation::Revoke { host }) = &self.verb {
+            (self.how).confirm(session, format!("Revoke the host {host} for ever?"))?;
+            send(session, api::REVOKE, &api::Id { id: host.clone() })?;
+            let gone = command(&["mark-gone", "AGENT"]);
+            let text = format!("Revoked {host}. To have its tasks replaced at once: {gone}");
+            return self.how.asking.done(session, &text);
+        }
+        let mut hosts: Vec<ListedHost> = get(session, api::HOSTS)?;
+        hosts.sort_by_key(|host| host.joined);
+        let now = session.now();
+        let titles = ["HOST", "NAMES", "ROLE", "AUTHORITY", "JOINED", "REVOKED"];
+        self.how.asking.list(session, &hosts, titles, |host| {
+            [
+                host.id.clone(),
+                host.names.join(","),
+                (host.master).map_or("agent".into(), |number| format!("master {number}")),
+                host.authority.to_string(),
+                time(host.joined, now),
+                host.revoked.map_or("-".into(), |at| time(at, now)),
+            ]
+        })
+    }
+}

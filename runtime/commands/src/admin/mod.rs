@@ -1,0 +1,164 @@
+//! The commands that administer a secure cluster, over the routes of [`tepui_security::api`].
+
+mod audit;
+mod cluster;
+mod login;
+mod principals;
+mod tokens;
+
+use crate::act::confirm;
+use crate::command::with;
+use crate::contexts::To;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::table::{Cell, Head, Table};
+use crate::text::{clock, json_line, plain};
+use crate::world::Surroundings;
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+use tepui_page::time::Moment;
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum Command {
+    /// Store your token for a secure cluster, or print a link that logs in to its page.
+    Login(Box<login::Flags>),
+    /// Show your name and your rights.
+    Whoami(Box<Asking>),
+    /// List the principals that may do an action.
+    WhoCan(Box<principals::WhoCan>),
+    /// Add, change and list the people and programs that may use the cluster.
+    #[command(alias = "principals")]
+    Principal(Box<principals::Flags>),
+    /// Create, list and delete the tokens of principals, and those with which hosts join.
+    #[command(alias = "tokens")]
+    Token(Box<tokens::Flags>),
+    /// List the hosts that have joined; or revoke one.
+    Hosts(Box<cluster::Hosts>),
+    /// Print the certificate of the cluster's authority; or replace the authority.
+    Authority(Box<cluster::Authority>),
+    /// Show whether the cluster is secure; or secure it while it runs.
+    Security(Box<cluster::Security>),
+    /// Show who has changed what, and who was refused. Times are in UTC.
+    Audit(Box<audit::Flags>),
+}
+
+impl Command {
+    pub fn run(&self, around: &mut Surroundings<'_>) -> Result<(), Failure> {
+        use Command as C;
+        match self {
+            C::Login(flags) => login::run(around, flags),
+            C::Whoami(flags) => with(around, &flags.to, |at| principals::whoami(at, flags)),
+            C::WhoCan(flags) => with(around, &flags.asking.to, |at| flags.run(at)),
+            C::Principal(flags) => with(around, &flags.how.asking.to, |at| flags.run(at)),
+            C::Token(flags) => with(around, &flags.how.asking.to, |at| flags.run(at)),
+            C::Hosts(flags) => with(around, &flags.how.asking.to, |at| flags.run(at)),
+            C::Authority(flags) => with(around, &flags.how.asking.to, |at| flags.run(at)),
+            C::Security(flags) => with(around, &flags.to(), |at| flags.run(at)),
+            C::Audit(flags) => with(around, &flags.asking.to, |at| flags.run(at)),
+        }
+    }
+}
+
+/// Flags of all these commands.
+#[derive(Clone, Debug, Args)]
+pub struct Asking {
+    /// Write one JSON object a line, and nothing else.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten)]
+    to: To,
+}
+
+/// Flags of those that can change something.
+#[derive(Clone, Debug, Args)]
+struct Changing {
+    /// Do not ask. In a protected context, --context must name the cluster as well.
+    #[arg(short, long, global = true)]
+    yes: bool,
+    #[command(flatten)]
+    asking: Asking,
+}
+
+impl Asking {
+    /// Writes `value` as JSON, or else `lines`.
+    fn show(
+        &self,
+        session: &mut Session<'_, '_>,
+        value: &impl Serialize,
+        lines: &str,
+    ) -> Result<(), Failure> {
+        if self.json {
+            let json = serde_json::to_string(value).expect("plain data");
+            return session.say(format_args!("{}", json_line(&json)));
+        }
+        let mut lines = lines.lines();
+        lines.try_for_each(|line| session.say(format_args!("{}", plain(line))))
+    }
+
+    fn done(&self, session: &mut Session<'_, '_>, text: &str) -> Result<(), Failure> {
+        self.show(session, &json!({ "done": text }), text)
+    }
+
+    fn list<T: Serialize, const N: usize>(
+        &self,
+        session: &mut Session<'_, '_>,
+        items: &[T],
+        titles: [&'static str; N],
+        row: impl Fn(&T) -> [String; N],
+    ) -> Result<(), Failure> {
+        if self.json {
+            return items.iter().try_for_each(|one| self.show(session, one, ""));
+        }
+        let is_number = false;
+        let heads = titles.map(|title| Head { title, is_number });
+        let screen = session.around.screen.map(|screen| screen.columns);
+        let mut table = Table::new(heads.into(), screen, session.around.has_colour);
+        table.keep_reasons();
+        let rows = items.iter().map(|one| row(one).map(Cell::from).into());
+        Ok(table.write(session.around.out, rows.collect())?)
+    }
+}
+
+impl Changing {
+    /// Asks before a change that is hard to take back.
+    fn confirm(&self, session: &mut Session<'_, '_>, question: String) -> Result<(), Failure> {
+        confirm(session, question, self.yes)
+    }
+
+    /// Asks only in a protected context.
+    fn protect(&self, session: &mut Session<'_, '_>, question: String) -> Result<(), Failure> {
+        let is_free = !session.target.is_protected;
+        confirm(session, question, self.yes || is_free)
+    }
+}
+
+fn get<T: DeserializeOwned>(session: &mut Session<'_, '_>, path: &str) -> Result<T, Failure> {
+    session.call(path, None::<&()>)
+}
+
+fn send(session: &mut Session<'_, '_>, path: &str, body: &impl Serialize) -> Result<(), Failure> {
+    session.call::<IgnoredAny>(path, Some(body)).map(drop)
+}
+
+/// A time of the API, which is in seconds.
+fn time(seconds: u64, now: Moment) -> String {
+    clock(Moment(seconds.saturating_mul(1_000)), now)
+}
+
+/// One line for each fact that has a text.
+fn facts<const N: usize>(all: [(&str, String); N]) -> String {
+    let all = all.iter().filter(|(_, text)| !text.is_empty());
+    all.map(|(name, text)| [&format!("{name:<12}"), &*plain(text), "\n"].concat())
+        .collect()
+}
+
+/// The addresses of the masters, the leader first.
+fn masters(session: &mut Session<'_, '_>) -> Result<Vec<String>, Failure> {
+    let mut masters = session.view::<tepui_page::view::Masters>("masters")?.items;
+    masters.sort_by_key(|row| !row.master.leads);
+    Ok(Vec::from_iter(
+        masters.iter().map(|row| row.master.address.to_string()),
+    ))
+}

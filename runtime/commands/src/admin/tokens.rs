@@ -1,0 +1,155 @@
+//! `tepui token`.
+
+use super::{Changing, get, masters, send, time};
+use crate::failure::Failure;
+use crate::list::span;
+use crate::session::Session;
+use crate::text::command;
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::json;
+use std::time::Duration;
+use tepui_security::api::{self, Issued, ListedToken, NewToken, Purpose};
+
+const EXAMPLES: &str = "\
+Examples:
+  tepui token create --join agent --uses 50 --ttl 2h
+  tepui token create --join master
+  tepui token create --principal ci --ttl 90d --note 'build server' >ci.token";
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Flags {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    #[command(flatten)]
+    pub(super) how: Changing,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Verb {
+    /// Create a token and print it, or the command that joins with it. It is shown only once.
+    Create(New),
+    /// List the tokens, without their secrets.
+    List,
+    /// Delete a token, and the logins that were made with it. Hosts that have joined stay.
+    Delete {
+        /// As `tepui token list` shows it.
+        id: String,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("purpose").required(true))]
+struct New {
+    /// A token with which hosts join in this role.
+    #[arg(long, group = "purpose", value_parser = ["agent", "master"], value_name = "AS")]
+    join: Option<String>,
+    /// A token that has the name and the rights of this principal.
+    #[arg(long, group = "purpose", value_name = "NAME")]
+    principal: Option<String>,
+    /// How long it is valid [default: 1d for joins, for ever for principals].
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    ttl: Option<u64>,
+    /// How many hosts may join with it [default: one master, or any number of agents].
+    #[arg(long, conflicts_with = "principal", value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    uses: Option<u32>,
+    /// What it is for. The list shows this.
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+}
+
+/// Reads a lifetime.
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
+    match span(text).as_ref().map(Duration::as_secs)? {
+        0 => Err(String::from("the least is 1s")),
+        seconds => Ok(seconds),
+    }
+}
+
+impl Flags {
+    pub(super) fn run(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        match &self.verb {
+            None | Some(Verb::List) => self.list(session),
+            Some(Verb::Create(new)) => {
+                self.how.protect(session, "Create a token?".into())?;
+                let purpose = match new.join.as_deref() {
+                    Some("agent") => Purpose::Agent,
+                    Some(_) => Purpose::Master,
+                    None => Purpose::Principal,
+                };
+                let request = NewToken {
+                    purpose,
+                    principal: new.principal.clone(),
+                    ttl_seconds: new.ttl,
+                    uses: new.uses,
+                    note: new.note.clone().unwrap_or_default(),
+                };
+                create(session, &self.how, &request)
+            }
+            Some(Verb::Delete { id }) => {
+                // A whole token must not reach messages and the audit log.
+                let id = id.split('_').nth(3).unwrap_or(id).to_owned();
+                self.how.protect(session, format!("Delete token {id}?"))?;
+                let done = format!("Deleted token {id}.");
+                send(session, api::DELETE_TOKEN, &api::Id { id })?;
+                self.how.asking.done(session, &done)
+            }
+        }
+    }
+
+    fn list(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+        let mut tokens: Vec<ListedToken> = get(session, api::TOKENS)?;
+        tokens.sort_by_key(|token| token.created);
+        let now = session.now();
+        let titles = ["TOKEN", "FOR", "CREATED", "EXPIRES", "USES LEFT", "NOTE"];
+        self.how.asking.list(session, &tokens, titles, |token| {
+            let name = token.principal.as_deref().unwrap_or_default();
+            let purpose = match token.purpose {
+                Purpose::Agent => String::from("join as agent"),
+                Purpose::Master => String::from("join as master"),
+                Purpose::Principal => name.to_owned(),
+                Purpose::Login => format!("link for {name}"),
+            };
+            let expires = match token.expires {
+                None => String::from("never"),
+                Some(end) if end <= now.0 / 1_000 => String::from("expired"),
+                Some(end) => time(end, now),
+            };
+            let uses = token.uses.map_or("-".into(), |uses| uses.to_string());
+            let (id, created) = (token.id.clone(), time(token.created, now));
+            [id, purpose, created, expires, uses, token.note.clone()]
+        })
+    }
+}
+
+/// Creates a token. Standard output gets only the token or the command, for scripts.
+pub(super) fn create(
+    session: &mut Session<'_, '_>,
+    how: &Changing,
+    request: &NewToken,
+) -> Result<(), Failure> {
+    // This comes first, so that no failure loses a token that was made.
+    let leader = match request.purpose {
+        Purpose::Principal => None,
+        _ => masters(session)?.into_iter().next(),
+    };
+    let issued: Issued = session.call(api::TOKENS, Some(request))?;
+    let join = leader.map(|leader| command(&["join", &leader, &issued.token]));
+    let until = |end| format!("until {} UTC", time(end, session.now()));
+    let until = issued.expires.map_or("until it is deleted".into(), until);
+    let next = match join {
+        Some(_) => "Run this on the new host",
+        None => "Give it to `tepui login`, or set TEPUI_TOKEN",
+    };
+    if !how.asking.json {
+        let id = session.shown(&issued.id);
+        session.hint(format_args!(
+            "Token {id} is valid {until}, and is not shown again. {next}:"
+        ));
+    }
+    let mut json = json!(issued);
+    json["join"] = json!(join);
+    how.asking
+        .show(session, &json, &join.unwrap_or(issued.token))
+}

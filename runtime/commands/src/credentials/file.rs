@@ -1,0 +1,116 @@
+//! `credentials.toml`: one token for each secure cluster, by the pin of its authority.
+
+use crate::contexts::{Context, Contexts};
+use crate::failure::{Failure, code};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs;
+use std::path::Path;
+use tepui_base::disk::replaced;
+use tepui_base::net::address;
+use tepui_security::token::Token;
+
+const FILE: &str = "credentials.toml";
+
+/// The contents of the file. It has no `Debug`, because it holds tokens.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Stored {
+    pub(crate) clusters: BTreeMap<String, Credential>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Credential {
+    pub(crate) token: String,
+    /// A context with one of these masters never falls back to plain HTTP.
+    pub(crate) masters: String,
+}
+
+impl Credential {
+    pub(crate) fn is_for(&self, masters: &str) -> bool {
+        let bare = |text: &str| address::parse(text).unwrap_or_else(|_| text.to_owned());
+        let mut own = self.masters.split(',').map(bare);
+        own.any(|own| masters.split(',').any(|master| bare(master) == own))
+    }
+}
+
+impl Stored {
+    /// Reads the file. Without one, there are no credentials.
+    pub(crate) fn read(settings: Option<&Path>) -> Result<Stored, Failure> {
+        let Some(path) = settings.map(|folder| folder.join(FILE)) else {
+            return Ok(Stored::default());
+        };
+        let text = match fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            Err(error) => return Err(wrong(&path, &error)),
+        };
+        // The parser's message would quote the line, and with it a token.
+        toml::from_str(&text).map_err(|_| {
+            let cure = "the file is damaged: remove it, and run `tepui login` again";
+            wrong(&path, &cure)
+        })
+    }
+
+    pub(crate) fn write(&self, folder: &Path) -> Result<(), Failure> {
+        let path = folder.join(FILE);
+        let text = toml::to_string(self).expect("a map of texts is valid TOML");
+        fs::create_dir_all(folder).map_err(|error| wrong(&path, &error))?;
+        replaced::write(&path, text.as_bytes()).map_err(|error| wrong(&path, &error))
+    }
+}
+
+fn wrong(path: &Path, error: &dyn Display) -> Failure {
+    Failure::new(code::FAILED, format!("{}: {error}", path.display()))
+}
+
+/// [`super::save`] for any folder.
+pub(crate) fn save_in(
+    settings: Option<&Path>,
+    token: &Token,
+    masters: &str,
+    name: Option<&str>,
+) -> Result<String, Failure> {
+    let Some(folder) = settings else {
+        return Err(Failure::usage("set HOME: tokens are kept in a file there"));
+    };
+    let (mut stored, mut file) = (Stored::read(settings)?, Contexts::read(settings)?);
+    // A cluster that was founded again at the same address has another pin.
+    stored.clusters.retain(|_, old| !old.is_for(masters));
+    let credential = Credential {
+        token: token.reveal(),
+        masters: masters.to_owned(),
+    };
+    stored.clusters.insert(token.pin.to_string(), credential);
+    stored.write(folder)?;
+
+    // The address of ZooKeeper can have a password, and names are printed.
+    let first = masters
+        .rsplit('@')
+        .next()
+        .and_then(|all| all.split(',').next());
+    let mut same = file
+        .contexts
+        .iter()
+        .filter(|(_, old)| old.master == masters);
+    let name = name.or_else(|| same.next().map(|(name, _)| &**name));
+    let name = name.or(first).unwrap_or_default().to_owned();
+    let context = Context {
+        master: masters.to_owned(),
+        protect: file.contexts.get(&name).is_some_and(|old| old.protect),
+    };
+    file.contexts.insert(name.clone(), context);
+    file.current = Some(name.clone());
+    file.write(settings)?;
+    Ok(name)
+}
+
+#[test]
+fn the_first_form_of_the_file_is_read_and_written() {
+    let text = "[clusters.00ff]\ntoken = \"t\"\nmasters = \"a:1,b:1\"\n";
+    let stored: Stored = toml::from_str(&format!("{text}later = true")).unwrap();
+    assert_eq!(toml::to_string(&stored).unwrap(), text);
+    assert!(stored.clusters["00ff"].is_for("https://b:1/"));
+    assert!(!stored.clusters["00ff"].is_for("b:11"));
+}

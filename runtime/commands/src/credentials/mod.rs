@@ -1,0 +1,228 @@
+//! The token with which a command asks a secure cluster.
+//!
+//! A token has the pin of its cluster's authority, and is sent only to a master that has proved
+//! itself against that pin. Other servers receive a ticket.
+
+pub(crate) mod file;
+mod tickets;
+
+use crate::answering;
+use crate::contexts::Target;
+use crate::daily::settings;
+use crate::failure::{Failure, code};
+use crate::text::{command, cut, plain};
+use file::Stored;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::access::AUTHORITY;
+use tepui_base::cli;
+use tepui_base::http::client::{self, Expect};
+use tepui_base::net::find::Masters;
+use tepui_core::access::Mode;
+use tepui_http::secure::{self, Context, Setup};
+use tepui_security::api::{self, Purpose};
+use tepui_security::token::Token;
+use tickets::Tickets;
+
+/// The variable with a token.
+pub const VARIABLE: &str = "TEPUI_TOKEN";
+
+/// How long a command waits to learn which cluster it asks.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// At most this much of a file with a token or a password is read.
+const SECRET_BYTES_MAX: u64 = 1024;
+
+/// The longest refusal that is shown, in columns.
+const REFUSAL_MAX: usize = 600;
+
+/// Stores a token in the user's `credentials.toml`, with a context for `masters` that commands use
+/// from now on. Returns the context's name. Without `context`, that is the name which these
+/// masters have already, or else the address of the first one.
+///
+/// # Errors
+/// If `token` is invalid, or the files cannot be written.
+pub fn save(token: &str, masters: &str, context: Option<&str>) -> Result<String, cli::Failure> {
+    let (folder, token) = (settings(), parse(token, "the token")?);
+    Ok(file::save_in(folder.as_deref(), &token, masters, context)?)
+}
+
+/// Makes all requests of this process use a token, if the user has one for `target`.
+pub(crate) fn choose(
+    target: &Target,
+    token_file: Option<&Path>,
+    settings: Option<&Path>,
+    patience: Duration,
+) -> Result<(), Failure> {
+    if let Some(token) = given(token_file)? {
+        return install(token, &target.masters);
+    }
+    let stored = Stored::read(settings)?;
+    let mut all = stored.clusters.values();
+    let own = all.find(|one| target.name.is_some() && one.is_for(&target.masters));
+    let token = match own {
+        // No probe: an impostor could answer as an open cluster, and then receive secrets.
+        Some(own) => Some(parse(&own.token, "the stored token")?),
+        None => probe(&stored, &target.masters, patience)?,
+    };
+    token.map_or(Ok(()), |token| install(token, &target.masters))
+}
+
+/// The stored token of the cluster that answers at `servers`. `None` if that is open.
+pub(crate) fn probe(
+    stored: &Stored,
+    servers: &str,
+    patience: Duration,
+) -> Result<Option<Token>, Failure> {
+    let all = stored.clusters.values();
+    let tokens: Vec<Token> = all.filter_map(|one| one.token.parse().ok()).collect();
+    // The first request reports an invalid address, and servers that do not answer.
+    let (false, Ok(servers)) = (tokens.is_empty(), servers.parse()) else {
+        return Ok(None);
+    };
+    let found = wait(async { tokio::time::timeout(patience, fitting(tokens, &servers)).await });
+    Ok(found?.ok().flatten())
+}
+
+async fn fitting(mut tokens: Vec<Token>, masters: &Masters) -> Option<Token> {
+    let masters = answering::ordered(masters).await;
+    let first = masters.target(masters.addresses().first()?.clone());
+    let address = first.find().await.ok()?;
+    let health = format!("http://{address}/health");
+    // That fails for an address that was written with https://.
+    if let Ok(answer) = client::follow(&health, None).await {
+        let pin = answer.headers().get(AUTHORITY)?;
+        if let Some(at) = tokens.iter().position(|one| *pin == one.pin.to_string()) {
+            return Some(tokens.swap_remove(at));
+        }
+    }
+    // After a rotation, the token has the pin of a former authority.
+    for token in tokens {
+        let context = Context::new(setup(&token)).ok()?;
+        if context.connect(&address, &Expect::Scheduler).await.is_ok() {
+            return Some(token);
+        }
+    }
+    None
+}
+
+/// The token of `--token_file`, or else of [`VARIABLE`].
+pub(crate) fn given(token_file: Option<&Path>) -> Result<Option<Token>, Failure> {
+    if let Some(path) = token_file {
+        return parse(&secret_in(path, "--token_file")?, "--token_file").map(Some);
+    }
+    let text = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty());
+    text.map(|text| parse(&text, VARIABLE)).transpose()
+}
+
+/// The first line of a file. `flag` is for messages, which omit the path: it may be a token that
+/// was given by mistake.
+pub(crate) fn secret_in(path: &Path, flag: &str) -> Result<String, Failure> {
+    first_line(std::fs::File::open(path), flag)
+}
+
+pub(crate) fn first_line(
+    source: std::io::Result<impl Read>,
+    origin: &str,
+) -> Result<String, Failure> {
+    let mut text = String::new();
+    let read = source.and_then(|source| source.take(SECRET_BYTES_MAX).read_to_string(&mut text));
+    read.map_err(|error| Failure::usage(format!("cannot read {origin}: {error}")))?;
+    Ok(text.lines().next().unwrap_or_default().to_owned())
+}
+
+/// Reads a principal's token. `origin` is for messages.
+pub(crate) fn parse(text: &str, origin: &str) -> Result<Token, Failure> {
+    let wrong = |why: &str| Failure::usage(format!("{origin}: {why}"));
+    let token: Token = text.parse().map_err(|why: String| wrong(&why))?;
+    match token.purpose {
+        Purpose::Principal => Ok(token),
+        _ => Err(wrong(
+            "this token is for `tepui join` or for the page. Commands need one from `tepui token \
+             create --principal NAME`",
+        )),
+    }
+}
+
+fn setup(token: &Token) -> Setup {
+    Setup {
+        pin: Some(token.pin),
+        ..Setup::default()
+    }
+}
+
+/// Makes all requests of this process use TLS and `token`. Tickets come from `masters`.
+pub(crate) fn install(token: Token, masters: &str) -> Result<(), Failure> {
+    secure::install(setup(&token)).map_err(Failure::usage)?;
+    let masters = masters.to_owned();
+    secure::set_credentials(Arc::new(Tickets::new(token, masters)));
+    Ok(())
+}
+
+/// While a cluster is being secured, some agents have no TLS yet. Allows plain connections, which
+/// carry no credential, if the master at `address` reports that mode.
+pub(crate) async fn admit_plain_agents(address: &str) -> Option<()> {
+    let pin = Some(secure::pin()?);
+    let answer = client::get(address, api::STATUS).await.ok()?;
+    let status: api::Status = serde_json::from_slice(&answer.body).ok()?;
+    let setup = Setup {
+        pin,
+        allows_plain: status.mode == Mode::Securing,
+        ..Setup::default()
+    };
+    secure::install(setup).ok()
+}
+
+/// The cause and the cure of an answer with the status 401 or 403. `None` for any other one.
+#[must_use]
+pub fn refusal(address: &str, status: u16, body: &[u8]) -> Option<cli::Failure> {
+    let text = String::from_utf8_lossy(body);
+    let text = plain(&cut(text.trim(), REFUSAL_MAX)).into_owned();
+    let login = command(&["login", address]);
+    let message = match status {
+        401 if secure::is_on() => format!(
+            "{address} refuses your token: {text}\nTo use another one, set {VARIABLE} or run: \
+             {login}"
+        ),
+        // The server's own advice is for other clients.
+        401 if text.contains("is secure") => format!(
+            "{address} is a secure cluster, and you have no token for it. Get one from an \
+             administrator (`tepui token create`). Then set {VARIABLE}, or run: {login}"
+        ),
+        401 | 403 => format!("{address} answered {status}: {text}"),
+        _ => return None,
+    };
+    let code = code::REFUSED;
+    Some(cli::Failure { message, code })
+}
+
+/// Fails if the first of `masters` refuses this process' name. A scheduler would try for ever.
+pub(crate) async fn checked(masters: Masters) -> Result<Masters, cli::Failure> {
+    let asked = async {
+        let first = masters.target(masters.addresses().first()?.clone());
+        let address = first.find().await.ok()?;
+        match client::get(&address, api::WHOAMI).await {
+            Ok(answer) => refusal(&address, answer.status.as_u16(), &answer.body),
+            Err(_) => None,
+        }
+    };
+    let refused = tokio::time::timeout(Duration::from_secs(1), asked).await;
+    refused.ok().flatten().map_or(Ok(masters), Err)
+}
+
+/// Runs `work` to its end, on a thread of its own, because the caller may be inside a runtime.
+pub(crate) fn wait<T: Send>(work: impl Future<Output = T> + Send) -> Result<T, Failure> {
+    let run = || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().build()?;
+        let result = runtime.block_on(work);
+        // A look-up of a name may still block a thread.
+        runtime.shutdown_background();
+        std::io::Result::Ok(result)
+    };
+    let ran = std::thread::scope(|scope| scope.spawn(run).join());
+    let ran = ran.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    ran.map_err(|error| Failure::new(code::FAILED, error.to_string()))
+}

@@ -1,0 +1,87 @@
+//! What each kind of server receives. An agent or a scheduler's task may be stolen, so it gets a
+//! short ticket that no other server accepts.
+
+use super::refusal;
+use crate::answering;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+use tepui_base::http::client;
+use tepui_base::net::find::Masters;
+use tepui_http::secure::{Authorization, Credentials, Name};
+use tepui_security::api::{self, Issued};
+use tepui_security::token::Token;
+use tokio::sync::Mutex;
+
+/// How long a ticket is used. Its own end is by the masters' clock, which may differ from ours.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+
+pub(super) struct Tickets {
+    token: Token,
+    /// The value of `--master`.
+    masters: String,
+    /// By the server's name.
+    kept: Mutex<HashMap<String, (Instant, String)>>,
+}
+
+impl Tickets {
+    pub(super) fn new(token: Token, masters: String) -> Tickets {
+        Tickets {
+            token,
+            masters,
+            kept: Mutex::default(),
+        }
+    }
+
+    async fn ticket(&self, server: String) -> Result<String, String> {
+        // Holding the lock lets the readers of many tasks share one request.
+        let mut kept = self.kept.lock().await;
+        kept.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
+        if let Some((_, ticket)) = kept.get(&server) {
+            return Ok(ticket.clone());
+        }
+        let since = Instant::now();
+        let ticket = self.request(server.clone()).await;
+        let ticket =
+            ticket.map_err(|why| format!("no master has issued a ticket for it: {why}"))?;
+        kept.insert(server, (since, ticket.clone()));
+        Ok(ticket)
+    }
+
+    async fn request(&self, server: String) -> Result<String, String> {
+        let masters = answering::ordered(&self.masters.parse::<Masters>()?).await;
+        let first = masters.target(masters.addresses()[0].clone());
+        let address = first.find().await.map_err(|error| error.to_string())?;
+        let json = serde_json::to_vec(&api::Ticket { server }).expect("plain data");
+        let answer = client::post(&address, api::TICKET, &json).await?;
+        if let Some(refused) = refusal(&address, answer.status.as_u16(), &answer.body) {
+            return Err(refused.message);
+        }
+        let issued = serde_json::from_slice(&answer.body).map(|issued: Issued| issued.token);
+        issued.map_err(|_| format!("{address} answers {}", answer.status))
+    }
+}
+
+impl Credentials for Tickets {
+    fn authorization<'a>(&'a self, server: &'a Name) -> Authorization<'a> {
+        Box::pin(async move {
+            let secret = match server {
+                Name::Master { .. } => self.token.reveal(),
+                Name::Agent { .. } | Name::Instance { .. } => self.ticket(server.uri()).await?,
+            };
+            Ok(Some(format!("Bearer {secret}")))
+        })
+    }
+}
+
+#[test]
+fn only_masters_receive_the_token() {
+    let text = format!("tepui_user_{0}{0}_{0}_{0}{0}", "0123456789abcdef");
+    let tickets = Tickets::new(text.parse().unwrap(), String::from("no address"));
+    let sent_to = |name| super::wait(tickets.authorization(&name)).unwrap();
+    let master = sent_to(Name::Master { host: 1, id: 1 });
+    assert_eq!(master, Ok(Some(format!("Bearer {text}"))));
+    let (token, scheduler) = (1, String::from("service/shop"));
+    for other in [Name::Agent { host: 2 }, Name::Instance { token, scheduler }] {
+        assert!(sent_to(other).unwrap_err().contains("ticket"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Mesos' flags `--credentials` and `--acls`. A master stores their principals when it first leads.
+
+use crate::http::leader::{Leader, LeaderView};
+use crate::security::{Keeper, setting};
+use clap::Args;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_base::cli::mesos_files::MesosFiles;
+use tepui_base::cli::{Failure, security};
+use tepui_core::access::{Access, Change, Mode, Rights};
+use tepui_security::api::SetPrincipal;
+use tepui_security::token::is_password;
+
+const CURE: &str = "this cluster is open, so anybody may do everything. Secure it first: see \
+                    `tepui security --help`, or `tepui init` for a new one";
+
+/// The pause before principals that were not stored are tried again.
+const RETRY: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct MesosAccess {
+    /// In a secure cluster: Mesos' file of principals and their secrets. It is read at the start. A
+    /// principal of an earlier import that is not in it loses its secret [env: TEPUI_CREDENTIALS].
+    #[arg(long, value_name = "PATH")]
+    credentials: Option<String>,
+    /// In a secure cluster: Mesos' ACLs for these principals [env: TEPUI_ACLS].
+    #[arg(long, value_name = "PATH|JSON")]
+    acls: Option<String>,
+}
+
+impl MesosAccess {
+    /// Reads the files. Call it when the host's identity is installed.
+    pub(super) fn read(&self) -> Result<Option<MesosFiles>, Failure> {
+        let given = |flag: &Option<String>, name: &str| {
+            let set = |prefix| std::env::var(format!("{prefix}_{name}")).ok();
+            let value = flag
+                .clone()
+                .or_else(|| set("TEPUI"))
+                .or_else(|| set("MESOS"));
+            value.filter(|value| !value.is_empty())
+        };
+        let credentials = given(&self.credentials, "CREDENTIALS");
+        let acls = given(&self.acls, "ACLS");
+        if credentials.is_none() && acls.is_none() {
+            return Ok(None);
+        }
+        if security::mode() != Mode::Open {
+            let files = MesosFiles::read(credentials.as_deref(), acls.as_deref());
+            return files.map(Some).map_err(Failure::usage);
+        }
+        if self.credentials.is_some() || self.acls.is_some() {
+            let text = format!("--credentials and --acls would have no effect: {CURE}");
+            return Err(Failure::usage(text));
+        }
+        // Earlier releases started with these variables set.
+        tracing::warn!("the variables for --credentials and --acls have no effect: {CURE}");
+        Ok(None)
+    }
+}
+
+/// Returns when all principals of `files` are stored.
+pub(super) async fn store(files: Option<MesosFiles>, keeper: Keeper, leader: Leader) {
+    let Some(files) = files.map(Arc::new) else {
+        return;
+    };
+    let (mut leads, mut stored) = (leader.subscribe(), keeper.subscribe());
+    let mut is_reported = false;
+    loop {
+        // Neither fails, because `leader` and `keeper` own the senders. A new cluster is open until
+        // its founding is stored.
+        let _ = stored.wait_for(|access| access.mode != Mode::Open).await;
+        let _ = leads.wait_for(|view| *view == LeaderView::ThisMaster).await;
+        let principals = keeper.access().principals;
+        let known = principals
+            .iter()
+            .map(|(name, one)| (name.clone(), one.rights.clone()));
+        let imported = files.import(&known.collect());
+        if !std::mem::replace(&mut is_reported, true) {
+            (imported.notes.iter()).for_each(|note| tracing::warn!("{note}"));
+        }
+        let mut is_complete = true;
+        // One by one, so that an invalid name does not leave the former rights of all others.
+        for (name, rights) in imported.rights {
+            let (files, access, own) = (Arc::clone(&files), keeper.access(), name.clone());
+            let hashing =
+                tokio::task::spawn_blocking(move || changes(&files, &access, own, rights));
+            let Ok(changes) = hashing.await else { return };
+            if !changes.is_empty()
+                && let Err(why) = keeper.change(changes).await
+            {
+                tracing::error!("cannot store the principal {name:?} of Mesos' files: {why}");
+                is_complete = false;
+            }
+        }
+        if is_complete {
+            return tracing::info!("the principals of --credentials and --acls are stored");
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Nothing changes if the files are as before, so that a restart ends no login.
+fn changes(files: &MesosFiles, access: &Access, name: String, rights: Rights) -> Vec<Change> {
+    let former = access.principals.get(&name);
+    let hash = former.and_then(|former| former.password.as_ref());
+    let password = match (files.secret(&name), hash) {
+        (Some(secret), Some(hash)) if is_password(secret, hash) => None,
+        (Some(secret), _) => Some(secret.to_owned()),
+        // As in Mesos, removing a line and restarting takes the access away.
+        (None, Some(_)) if files.lacks(&name) => Some(String::new()),
+        (None, _) => None,
+    };
+    if password.is_none() && former.is_some_and(|former| former.rights == rights) {
+        return Vec::new();
+    }
+    let new = SetPrincipal {
+        name,
+        rights,
+        password,
+    };
+    setting(access, new)
+}

@@ -1,0 +1,258 @@
+//! Compiles a Mesos ACL file to the rules of each principal.
+//!
+//! The file has one list for each action. The first entry whose principals and objects both match
+//! decides, and `permissive` decides if none does. `NONE` matches everything and allows nothing.
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::access::{Acls, Action, Rule, covers};
+
+/// Mesos checks a second list for these actions: the user of the parent container.
+const UNDER_PARENT: [(Action, &str); 2] = [
+    (
+        Action::LaunchNestedContainersAsUser,
+        "launch_nested_containers_under_parent_with_user",
+    ),
+    (
+        Action::LaunchNestedContainerSessionsAsUser,
+        "launch_nested_container_sessions_under_parent_with_user",
+    ),
+];
+
+/// Mesos' lists that have no action here, with the reason.
+const MEANINGLESS: [(&str, &str); 2] = [
+    ("register_agents", "agents join with tokens"),
+    (
+        "create_block_disks destroy_block_disks create_mount_disks destroy_mount_disks \
+         destroy_raw_disks modify_resource_provider_configs mark_resource_providers_gone \
+         view_resource_providers",
+        "there are no resource providers",
+    ),
+];
+
+/// A parsed ACL file.
+#[derive(Clone, Debug)]
+pub struct AclFile {
+    permissive: bool,
+    lists: BTreeMap<String, Vec<Entry>>,
+    /// What an operator should know about the file, one sentence each.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    /// `None` matches all, here and in `objects`.
+    principals: Option<Vec<String>>,
+    objects: Option<Vec<String>>,
+    allows: bool,
+}
+
+impl Entry {
+    /// A `principal` or `object` of `None` stands for one that no entry names.
+    fn matches(&self, principal: Option<&str>, object: Option<&str>) -> bool {
+        let names = |listed: &String, name: &str| match listed.ends_with("/%") {
+            true => covers(listed, name),
+            false => listed == name,
+        };
+        let has = |list: &Option<Vec<String>>, name: Option<&str>| match list {
+            None => true,
+            Some(list) => name.is_some_and(|name| list.iter().any(|one| names(one, name))),
+        };
+        has(&self.principals, principal) && has(&self.objects, object)
+    }
+
+    fn is_covered_by(&self, earlier: &[Entry]) -> bool {
+        fn cases(list: Option<&Vec<String>>) -> Vec<Option<&str>> {
+            list.map_or(vec![None], |all| {
+                all.iter().map(|one| Some(&**one)).collect()
+            })
+        }
+        let objects = cases(self.objects.as_ref());
+        cases(self.principals.as_ref())
+            .into_iter()
+            .all(|principal| {
+                let is_decided = |object| earlier.iter().any(|one| one.matches(principal, object));
+                objects.iter().copied().all(is_decided)
+            })
+    }
+}
+
+/// The elements of a repeated field. Mesos accepts a single one in place of a list.
+#[must_use]
+pub fn repeated(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(all) => all,
+        one => std::slice::from_ref(one),
+    }
+}
+
+/// The key of an entry's objects, and whether they can have names.
+fn objects_key(action: Action) -> (&'static str, bool) {
+    use Action as A;
+    match action {
+        A::RegisterFrameworks
+        | A::ReserveResources
+        | A::CreateVolumes
+        | A::ResizeVolumes
+        | A::GetQuotas
+        | A::UpdateQuotas
+        | A::ViewRoles
+        | A::UpdateWeights => ("roles", true),
+        A::TeardownFrameworks => ("framework_principals", true),
+        A::UnreserveResources => ("reserver_principals", true),
+        A::DestroyVolumes => ("creator_principals", true),
+        A::GetEndpoints => ("paths", true),
+        A::AccessMesosLogs => ("logs", false),
+        A::ViewFlags => ("flags", false),
+        A::SetLogLevel => ("level", false),
+        A::PruneImages => ("images", false),
+        A::DrainAgents | A::DeactivateAgents | A::ReactivateAgents => ("agents", false),
+        // Mesos accepts names here, although they never match.
+        A::MarkAgentsGone => ("agents", true),
+        A::GetMaintenanceSchedules
+        | A::UpdateMaintenanceSchedules
+        | A::StartMaintenances
+        | A::StopMaintenances
+        | A::GetMaintenanceStatuses => ("machines", false),
+        other => ("users", !other.name().contains("standalone")),
+    }
+}
+
+/// The names that `entry[key]` matches, and whether it allows them.
+fn entity(entry: &Value, key: &str) -> Result<(Option<Vec<String>>, bool), String> {
+    let wrong = || format!(r#"needs "{key}": {{"values": ["NAME"]}}, {{"type": "ANY"}} or "NONE""#);
+    let entity = Some(&entry[key]).filter(|one| one.is_object());
+    let entity = entity.ok_or_else(wrong)?;
+    match &entity["type"] {
+        kind if kind == "ANY" || kind == "NONE" => Ok((None, kind == "ANY")),
+        kind if kind == "SOME" || kind.is_null() => {
+            let names = repeated(&entity["values"]).iter();
+            let names: Option<_> = names.map(|one| one.as_str().map(String::from)).collect();
+            Ok((Some(names.ok_or_else(wrong)?), true))
+        }
+        _ => Err(wrong()),
+    }
+}
+
+fn entry(value: &Value, action: Action) -> Result<Entry, String> {
+    let (key, has_names) = objects_key(action);
+    let (principals, allows_principals) = entity(value, "principals")?;
+    let (mut objects, allows_objects) = entity(value, key)?;
+    if objects.is_some() && !has_names {
+        return Err(format!(r#"needs the type ANY or NONE in "{key}""#));
+    }
+    if let (Action::MarkAgentsGone, Some(names)) = (action, &mut objects) {
+        names.clear();
+    }
+    Ok(Entry {
+        principals,
+        objects,
+        allows: allows_principals && allows_objects,
+    })
+}
+
+impl AclFile {
+    /// # Errors
+    /// Names the first entry that is invalid.
+    pub fn parse(file: &Value) -> Result<AclFile, String> {
+        let fields = file.as_object().ok_or("it is not a JSON object")?;
+        let permissive = match &file["permissive"] {
+            value if value.is_null() || value == true || value == "true" => true,
+            value if value == false || value == "false" => false,
+            _ => return Err(String::from("\"permissive\" must be true or false")),
+        };
+        let (mut lists, mut notes) = (BTreeMap::new(), Vec::new());
+        if permissive {
+            notes.push(String::from(
+                "`permissive` is on: each principal may do every action of Mesos that no entry \
+                 forbids, and that includes tasks as root. Set it to false in the ACLs",
+            ));
+        }
+        for (name, list) in fields.iter().filter(|(name, _)| *name != "permissive") {
+            let parent = UNDER_PARENT.iter().find(|(_, list)| list == name);
+            let action = parent.map(|(action, _)| *action).or(name.parse().ok());
+            let Some(action) = action.filter(|action| action.is_of_mesos()) else {
+                let has = |names: &str| names.split(' ').any(|one| one == name);
+                notes.push(match MEANINGLESS.iter().find(|(names, _)| has(names)) {
+                    Some((_, why)) => format!("{name} has no meaning here: {why}"),
+                    None => format!("{name} is ignored, as by Mesos: check its spelling"),
+                });
+                continue;
+            };
+            let mut entries: Vec<Entry> = Vec::new();
+            for (value, number) in repeated(list).iter().zip(1..) {
+                let place = format!("entry {number} of {name}");
+                let entry = entry(value, action).map_err(|why| format!("{place} {why}"))?;
+                match entry.is_covered_by(&entries) {
+                    true => notes.push(format!(
+                        "{place} is never reached: earlier entries decide all that it matches"
+                    )),
+                    false => entries.push(entry),
+                }
+            }
+            lists.insert(name.clone(), entries);
+        }
+        Ok(AclFile {
+            permissive,
+            lists,
+            notes,
+        })
+    }
+
+    /// The principals that entries name.
+    #[must_use]
+    pub fn principals(&self) -> BTreeSet<&str> {
+        let entries = self.lists.values().flatten();
+        let names = entries.flat_map(|entry| entry.principals.iter().flatten());
+        names.map(String::as_str).collect()
+    }
+
+    /// The rules of one principal.
+    #[must_use]
+    pub fn of(&self, principal: &str) -> Acls {
+        let mut rules = Vec::new();
+        for &action in Action::ALL {
+            let rule = |objects, allows| Rule {
+                action: action.name().to_owned(),
+                objects,
+                allows,
+            };
+            let own = self.entries(action.name(), principal);
+            let Some((_, parent)) = UNDER_PARENT.iter().find(|(one, _)| *one == action) else {
+                rules.extend(own.iter().map(|one| rule(one.objects.clone(), one.allows)));
+                continue;
+            };
+            // One action stands for both lists, so a user must be allowed by both.
+            let lists = [own, self.entries(parent, principal)];
+            let allows = |user: Option<&str>| {
+                lists.iter().all(|list| {
+                    let first = list.iter().find(|one| one.matches(Some(principal), user));
+                    first.map_or(self.permissive, |entry| entry.allows)
+                })
+            };
+            let entries = lists.iter().flatten();
+            let users = entries.flat_map(|one| one.objects.iter().flatten());
+            for user in users.collect::<BTreeSet<_>>() {
+                rules.push(rule(Some(vec![user.clone()]), allows(Some(user))));
+            }
+            if allows(None) != self.permissive {
+                rules.push(rule(None, !self.permissive));
+            }
+        }
+        Acls {
+            rules,
+            permissive: self.permissive,
+        }
+    }
+
+    fn entries(&self, list: &str, principal: &str) -> Vec<&Entry> {
+        let has = |names: &Vec<String>| names.iter().any(|name| name == principal);
+        let all = self.lists.get(list).into_iter().flatten();
+        all.filter(|one| one.principals.as_ref().is_none_or(has))
+            .collect()
+    }
+}

@@ -1,0 +1,259 @@
+//! The commands of users and administrators.
+
+use crate::support::cluster::Cluster;
+use crate::support::secure::{SecureCluster, basic};
+use crate::support::{Running, free_ports, tepui, until};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use tepui_testkit::identity::Identity;
+
+/// Runs `command` with the words of `line`. Returns standard output, then standard error.
+#[track_caller]
+fn ends(mut command: Command, line: &str, code: i32) -> (String, String) {
+    let output = command.args(line.split(' ')).output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    (text(&output.stdout), text(&output.stderr))
+}
+
+#[track_caller]
+fn says(command: Command, line: &str) -> String {
+    ends(command, line, 0).0
+}
+
+/// The binary of a user who has stored nothing yet.
+fn stranger(cluster: &SecureCluster) -> Command {
+    let mut command = tepui();
+    command.env("XDG_CONFIG_HOME", cluster.path("stranger"));
+    command.env("TEPUI_MASTER", cluster.master());
+    command
+}
+
+fn holder(cluster: &SecureCluster, token: &str) -> Command {
+    let mut command = stranger(cluster);
+    command.env("TEPUI_TOKEN", token);
+    command
+}
+
+fn names(lines: &str, key: &str) -> Vec<String> {
+    let field = |line| serde_json::from_str::<Value>(line).unwrap()[key].clone();
+    let fields = lines.lines().map(field);
+    fields.map(|one| one.as_str().unwrap().into()).collect()
+}
+
+#[test]
+fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
+    let mut cluster = SecureCluster::start(&[]);
+    // Tasks must run on the second host, because only its agent receives tickets.
+    cluster.says(&["deactivate", "127.0.0.1", "--yes"]);
+    cluster.join("agent", &["--set=agent.task_users=root"]);
+    let (master, service) = (cluster.master(), cluster.service());
+    let operator = || cluster.command();
+    let file = cluster.path("apps.json");
+    let app = json!({
+        "id": "/shop/web", "cmd": "echo open; sleep 600", "cpus": 0.1, "mem": 32,
+        "portDefinitions": [{ "port": 10123 }],
+    });
+    fs::write(&file, json!({ "apps": [app] }).to_string()).unwrap();
+    let import = format!(
+        "import --marathon={} --to_service=http://{service}",
+        file.display()
+    );
+    assert!(
+        ends(stranger(&cluster), &import, 1)
+            .1
+            .contains("tepui login")
+    );
+    says(operator(), &import);
+    until("the task has written", || {
+        let output = cluster.run(&["logs", "/shop/web"]).stdout;
+        String::from_utf8_lossy(&output)
+            .contains("open")
+            .then_some(())
+    });
+    assert_eq!(says(operator(), "exec shop_web echo inside"), "inside");
+    assert_eq!(says(operator(), "execute --command=uname"), "Linux");
+    assert!(says(operator(), "masters list").contains("leads"));
+    assert!(says(operator(), "complete zsh -- tepui kill shop").starts_with("shop_web"));
+    let audit = format!("audit --agent={} --json", cluster.hosts[1].ip);
+    let actions = names(&says(operator(), &audit), "action");
+    assert!(actions.iter().any(|one| one.starts_with("launch_nested")));
+
+    for (line, code) in [
+        ("status", 5),
+        ("masters list", 5),
+        ("execute --command=true", 5),
+        ("exec shop_web true", 125),
+    ] {
+        let (_, why) = ends(stranger(&cluster), line, code);
+        assert!(why.contains(&format!("tepui login {master}")), "{why}");
+    }
+    let viewer = says(operator(), "principal add viewer --may=view");
+    for (line, code) in [("scale /shop/web 2 --yes", 5), ("exec shop_web true", 125)] {
+        let (_, why) = ends(holder(&cluster, &viewer), line, code);
+        assert!(why.contains("viewer may not"), "{why}");
+    }
+    let refusals = says(operator(), "audit --refused --principal=viewer --since=1h");
+    assert!(refusals.contains("update_apps"), "{refusals}");
+    discovery_works(&cluster, &viewer);
+}
+
+fn discovery_works(cluster: &SecureCluster, viewer: &str) {
+    let (master, service) = (cluster.master(), cluster.service());
+    let folder = |host: usize| cluster.hosts[host].path("security").display().to_string();
+    for source in [
+        format!("--master={master}"),
+        format!("--marathon={service}"),
+    ] {
+        let line = format!("haproxy --once {source}");
+        let by_token = says(holder(cluster, viewer), &line);
+        let by_folder = format!("{line} --security_dir={}", folder(0));
+        assert_eq!(says(stranger(cluster), &by_folder), by_token);
+        assert!(by_token.contains(&cluster.hosts[1].ip), "{by_token}");
+    }
+    let port = free_ports(1)[0];
+    let dns = format!("dns --ip=127.0.0.1 --port={port} --master={master}");
+    let of_agent = format!("{dns} --security_dir={}", folder(1));
+    assert!(
+        ends(stranger(cluster), &of_agent, 2)
+            .1
+            .contains("--token_file")
+    );
+    let dns = Running::start(
+        stranger(cluster).args(dns.split(' ')),
+        &cluster.path("dns.log"),
+    );
+    until("the refusal has its cure", || {
+        dns.log_text().contains("--token_file").then_some(())
+    });
+}
+
+#[test]
+fn a_login_is_stored_and_found_by_the_pin_also_after_a_rotation() {
+    let cluster = SecureCluster::start(&[]);
+    let (master, operator) = (cluster.master(), || cluster.command());
+    let token = says(operator(), "principal add ana --may=view --apps=shop/%");
+    let join = says(operator(), "token create --join=agent --uses=2 --ttl=1h");
+    let for_hosts = join.strip_prefix(&format!("tepui join {master} ")).unwrap();
+    let login = |token: &str, code| {
+        fs::write(cluster.path("token"), format!("{token}\n")).unwrap();
+        let mut command = stranger(&cluster);
+        command.stdin(File::open(cluster.path("token")).unwrap());
+        ends(command, &format!("login {master} --name=prod"), code).1
+    };
+    let file = cluster.path("stranger/tepui/credentials.toml");
+    let wrong = format!("{}{}", &token[..token.len() - 32], "0".repeat(32));
+    for (text, code) in [(&token[..40], 2), (for_hosts, 2), (&wrong, 5)] {
+        assert!(!login(text, code).contains(text) && !file.exists());
+    }
+    login(&token, 0);
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(says(stranger(&cluster), "whoami --context=prod").contains("/shop/%"));
+    let link = says(stranger(&cluster), "login --link");
+    assert!(link.starts_with(&format!("https://{master}/#login=tepui_login_")));
+    assert!(!says(operator(), "audit --json").contains("secure: use https"));
+
+    let open = Cluster::with_masters(1, &[]);
+    let elsewhere = format!("whoami --master={}", open.address(open.leader()));
+    assert!(says(stranger(&cluster), &elsewhere).contains("asks for no name"));
+    let (_, why) = ends(holder(&cluster, &token), &elsewhere, 4);
+    assert!(why.contains("does not speak TLS"), "{why}");
+
+    let former = says(operator(), "authority");
+    assert_eq!(former, cluster.authority().trim());
+    ends(operator(), "authority rotate", 5);
+    says(operator(), "authority rotate --yes");
+    assert!(!says(operator(), "authority").contains(&former));
+    assert_eq!(
+        names(&says(stranger(&cluster), "whoami --json"), "name"),
+        ["ana"]
+    );
+
+    let id = names(&says(stranger(&cluster), "whoami --json"), "token").remove(0);
+    assert!(says(operator(), "token list").contains(&id));
+    says(operator(), &format!("token delete {id}"));
+    assert!(ends(stranger(&cluster), "status", 5).1.contains("deleted"));
+    let folder = cluster.hosts[0].path("security");
+    let rescue = format!("login {master} --security_dir={}", folder.display());
+    assert!(says(stranger(&cluster), &rescue).contains("as operator"));
+    assert!(says(stranger(&cluster), "hosts").contains("master 1"));
+}
+
+#[test]
+fn principals_come_from_flags_and_from_the_files_of_mesos() {
+    let mut cluster = SecureCluster::new(None);
+    let (secrets, acls) = (cluster.path("secrets"), cluster.path("acls.json"));
+    fs::write(&secrets, "spark one\nold two\n").unwrap();
+    let may_run = |user: &str| {
+        let entry = json!({ "principals": { "values": ["spark"] }, "users": { "values": [user] } });
+        let file = json!({ "permissive": false, "run_tasks": [entry, entry] });
+        fs::write(&acls, file.to_string()).unwrap();
+    };
+    may_run("www");
+    let flag = |name, path: &std::path::Path| format!("--set=master.{name}={}", path.display());
+    cluster.init(&[&flag("credentials", &secrets), &flag("acls", &acls)]);
+    let operator = || cluster.command();
+    let is_known = |name: &str, secret: &str| {
+        let client = Identity::default().authorized(&basic(name, secret));
+        client.get(cluster.master(), "/security/whoami").status == 200
+    };
+    let who_can = |user: &str| {
+        let line = format!("who-can run_tasks --user={user} --json");
+        names(&says(operator(), &line), "name")
+    };
+    until("spark is stored", || {
+        (who_can("www").len() == 2).then_some(())
+    });
+    assert!(
+        cluster.hosts[0]
+            .log("master")
+            .contains("entry 2 of run_tasks is never reached")
+    );
+    assert!(!is_known("old", "two"));
+    says(operator(), "security plain 127.0.0.0/8");
+    assert!(is_known("old", "two") && !is_known("old", "one"));
+
+    says(
+        operator(),
+        "principal add ci --may=run --jobs=ci-% --users=%",
+    );
+    ends(operator(), "principal add ci --may=view", 1);
+    ends(operator(), "principal add boss --may=admin --apps=/a", 2);
+    assert_eq!(who_can("www"), ["ci", "operator", "spark"]);
+    assert_eq!(who_can("root"), ["operator"]);
+    says(operator(), "principal set ci --users=root");
+    may_run("root");
+    let import = format!("principal import --acls=file://{}", acls.display());
+    says(operator(), &format!("{import} --dry-run"));
+    assert_eq!(who_can("root"), ["ci", "operator"]);
+    assert!(ends(operator(), &import, 0).1.contains("never reached"));
+    says(operator(), "principal delete ci --yes");
+    assert_eq!(who_can("root"), ["operator", "spark"]);
+    assert!(says(operator(), "audit Deleted").contains("Deleted principal ci"));
+
+    fs::write(&secrets, "spark three\n").unwrap();
+    cluster.hosts[0].restart_part("master");
+    until("the files are stored again", || {
+        let log = cluster.hosts[0].log("master");
+        (log.matches("--acls are stored").count() == 2).then_some(())
+    });
+    assert!(is_known("spark", "three") && !is_known("spark", "one") && !is_known("old", "two"));
+}
+
+#[test]
+fn an_open_master_refuses_the_flags_of_mesos_and_warns_of_their_variables() {
+    let folder = crate::support::Folder::new();
+    let (work_dir, port) = (folder.path().display(), free_ports(1)[0]);
+    let line = format!("master --ip=127.0.0.1 --port={port} --work_dir={work_dir}/master");
+    let (_, why) = ends(tepui(), &format!("{line} --acls={{}}"), 2);
+    assert!(why.contains("tepui security"), "{why}");
+    let mut command = tepui();
+    command.args(line.split(' ')).env("MESOS_ACLS", "missing");
+    let master = Running::start(&mut command, &folder.path().join("log"));
+    until("it serves", || {
+        master.log_text().contains("master serves").then_some(())
+    });
+    assert!(master.log_text().contains("--acls have no effect"));
+}
