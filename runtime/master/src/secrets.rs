@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -177,7 +177,8 @@ async fn delete(
     let name = writable(&caller, &name)?.to_owned();
     if !master.security.access().secrets.contains_key(&name) {
         let why = format!("There is no secret {name}: see `tepui secret list`.");
-        return Err(text(StatusCode::NOT_FOUND, why));
+        let why = json(&serde_json::json!({ "error": why }), None);
+        return Err((StatusCode::NOT_FOUND, why).into_response());
     }
     let done = format!("Deleted the secret {name}.");
     store(&master, &head, Change::DeleteSecret { name }, &done).await?;

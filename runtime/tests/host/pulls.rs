@@ -120,6 +120,50 @@ fn logins_come_from_the_sandbox_a_renewed_file_or_a_helper() {
     }
 }
 
+#[test]
+fn apps_with_images_get_their_login_and_their_secrets_from_the_masters() {
+    if !is_possible() || !available(&["dockerd"]) {
+        return;
+    }
+    let (private, public) = (Registry::with_password(), Registry::start());
+    let closed = private.push(&with_shell(), "private:1", &["--dest-creds=tester:secret"]);
+    let open = public.push(&with_shell(), "public:1", &[]);
+    let engine = Engine::start(false).unwrap();
+    let host = Host::start(&[&format!("--docker_socket={}", engine.socket())]);
+    let login = json!({ "username": "tester", "password": "secret" });
+    let config = host.path("config.json");
+    fs::write(
+        &config,
+        json!({ "auths": { &private.address: login } }).to_string(),
+    )
+    .unwrap();
+    host.says(
+        0,
+        &["secret", "set", "login", "--file", config.to_str().unwrap()],
+    );
+    let service = host.service(&[]);
+    let with_login = json!({ "image": closed, "pullConfig": { "secret": "s" } });
+    for (id, docker) in [("mesos", with_login), ("docker", json!({ "image": open }))] {
+        let check = "grep -q tester /key && test \"$A\" = \"$(cat /key)\"";
+        let volumes = json!([{ "containerPath": "/key", "secret": "s" }]);
+        let app = json!({
+            "id": id, "cmd": "sleep 600", "user": "7:7", "env": { "A": { "secret": "s" } },
+            "secrets": { "s": { "source": "login" } },
+            "container": { "type": id, "docker": docker, "volumes": volumes },
+            "healthChecks": [{
+                "protocol": "COMMAND", "command": { "value": check },
+                "intervalSeconds": 1, "delaySeconds": 0,
+            }],
+        });
+        service.api.post("/v2/apps", &app).expect(201);
+        until("the app is healthy", || {
+            let shown = service.api.get(&format!("/v2/apps/{id}")).json();
+            assert!(shown["app"]["lastTaskFailure"].is_null(), "{shown}");
+            (shown["app"]["tasksHealthy"] == 1).then_some(())
+        });
+    }
+}
+
 fn logs_in(address: &str, image: &str, flag: &str) {
     let login = |password: &str| {
         json!({ "auths": { address: { "username": "tester", "password": password } } }).to_string()

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use tepui_core::access::{Action, Object};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_jobs::{Done, Job, JobName, Orphans, Post, Request, Trigger, format_utc};
@@ -39,7 +40,11 @@ pub async fn answer(
         Change::Check => {
             let post = one(api, body, &hints).await?;
             post.job.validate()?;
-            check_secrets(api, &[post], &hints).await?;
+            // The hints show which secrets exist.
+            let sees = |name| api.caller.may(Action::ViewSecrets, &Object::secret(name));
+            if post.job.secrets.names().into_iter().all(sees) {
+                check_secrets(api, std::slice::from_ref(&post), &hints).await?;
+            }
             return Ok(write::json(&json!({ "hints": hints.list() })));
         }
         Change::Delete(name) => Request::Delete {

@@ -90,7 +90,7 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
     let mut calls = vec![status_of(name)];
     // The scheduler has hints only about these settings.
     let has = |key: &str| !crate::schedulers::editor::is_empty(&definition[key]);
-    if has("container") || has("fetch") || has("parents") && has("schedule") {
+    if has("container") || has("fetch") || has("secrets") || has("parents") && has("schedule") {
         calls.push(Call::new(
             "POST",
             "/scheduler/check".to_string(),
