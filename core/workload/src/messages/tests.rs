@@ -42,7 +42,7 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
         value: value.map(String::from),
     };
     TaskSpec {
-        secrets: crate::Secrets::default(),
+        secrets: Secrets::default(),
         name: "web".into(),
         command,
         fetch: vec![Fetch {
