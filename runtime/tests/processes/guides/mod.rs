@@ -9,7 +9,7 @@
 mod messages;
 
 use crate::support::needs::available;
-use crate::support::{Folder, Running, free_stretch, tepui, until};
+use crate::support::{Folder, Running, tepui, until};
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::net::TcpListener;
@@ -19,13 +19,17 @@ use std::process::{Command, Stdio};
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// All guides with commands that must exist.
-const GUIDES: [&str; 13] = [
+const GUIDES: [&str; 17] = [
     TUTORIAL,
     include_str!("../../../docs/coming-from-mesos.md"),
     include_str!("../../../docs/containers.md"),
     include_str!("../../../docs/docker-engine.md"),
     include_str!("../../../docs/jobs.md"),
+    include_str!("../../../docs/keys.md"),
     include_str!("../../../docs/limits.md"),
+    include_str!("../../../docs/rights.md"),
+    include_str!("../../../docs/secrets.md"),
+    include_str!("../../../docs/security.md"),
     include_str!("../../../docs/output.md"),
     include_str!("../../../docs/masters.md"),
     include_str!("../../../docs/services.md"),
@@ -37,11 +41,7 @@ const GUIDES: [&str; 13] = [
 
 const STAYS: &str = "# In a terminal of its own:\n";
 
-/// The port of the first master in the tutorial, and how many ports from there on it uses.
-const FIRST_PORT: u16 = 5050;
-const PORTS: u16 = 32;
-
-/// The port of the web server in the tutorial. It belongs to the first agent of `tepui local`.
+/// The port of the web server in the tutorial.
 const SERVER_PORT: u16 = 31_000;
 const SERVER_PORTS: u16 = 500;
 
@@ -51,13 +51,7 @@ fn the_tutorial_runs_as_it_is_written() {
         return;
     }
     let folder = Folder::new();
-    let first = free_stretch(PORTS);
-    let guide = with_ports(TUTORIAL, first);
-    // Without --port and --master, the tutorial's commands use port 5050.
-    let settings = folder.path().join(".config/tepui");
-    fs::create_dir_all(&settings).unwrap();
-    let context = format!("current = 'test'\ncontexts.test.master = '127.0.0.1:{first}'\n");
-    fs::write(settings.join("contexts.toml"), context).unwrap();
+    let guide = with_own_addresses(TUTORIAL);
 
     let mut running = Vec::new();
     for (place, (script, expected)) in scripts(&guide).into_iter().enumerate() {
@@ -66,7 +60,7 @@ fn the_tutorial_runs_as_it_is_written() {
         fs::write(&file, script).unwrap();
         let start = || {
             let _ = fs::remove_file(&log);
-            Running::start(&mut shell(folder.path(), &file, &log, first), &log)
+            Running::start(&mut shell(folder.path(), &file, &log), &log)
         };
         let stays = script.starts_with(STAYS);
         if stays {
@@ -112,7 +106,7 @@ fn commands_and_flags_in_the_guides_exist() {
 }
 
 /// Runs a script of a guide, with its output in `log`.
-fn shell(folder: &Path, file: &Path, log: &Path, first_port: u16) -> Command {
+fn shell(folder: &Path, file: &Path, log: &Path) -> Command {
     let binary = Path::new(env!("CARGO_BIN_EXE_tepui")).parent().unwrap();
     let path = std::env::var("PATH").unwrap();
     let output = OpenOptions::new().create(true).append(true).open(log);
@@ -124,11 +118,9 @@ fn shell(folder: &Path, file: &Path, log: &Path, first_port: u16) -> Command {
         .env_clear()
         .env("PATH", format!("{}:{path}", binary.display()))
         .env("HOME", folder)
-        // The folder of `tepui local` is there too, so that all of its processes end with the test.
         .env("TMPDIR", folder)
         .env("TEPUI_STATE_DIR", folder.join("state"))
         .env("TEPUI_GC_DISK_HEADROOM", "0")
-        .env("TEPUI_PORT", first_port.to_string())
         .stdin(Stdio::null())
         .stdout(output.unwrap());
     command
@@ -185,22 +177,14 @@ fn words(output: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// The guide with other ports: those from `first` on, and another free one for the server.
-fn with_ports(guide: &str, first: u16) -> String {
+/// The guide with loopback addresses that only this process uses, so that the default ports are
+/// free, and with a free port for the server.
+fn with_own_addresses(guide: &str) -> String {
+    let [_, _, high, low] = std::process::id().to_be_bytes();
     let server = (SERVER_PORT..SERVER_PORT + SERVER_PORTS).find(is_free);
-    let mut changed = String::new();
-    for part in guide.split_inclusive(|c: char| !c.is_ascii_digit()) {
-        let number = part.trim_end_matches(|c: char| !c.is_ascii_digit());
-        match number.parse::<u16>() {
-            Ok(port) if (FIRST_PORT..FIRST_PORT + PORTS).contains(&port) => {
-                changed += &(first + port - FIRST_PORT).to_string();
-            }
-            Ok(SERVER_PORT) => changed += &server.unwrap().to_string(),
-            _ => changed += number,
-        }
-        changed += &part[number.len()..];
-    }
-    changed
+    guide
+        .replace("127.0.0.", &format!("127.{}.{low}.", high | 128))
+        .replace(&SERVER_PORT.to_string(), &server.unwrap().to_string())
 }
 
 fn is_free(port: &u16) -> bool {

@@ -25,6 +25,8 @@ use tepui_mesos::media::Codec;
 const HEAD: &str = "\
 # The scheduler API of masters
 
+A secure cluster also [checks the rights](rights.md#frameworks) of each caller.
+
 `POST /api/v1/scheduler` (also below `/master`), in JSON and protobuf. Made by the test
 `scheduler_outcomes`, which goes through all of it once in each codec against a real master and a
 real agent, in this order, and fails when the codecs disagree. Events are those that follow on the
