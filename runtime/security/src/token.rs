@@ -24,8 +24,12 @@ const PURPOSES: [(Purpose, &str); 4] = [
     (Purpose::Login, "login"),
 ];
 
-/// About 0.1 s. Each hash stores its own number, so this one can grow.
-const ROUNDS: NonZero<u32> = NonZero::new(600_000).unwrap();
+/// Each hash stores its own number, so this one can grow. An unoptimised build would take seconds
+/// for the full number.
+const ROUNDS: NonZero<u32> = match cfg!(debug_assertions) {
+    true => NonZero::new(20_000).unwrap(),
+    false => NonZero::new(600_000).unwrap(),
+};
 const SALT_BYTES: usize = 16;
 
 /// A token with its secret, which only [`Token::reveal`] shows.

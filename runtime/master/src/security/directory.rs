@@ -37,22 +37,15 @@ pub(super) struct Registered {
     leader: Leader,
     keyring: Arc<Keyring>,
     /// By the digest of the stored hash and the presented password.
-    verdicts: Mutex<HashMap<[u8; 32], bool>>,
+    verdicts: Arc<Mutex<HashMap<[u8; 32], bool>>>,
     hashing: Arc<Semaphore>,
 }
 
-/// What a ticket contains. It has no rights, so these end with the token or the principal.
+/// What a ticket contains. It has no rights, so these end with the token.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ticket {
-    pub(super) holder: Holder,
+    pub(super) token: TokenId,
     pub(super) expires: u64,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Holder {
-    Token(TokenId),
-    Principal(String),
-    Host(HostId, bool),
 }
 
 fn context(server: &Name) -> String {
@@ -140,7 +133,7 @@ impl Registered {
             replica: parts.replica.clone(),
             leader: parts.leader.clone(),
             keyring,
-            verdicts: Mutex::default(),
+            verdicts: Arc::default(),
             hashing: Arc::new(Semaphore::new(1)),
         }
     }
@@ -214,10 +207,8 @@ impl Registered {
         let ticket = key.zip(server);
         let ticket = ticket.and_then(|(key, server)| Ticket::open(text, &key, server));
         let ticket = ticket.filter(|ticket| certificates::now() < ticket.expires);
-        match ticket.map(|ticket| ticket.holder) {
-            Some(Holder::Token(id)) => of_token(&access, id),
-            Some(Holder::Principal(name)) => principal(&access, &name, None),
-            Some(Holder::Host(id, is_master)) => of_host(&access, id, is_master),
+        match ticket {
+            Some(ticket) => of_token(&access, ticket.token),
             None => Err(refused(
                 "The ticket is for another server, or has expired. Run the command again.",
             )),
@@ -254,21 +245,24 @@ impl Registered {
         if let Some(verdict) = recall() {
             return Ok(verdict);
         }
-        let password = password.to_owned();
-        // The thread keeps the turn, also if the client leaves.
-        let hashing = move || (token::is_password(&password, &stored), turn);
-        let hashed = tokio::task::spawn_blocking(hashing).await;
-        let (verdict, _turn) = hashed.map_err(|_| busy())?;
-        let mut verdicts = self.verdicts.lock();
-        if verdicts.len() >= VERDICTS_MAX {
-            // Wrong passwords must not push out the right ones.
-            verdicts.retain(|_, is_right| *is_right);
-        }
-        if verdicts.len() >= VERDICTS_MAX {
-            verdicts.clear();
-        }
-        verdicts.insert(key, verdict);
-        Ok(verdict)
+        let (password, verdicts) = (password.to_owned(), Arc::clone(&self.verdicts));
+        // The thread keeps the turn and stores the result, since the client may leave before.
+        let hashing = move || {
+            let (_turn, verdict) = (turn, token::is_password(&password, &stored));
+            let mut verdicts = verdicts.lock();
+            if verdicts.len() >= VERDICTS_MAX {
+                // Wrong passwords must not push out the right ones.
+                verdicts.retain(|_, is_right| *is_right);
+            }
+            if verdicts.len() >= VERDICTS_MAX {
+                verdicts.clear();
+            }
+            verdicts.insert(key, verdict);
+            verdict
+        };
+        tokio::task::spawn_blocking(hashing)
+            .await
+            .map_err(|_| busy())
     }
 }
 

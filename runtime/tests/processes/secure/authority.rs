@@ -269,7 +269,10 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     });
     let status = until_answer("the status", leader, (api::STATUS, None), is_at(3));
     assert_eq!(status["behind"], json!([]));
-    assert_eq!(stored(&second).authorities, stored(&first).authorities);
+    // The master may have stopped before it stored that the former authority is retired.
+    until("both trust the same authority", || {
+        (stored(&second).authorities == stored(&first).authorities).then_some(())
+    });
 }
 
 /// Three masters that were open, and are being secured. Returns the operator's token.
