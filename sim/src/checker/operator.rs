@@ -78,6 +78,7 @@ impl OperatorChecker {
             | Request::StartMaintenance { .. }
             | Request::Teardown { .. }
             | Request::RemoveScheduler { .. }
+            | Request::ChangeAccess(_)
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -158,6 +159,7 @@ impl OperatorChecker {
             | Request::StopMaintenance { .. }
             | Request::Teardown { .. }
             | Request::RemoveScheduler { .. }
+            | Request::ChangeAccess(_)
             | Request::Operate { .. }
             | Request::KillTask { .. }
             | Request::RescindOffers { .. }
@@ -305,6 +307,7 @@ fn subjects(request: &Request) -> Vec<Subject> {
         Request::UpdateMaintenanceSchedule { .. }
         | Request::Teardown { .. }
         | Request::RemoveScheduler { .. }
+        | Request::ChangeAccess(_)
         | Request::Operate { .. }
         | Request::KillTask { .. }
         | Request::RescindOffers { .. }
