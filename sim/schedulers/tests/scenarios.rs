@@ -58,6 +58,7 @@ fn jobs_pass_jepsens_test() {
 fn no_job_is_missed_while_an_agent_can_be_reached() {
     run("jobs/failovers", 4);
     run("jobs/lost_launches", 4);
+    run("jobs/brief_leaders", 4);
 }
 
 #[test]
@@ -99,6 +100,11 @@ fn unreachable_tasks_are_replaced_in_time() {
         "services.unreachable-task-replaced",
     ];
     reach("services/outages", 6, &probes);
+}
+
+#[test]
+fn apps_settle_after_half_of_the_agents_are_gone() {
+    run("services/gone_agents", 6);
 }
 
 #[test]

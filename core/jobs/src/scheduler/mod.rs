@@ -122,6 +122,7 @@ impl Replicated for Jobs {
             Event::Subscribed { framework_id, .. } => {
                 self.subscribed = Some(now.wall);
                 self.framework_id = Some(framework_id.clone());
+                self.ask_about_launches(step);
             }
             Event::Disconnected => self.subscribed = None,
             Event::Offers(_) => self.place(step),

@@ -4,14 +4,30 @@ use super::leftovers::Unwanted;
 use super::{Jobs, Step, spec};
 use crate::{AttemptEnd, Ending, Phase};
 use alloc::string::String;
+use alloc::vec::Vec;
 use tepui_core::frameworks::execute::exit_code;
 use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::message::scheduler::Call;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 
 /// How many characters of a status update's message are stored.
 const MESSAGE_MAX: usize = 240;
+/// The most launches in the first question after a subscription. The driver asks about the rest.
+const FIRST_QUESTION_MAX: usize = 1_000;
 
 impl Jobs {
+    /// The master reports a lost launch only when it is asked by id. The driver does that after a
+    /// second, which leaders that change quickly never reach, while the launch holds up its job.
+    pub(super) fn ask_about_launches(&self, step: &mut Step) {
+        let launched = (self.tasks.iter()).filter(|(_, task)| task.phase == Phase::Launched);
+        let ids = launched.map(|(task_id, task)| (task_id.clone(), Some(task.agent_id.clone())));
+        let tasks: Vec<_> = ids.take(FIRST_QUESTION_MAX).collect();
+        // An empty list would ask about all tasks.
+        if !tasks.is_empty() {
+            step.call(Call::Reconcile { tasks });
+        }
+    }
+
     pub(super) fn on_update(&mut self, status: &TaskStatus, step: &mut Step) {
         use TaskState as S;
         let task_id = &status.task_id;

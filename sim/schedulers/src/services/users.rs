@@ -16,7 +16,7 @@ use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
 use tepui_services::{
-    Answer, AppChange, Change, Config, Error, Event, Mode, Output, PathId, ProbeOutcome,
+    Answer, AppChange, AppView, Change, Config, Error, Event, Mode, Output, PathId, ProbeOutcome,
     ProbeResult, Reply, Request, Response, Selection, Services,
 };
 use tepui_sim::replicated::{Process, Users};
@@ -136,6 +136,13 @@ impl Deployers {
         let hosts = (1..=self.settings.agents).map(|number| format!("agent-{number}"));
         let lost = hosts.filter(|host| !cx.connected_agents().contains(&host.as_str()));
         let lost: Vec<String> = lost.collect();
+        // Two of them may be the whole rack that the constraints of `/batch/worker` ask for.
+        let worker = path("/batch/worker");
+        let is_wanted = |view: AppView| view.definition.app.instances > 0;
+        if lost.len() >= 2 && leader.app(&worker).is_some_and(is_wanted) {
+            let (apps, mode) = (vec![(worker, AppChange::Scale(0))], Mode::Update);
+            return Some(forced(Change::Apps { apps, mode }));
+        }
         if !lost.is_empty() && self.rng.chance(1, 2) {
             let (id, host) = (path("/shop/db"), Some(pick(&mut self.rng, &lost)));
             let tasks = Selection::App { id, host };
