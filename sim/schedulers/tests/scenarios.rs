@@ -59,6 +59,7 @@ fn no_job_is_missed_while_an_agent_can_be_reached() {
     run("jobs/failovers", 4);
     run("jobs/lost_launches", 4);
     run("jobs/brief_leaders", 4);
+    run("jobs/late_agents", 4);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::millis;
 use super::series::Series;
 use std::collections::BTreeMap;
 use std::str::FromStr;
+use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
 use tepui_jobs::{Job, Outcome, Schedule};
@@ -52,6 +53,8 @@ pub(super) struct Model {
     pub(super) had_time_limit: bool,
     /// Due times up to this one need not start: the job was new, disabled or killed.
     pub(super) excused_until: i64,
+    /// When the latest change was answered.
+    pub(super) changed_at: Option<Duration>,
     /// How many manual runs were sent, and how many of them were acknowledged.
     pub(super) manual: (usize, usize),
     /// How many kills were sent, and how many of them are not answered yet.
@@ -88,6 +91,7 @@ impl Model {
             is_deleted: false,
             was_disabled: false,
             excused_until: 0,
+            changed_at: None,
             manual: (0, 0),
             kills: (0, 0),
             starts: BTreeMap::new(),

@@ -151,7 +151,7 @@ impl Owners {
         let (model, due) = model_of(&mut self.models, task);
         // The masters reject the calls of earlier terms.
         if cx.term() == Some(term) && launch.generation == model.generation {
-            report(cx, model.on_launch(task, due, self.latest_clock));
+            report(cx, model.on_launch(task, due, self.latest_clock, cx.now()));
         }
         model.last_activity = now;
         model.launches.insert(task.task_id.clone(), launch);
@@ -235,6 +235,7 @@ impl Users for Owners {
                     model.excused_until = model.excused_until.max(cx.wall().0);
                 }
                 model.is_deleted = is_delete;
+                model.changed_at = Some(cx.now());
                 model.created.get_or_insert(cx.wall().0);
                 // The next leader must find everything that the change has left to do.
                 if !self.settings.jepsen && self.healed.is_none() && self.rng.chance(1, 8) {

@@ -3,6 +3,7 @@
 use super::model::{Model, Start, is_manual};
 use super::words::{self, list, time};
 use super::{Broken, Context, millis, require};
+use std::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskInfo;
 use tepui_jobs::{CatchUp, OnLost, Output};
@@ -40,6 +41,7 @@ impl Model {
         task: &TaskInfo,
         due: i64,
         latest_clock: i64,
+        now: Duration,
     ) -> Result<(), Broken> {
         let id = &task.task_id;
         let is_due = self.index_of(due).is_some() && due <= latest_clock;
@@ -48,7 +50,9 @@ impl Model {
             "jobs.starts-when-due",
             || format!("{id} is launched at {}, but is not due", time(latest_clock)),
         )?;
-        let is_off = self.pending.is_none() && (self.job.disabled || self.is_deleted);
+        // A launch and a later change may be stored together. Then both are released at once.
+        let is_settled = self.pending.is_none() && self.changed_at != Some(now);
+        let is_off = is_settled && (self.job.disabled || self.is_deleted);
         require(!is_off, "jobs.definition-is-obeyed", || {
             format!("{id} is launched, but its job is disabled or deleted")
         })

@@ -41,14 +41,18 @@ pub(super) fn audit(model: &Model, jobs: &Jobs) -> Result<(), Broken> {
         .collect();
     for times in &ends {
         // Each round uses up one end of each parent, which lies after the round before.
-        let (mut unused, mut before) = (times.iter(), 0);
+        let (mut unused, mut before, mut latest) = (times.iter(), 0, 0);
         for round in &rounds {
             let used = unused.find(|at| **at >= before - SHIFT_MAX);
             require(used.is_some_and(|at| at <= round), ROUNDS, || {
                 let (rounds, times) = (words::times(&rounds), words::times(times));
                 format!("{name} ran at {rounds}, but a parent ended at {times}")
             })?;
-            before = *round;
+            // Rounds of one moment get consecutive due times, of which only the first is true.
+            if *round != latest + 1 {
+                before = *round;
+            }
+            latest = *round;
         }
     }
     // Parents with a common ancestor may rightly wait for each other's next round.

@@ -122,8 +122,8 @@ impl Leading {
         self.end_doubts(&agent_id, out);
     }
 
-    /// Answers again for the tasks without a record that were reported as unreachable because this
-    /// agent was. Call this when it is back, or lost for good.
+    /// Answers for the tasks without a record that were reported as unreachable, or not at all,
+    /// because this agent was away. Call this when it is back, or lost for good.
     pub(in super::super) fn end_doubts(&mut self, agent_id: &AgentId, out: &mut Out<'_>) {
         for (framework, task) in self.tasks.take_in_doubt(agent_id) {
             let framework = self.frameworks.find(&framework);
@@ -236,6 +236,11 @@ impl Leading {
             return;
         }
         if self.is_silent_about(agent_id) {
+            // Schedulers ask ever more rarely, and a lost launch holds up its work meanwhile.
+            if let Some(agent_id) = agent_id {
+                let framework_id = &self.frameworks[framework].id;
+                self.tasks.keep_in_doubt(agent_id, framework_id, task_id);
+            }
             return out.probe(Probe::ReconcileSilent);
         }
         let (state, message) = match agent_id {

@@ -51,9 +51,8 @@ pub struct Tasks {
     /// election. They are sent when the task's agent returns, so that schedulers need not repeat
     /// them.
     early_kills: BTreeMap<(FrameworkId, TaskId), Kill>,
-    /// Tasks for which this leader has no record, and which it reported to their schedulers as
-    /// unreachable, because their agents are. If such an agent returns without the task, the
-    /// scheduler receives another answer: the task is gone.
+    /// Tasks without a record that schedulers have asked about while their agents were away. If
+    /// such an agent returns without the task, the scheduler is told that the task is gone.
     in_doubt: BTreeMap<AgentId, BTreeSet<(FrameworkId, TaskId)>>,
     /// How many ended tasks of each framework are kept.
     ended_max: usize,
@@ -278,7 +277,7 @@ impl Tasks {
         self.early_kills.remove(&key)
     }
 
-    /// Remembers that a framework received the answer that a task without a record is unreachable.
+    /// Remembers that a framework has asked about a task without a record, whose agent is away.
     pub fn keep_in_doubt(&mut self, agent: &AgentId, framework: &FrameworkId, task: &TaskId) {
         let there = self.in_doubt.entry(agent.clone()).or_default();
         there.insert((framework.clone(), task.clone()));
@@ -290,8 +289,7 @@ impl Tasks {
         }
     }
 
-    /// Removes and returns the tasks in `in_doubt` that were reported as unreachable because this
-    /// agent was.
+    /// Removes and returns the tasks in `in_doubt` of this agent.
     pub fn take_in_doubt(&mut self, agent: &AgentId) -> BTreeSet<(FrameworkId, TaskId)> {
         self.in_doubt.remove(agent).unwrap_or_default()
     }

@@ -189,6 +189,7 @@ fn nobody_is_answered_while_agents_are_missing() {
     next.call(4, ask("t", Some(&back)));
     assert_eq!(next.take(), []);
     next.agent(1, ToMaster::Pong);
+    assert_eq!(told_states(&next.take()), [TaskState::Gone]);
     next.call(4, ask("t", Some(&back)));
     assert_eq!(told_states(&next.take()), [TaskState::Gone]);
     // Once the missing agent is marked unreachable, the leader answers questions about these tasks
