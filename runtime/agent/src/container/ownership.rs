@@ -144,3 +144,16 @@ impl Containers {
 pub fn named(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schema_only_grows() {
+        let mut tracer = tepui_schema::Tracer::json("");
+        tracer.trace::<Vec<Ownership>>("owners");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/container/ownership");
+        tracer.schema(None).pin(folder);
+    }
+}

@@ -62,7 +62,7 @@ pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::container::{gpus, ownership, pid_file};
+    use crate::container::{gpus, pid_file};
 
     #[test]
     fn the_schema_only_grows() {
@@ -71,7 +71,6 @@ mod tests {
         tracer.trace::<pid_file::Fields>("container");
         tracer.trace::<tepui_isolation::network::Settings>("keeper");
         tracer.trace::<gpus::Allocated>("gpus");
-        tracer.trace::<Vec<ownership::Ownership>>("owners");
         tracer.schema(Some(VERSION)).pin(env!("CARGO_MANIFEST_DIR"));
     }
 }
