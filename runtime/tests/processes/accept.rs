@@ -153,22 +153,23 @@ fn real_clients_work_with_a_secret_from_a_named_network() {
     let Some(clients) = Clients::here() else {
         return;
     };
-    let mut cluster = SecureCluster::new(None);
-    let file = cluster.path("credentials");
-    std::fs::write(&file, "acc sesame\ntaskproc sesame\n").unwrap();
-    let credentials = format!("--set=master.credentials={}", file.display());
-    cluster.init(&[&credentials, "--set=agent.task_users=root"]);
-    until("the principals are stored", || {
-        cluster
-            .says(&["principal"])
-            .contains("taskproc")
-            .then_some(())
-    });
+    let cluster = SecureCluster::start(&["--set=agent.task_users=root"]);
+    let acls = r#"{"run_tasks": {"principals": {"values": ["acc", "taskproc"]},
+        "users": {"values": ["root"]}}}"#;
+    cluster.says(&["principal", "import", "--acls", acls]);
     cluster.says(&["security", "plain", "127.0.0.1"]);
     let named = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/accept/named");
     for script in SCRIPTS {
         let mut command = clients.command(&clients.scripts.join(script), cluster.master());
-        command.envs([("PRINCIPAL", "acc"), ("SECRET", "sesame")]);
+        let name = if script.starts_with("pymesos") {
+            "acc"
+        } else {
+            "taskproc"
+        };
+        let token = cluster.says(&["token", "create", "--principal", name]);
+        command.envs([("PRINCIPAL", name), ("SECRET", token.trim())]);
+        // task_processing reads logs from the URL in the offer, which has https.
+        command.env("REQUESTS_CA_BUNDLE", cluster.authority_file());
         command
             .env("PYTHONPATH", &named)
             .env("PYTHONDONTWRITEBYTECODE", "1");
