@@ -267,8 +267,8 @@ fn hosts_renew_while_they_run_and_after_they_have_missed_their_expiry_and_a_rota
     until_answer("both are back", leader, ("/slaves", None), |state| {
         active_agents(state) == 2
     });
-    let status = until_answer("the status", leader, (api::STATUS, None), is_at(3));
-    assert_eq!(status["behind"], json!([]));
+    let is_done = |status: &Value| is_at(3)(status) && status["behind"] == json!([]);
+    until_answer("no host is behind", leader, (api::STATUS, None), is_done);
     // The master may have stopped before it stored that the former authority is retired.
     until("both trust the same authority", || {
         (stored(&second).authorities == stored(&first).authorities).then_some(())
