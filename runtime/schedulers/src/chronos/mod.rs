@@ -11,6 +11,7 @@ mod error;
 mod notify;
 mod queries;
 mod read;
+mod rights;
 mod route;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ mod write;
 pub use error::refuse;
 pub use notify::{Receiver, ReceiverKind};
 pub use read::Defaults;
+pub use rights::{need, paths};
 
 use crate::instance::{Instance, Parameters};
 use axum::Router;
@@ -32,8 +34,10 @@ use route::Route;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use tepui_base::access::{Caller, Known};
 use tepui_core::time::Wall;
 use tepui_jobs::{Calendar, CatchUp, Jobs};
+use tepui_workload::DefaultUser;
 
 /// The paths below which Chronos 2.4 and Chronos 3.0 serve their APIs.
 pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
@@ -43,8 +47,8 @@ pub const PREFIXES: [&str; 2] = ["/scheduler", "/v1/scheduler"];
 pub struct Settings {
     /// The values of fields that a posted job leaves out.
     pub defaults: Defaults,
-    /// The user that is shown for jobs that name no other. Empty if it depends on the agent.
-    pub user: String,
+    /// The user of jobs that name no other.
+    pub default_user: DefaultUser,
     /// How many tasks `/job/stat` lists.
     pub history_limit: usize,
     /// Where notifications are sent.
@@ -55,7 +59,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             defaults: Defaults::default(),
-            user: String::new(),
+            default_user: DefaultUser::default(),
             history_limit: 5,
             receivers: Vec::new(),
         }
@@ -67,6 +71,15 @@ impl Default for Settings {
 struct Api {
     instance: Instance<Jobs>,
     settings: Arc<Settings>,
+    /// Set anew for each request.
+    caller: Caller,
+}
+
+impl Api {
+    /// The user that is shown for jobs that name no other. Empty if it depends on the agent.
+    fn user(&self) -> &str {
+        self.settings.default_user.name().unwrap_or_default()
+    }
 }
 
 /// The API of `instance`. Starts the tokio tasks that log results and send notifications.
@@ -75,6 +88,7 @@ pub fn start(instance: &Instance<Jobs>, settings: Settings) -> Router {
     let api = Api {
         instance: instance.clone(),
         settings: Arc::new(settings),
+        caller: Caller::of(Known::anonymous()),
     };
     let mut router = instance.forwarding(Router::new().fallback(answer).with_state(api), refuse);
     // Each instance answers these itself: they are for checks of its own health.
@@ -117,7 +131,14 @@ pub fn skipped_start(job: &Value, was_disabled: bool) -> Option<String> {
     (late > allowed).then(|| calendar.format(due))
 }
 
-async fn answer(State(api): State<Api>, method: Method, uri: Uri, body: Bytes) -> Response {
+async fn answer(
+    State(api): State<Api>,
+    caller: Caller,
+    method: Method,
+    uri: Uri,
+    body: Bytes,
+) -> Response {
+    let api = Api { caller, ..api };
     let parameters = Parameters::of(uri.query());
     let answer = match Route::of(&method, uri.path()) {
         Ok(Route::Change(change)) => changes::answer(&api, change, &parameters, body).await,

@@ -3,6 +3,7 @@
 
 use crate::chronos::error::{Refusal, aside};
 use crate::chronos::read::parameter;
+use crate::chronos::rights::sees;
 use crate::chronos::route::Query;
 use crate::chronos::write::{self, graph, list, metrics, statistics, status};
 use crate::chronos::{Api, changes};
@@ -12,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tepui_core::access::Action;
 use tepui_core::time::{Now, Wall};
 use tepui_jobs::{Calendar, Error, JobName, JobStatus, Jobs, Schedule, format_utc, parse_time};
 
@@ -21,7 +23,7 @@ const JOB_BYTES: usize = 64;
 const DAY_MILLIS: i64 = 86_400_000;
 
 pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Response, Refusal> {
-    let user = api.settings.user.clone();
+    let user = api.user().to_owned();
     Ok(match query {
         Query::Jobs => list::json("[", all(api).await?, "]", move |one| write::job(one, &user)),
         Query::Search => {
@@ -49,9 +51,8 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
             asked.get("tepui").is_some_and(|on| on == "true"),
         ),
         Query::Metrics => {
-            let read = |jobs: &Jobs, _| (jobs.metrics(), jobs.jobs().cloned().collect::<Vec<_>>());
-            let (totals, jobs) = api.instance.read(read).await?;
-            metrics::json(&totals, jobs)
+            let totals = api.instance.read(|jobs, _| jobs.metrics()).await?;
+            metrics::json(&totals, all(api).await?)
         }
         Query::Prometheus => {
             let totals = api.instance.read(|jobs, _| jobs.metrics()).await?;
@@ -66,11 +67,14 @@ pub async fn answer(api: &Api, query: Query, asked: &Parameters) -> Result<Respo
 
 async fn all(api: &Api) -> Result<Vec<Arc<JobStatus>>, Refusal> {
     let copy = |jobs: &Jobs, _| jobs.jobs().cloned().collect();
-    Ok(api.instance.read(copy).await?)
+    let mut jobs: Vec<Arc<JobStatus>> = api.instance.read(copy).await?;
+    jobs.retain(|one| sees(&api.caller, &one.job().name));
+    Ok(jobs)
 }
 
 async fn one(api: &Api, name: &str) -> Result<Arc<JobStatus>, Refusal> {
     let name = JobName::new(name)?;
+    api.require(Action::ViewJobs, &name)?;
     let find = move |jobs: &Jobs, _| jobs.job(name.as_str()).cloned().ok_or(name);
     api.instance.read(find).await?.map_err(unknown)
 }
@@ -109,10 +113,13 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
     let limit = parameter(asked, "limit", 1_000, 10_000)?;
     let part = asked.get("name").unwrap_or_default().to_owned();
     let last = asked.get("status").unwrap_or_default().to_owned();
+    let caller = api.caller.clone();
     let read = move |jobs: &Jobs, now: Now| {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut chosen = Vec::new();
-        let is_named = |one: &&Arc<JobStatus>| one.job().name.as_str().contains(&part);
+        let is_named = |one: &&Arc<JobStatus>| {
+            one.job().name.as_str().contains(&part) && sees(&caller, &one.job().name)
+        };
         for one in jobs.jobs().filter(is_named) {
             let outcome = status::last_outcome(one);
             *counts.entry(outcome).or_default() += 1;
@@ -143,14 +150,16 @@ async fn statuses(api: &Api, asked: &Parameters) -> Result<Response, Refusal> {
 async fn detail(api: &Api, name: &str, asked: &Parameters) -> Result<Response, Refusal> {
     let next = parameter(asked, "next", 10, 1_000)?;
     let name = JobName::new(name)?;
+    api.require(Action::ViewJobs, &name)?;
     let read = move |jobs: &Jobs, _| {
         let one = jobs.job(name.as_str()).cloned().ok_or(name.clone())?;
         let children: Vec<JobName> = jobs.children(&name).cloned().collect();
         Ok((one, jobs.why_waiting(name.as_str()), children))
     };
-    let (one, waiting, children) = api.instance.read(read).await?.map_err(unknown)?;
+    let (one, waiting, mut children) = api.instance.read(read).await?.map_err(unknown)?;
+    children.retain(|child| sees(&api.caller, child));
     let mut detail = status::detail(&one, &waiting, next);
-    detail["job"] = write::job(&one, &api.settings.user);
+    detail["job"] = write::job(&one, api.user());
     detail["children"] = json!(children);
     detail["frameworkId"] = json!(api.instance.status().framework_id);
     Ok(write::json(&detail))

@@ -96,6 +96,27 @@ impl Api {
         may_launch(&self.caller, &object, &job.outline(), default).map_err(forbidden)
     }
 
+    /// A deletion changes the job's children too: they lose a parent, or take over its schedule.
+    async fn check_delete(&self, name: &JobName) -> Result<(), Refusal> {
+        self.require(Action::UpdateJobs, name)?;
+        let (caller, parent) = (self.caller.clone(), name.clone());
+        let has_others = move |jobs: &Jobs, _| {
+            let may =
+                |child: &JobName| caller.may(Action::UpdateJobs, &Object::job(child.as_str()));
+            !jobs.children(&parent).all(may)
+        };
+        if !self.instance.read(has_others).await? {
+            return Ok(());
+        }
+        let what = format!("delete job {name}, because a job of others depends on it");
+        let object = Object::job(name.as_str());
+        Err(forbidden(self.caller.forbid(
+            Action::UpdateJobs,
+            &object,
+            &what,
+        )))
+    }
+
     /// Checks that the caller may make this request.
     pub(super) async fn check(&self, request: &Request) -> Result<(), Refusal> {
         if self.caller.is_open() {
@@ -108,7 +129,7 @@ impl Api {
         };
         match request {
             Request::Post(posts) => posts.iter().try_for_each(|post| self.check_job(&post.job)),
-            Request::Delete { name, .. } => self.require(Action::UpdateJobs, name),
+            Request::Delete { name, .. } => self.check_delete(name).await,
             // Arguments become a part of the line for the shell.
             Request::Run { name, arguments } if !arguments.is_empty() => {
                 self.require(Action::RunJobs, name)?;

@@ -381,7 +381,28 @@ async fn secrets_are_shown_as_posted_and_must_be_defined() {
 }
 
 #[tokio::test]
-async fn a_team_sees_and_changes_only_its_own_jobs() {
+async fn keys_that_refer_to_no_secret_are_ignored() {
+    let client = Client::new();
+    let job = json!({
+        "name": "a", "command": "x", "manual": true, "secrets": { "s": "vault:a" },
+        "environmentVariables": [
+            { "name": "A", "value": "a", "secret": "yes" }, { "name": "B", "secret": false },
+        ],
+        "container": { "image": "i", "pullConfig": "login" },
+    });
+    client.post(&job).await;
+    let shown = client.get("job/a").await;
+    let plain = json!([{ "name": "A", "value": "a" }, { "name": "B", "value": "" }]);
+    assert_eq!(shown["environmentVariables"], plain);
+    assert_eq!(shown.get("secrets"), None);
+    let variables = json!([{ "name": "B", "secret": "undeclared" }]);
+    client
+        .post(&json!({ "name": "b", "command": "x", "environmentVariables": variables }))
+        .await;
+}
+
+/// One scheduler for an administrator, and for two who may run and operate the jobs `shop-%`.
+fn teams() -> [Client; 3] {
     use tepui_core::access::{Rights, Verb};
     let router = Client::router();
     let of = |may| {
@@ -399,11 +420,21 @@ async fn a_team_sees_and_changes_only_its_own_jobs() {
         };
         Client(router.clone().layer(axum::Extension(Caller::of(known))))
     };
-    let (admin, team, oncall) = (of(Verb::Admin), of(Verb::Run), of(Verb::Operate));
-    let job = |name: &str, user: &str| json!({ "name": name, "command": "x", "schedule": LATER, "runAsUser": user });
+    [Verb::Admin, Verb::Run, Verb::Operate].map(of)
+}
+
+#[tokio::test]
+async fn a_team_sees_and_changes_only_its_own_jobs() {
+    let [admin, team, oncall] = teams();
+    let job = |name: &str, user: &str| {
+        let schedule = LATER;
+        json!({ "name": name, "command": "x", "schedule": schedule, "runAsUser": user })
+    };
     admin.post(&job("bank", "root")).await;
     admin.post(&job("shop-root", "root")).await;
     team.post(&job("shop-a", "www")).await;
+    let after = json!({ "name": "bank-b", "command": "x", "parents": ["shop-root"] });
+    admin.post(&after).await;
     for path in [
         "jobs",
         "jobs/summary",
@@ -426,6 +457,11 @@ async fn a_team_sees_and_changes_only_its_own_jobs() {
         (&team, "GET /scheduler/status/bank", json!({})),
         (&team, "PUT /scheduler/job/bank", json!({})),
         (&team, "DELETE /scheduler/job/bank", json!({})),
+        (
+            &team,
+            "DELETE /scheduler/job/shop-root?force=true",
+            json!({}),
+        ),
         (&team, "DELETE /scheduler/task/all", json!({})),
         (&team, "POST /scheduler/iso8601", job("bank", "www")),
         (&team, "POST /scheduler/iso8601", job("shop-a", "root")),

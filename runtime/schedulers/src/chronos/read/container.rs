@@ -1,6 +1,7 @@
 //! Reads the container of a job.
 
 use super::Fields;
+use super::secrets::{alias_of, are_declared};
 use crate::chronos::write::{KINDS, MODES};
 use std::collections::BTreeMap;
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
@@ -20,8 +21,8 @@ pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
     // Without an image, only the agent's own containers can have such files.
-    let secrets = fields.objects("volumes", |volume| Ok(volume.get("secret")))?;
-    if container.image.is_none() && secrets.iter().any(Option::is_some) {
+    let secrets = fields.objects("volumes", |volume| Ok(alias_of(volume)))?;
+    if container.image.is_none() && are_declared(job) && secrets.iter().any(Option::is_some) {
         container.kind = ContainerKind::Mesos;
     }
     let kind = container.kind;
