@@ -50,6 +50,12 @@ pub struct Options {
     json: bool,
 }
 
+impl Options {
+    fn title(&self) -> &'static str {
+        self.secure.map_or("Soak", |_| "Soak of a secure cluster")
+    }
+}
+
 fn kind(text: &str) -> Result<String, String> {
     let kinds = soak::plan::kinds();
     match kinds.iter().any(|kind| kind == text) {
@@ -226,7 +232,7 @@ fn summary(outcome: &Outcome) -> String {
 fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Result<(), Error> {
     // A failure of this question must not hide the result of a long run.
     let isolation = real_isolation(setup).unwrap_or_else(|Error(why)| format!("unknown: {why}"));
-    let mut report = Report::new("Soak", &isolation);
+    let mut report = Report::new(options.title(), &isolation);
     report.text(match &outcome.failure {
         None => format!("Passed: {}.", summary(outcome)),
         Some(failure) => format!(

@@ -22,7 +22,7 @@ pub fn keep(path: PathBuf) {
             let path = path.clone();
             let write = move || replaced::write(&path, text.as_bytes());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-                tracing::warn!(%error, "cannot write --masters_file");
+                tracing::warn!(%error, "cannot store the list of masters");
             }
         }
     });

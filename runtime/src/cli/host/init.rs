@@ -2,7 +2,7 @@
 
 use super::config::{NodeConfig, Role};
 use super::parts::Host;
-use super::running::{self, ask};
+use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
 use crate::cli::supervisor::print;
 use clap::Args;
@@ -121,11 +121,13 @@ async fn greeting(host: &Host, start: &str) -> Result<String, String> {
         uses: None,
         note: String::from("tepui init"),
     };
-    let join: Issued = ask(host, api::TOKENS, Some(&for_agents)).await?;
-    let login: Issued = ask(host, api::LOGIN, Some(&Login::default())).await?;
+    let (leader, _) = running::leader(host).await?;
+    let join: Issued = post(&leader, api::TOKENS, &for_agents).await?;
+    let login: Issued = post(&leader, api::LOGIN, &Login::default()).await?;
     let (address, join, login) = (address(&host.config), join.token, login.token);
     Ok(format!(
-        "This host runs a secure cluster: see 'tepui status'. After a stop, '{start}' runs it again.
+        "This host runs a secure cluster: see 'tepui status'.
+After a stop, '{start}' runs it again.
 
 To add a host, run this on it, within a day:
 

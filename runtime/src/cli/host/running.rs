@@ -13,6 +13,7 @@ use tepui_base::http::client::{self, Answer};
 use tepui_base::http::secure::Expect;
 use tepui_master::http::masters::{Masters, Progress, Reply, Wanted};
 use tepui_schedulers::cli::{CRON, SERVICE};
+use tokio::task::JoinSet;
 
 /// After this time without being ready, the command prints what it waits for.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -136,15 +137,16 @@ async fn become_member(host: &Host) -> Result<(), String> {
     let (Some(id), Some(address)) = (host.id, host.config.advertised(Role::Master)) else {
         unreachable!("only a host with a master's certificate has a master");
     };
-    let mut masters: Masters = ask(host, "/masters", None::<&()>).await?;
+    let (leader, masters) = leader(host).await?;
+    let mut count = masters.masters.len();
     if !masters.masters.iter().any(|master| master.id == id) {
-        let reply: Reply = ask(host, "/masters", Some(&Wanted::Add { id, address })).await?;
+        let reply: Reply = post(&leader, "/masters", &Wanted::Add { id, address }).await?;
         if reply.state != Progress::Done {
             return Err(format!("it is not a member: {}", reply.message));
         }
-        masters = ask(host, "/masters", None::<&()>).await?;
+        count += 1;
     }
-    if masters.masters.len() == 2 {
+    if count == 2 {
         report(
             "the cluster has two masters, so the loss of either stops it: join a third one, and \
              then any one of them may fail",
@@ -153,28 +155,43 @@ async fn become_member(host: &Host) -> Result<(), String> {
     Ok(())
 }
 
-/// Sends a GET, or a POST with `body`, to the leader, with this host's certificate.
-pub(super) async fn ask<T: DeserializeOwned>(
-    host: &Host,
-    path: &str,
-    body: Option<&impl Serialize>,
-) -> Result<T, String> {
+/// An address that leads to the leader, and its list of masters. All masters are asked at once,
+/// because one that is lost for good must not delay its replacement.
+pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
     // The parts renew the certificate, for example after the host was off for long.
     host.security.install()?;
-    let body = body.map(|body| serde_json::to_vec(body).expect("plain data can be written"));
-    let mut first_error = None;
-    // This host's own master has no leader to name before it is a member.
+    let mut asking = JoinSet::new();
     for address in host.masters() {
-        let answer = match &body {
-            Some(body) => client::post(&address, path, body).await,
-            None => client::get(&address, path).await,
-        };
-        match answer.and_then(successful) {
-            Ok(answer) => return serde_json::from_slice(&answer.body).map_err(|it| it.to_string()),
-            Err(why) => first_error = first_error.or(Some(why)),
+        asking.spawn(async move {
+            let masters = read(client::get(&address, "/masters").await?)?;
+            Ok((address, masters))
+        });
+    }
+    let mut errors: Vec<String> = Vec::new();
+    while let Some(answer) = asking.join_next().await {
+        match answer.map_err(|error| error.to_string())? {
+            Ok(found) => return Ok(found),
+            Err(why) => errors.push(why),
         }
     }
-    Err(first_error.unwrap_or_default())
+    // The same errors must make the same text, which is printed only once.
+    errors.sort();
+    errors.dedup();
+    Err(errors.join("; "))
+}
+
+/// Sends a request with this host's certificate.
+pub(super) async fn post<T: DeserializeOwned>(
+    leader: &str,
+    path: &str,
+    body: &impl Serialize,
+) -> Result<T, String> {
+    let body = serde_json::to_vec(body).expect("plain data can be written");
+    read(client::post(leader, path, &body).await?)
+}
+
+fn read<T: DeserializeOwned>(answer: Answer) -> Result<T, String> {
+    serde_json::from_slice(&successful(answer)?.body).map_err(|error| error.to_string())
 }
 
 fn successful(answer: Answer) -> Result<Answer, String> {

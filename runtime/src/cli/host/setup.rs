@@ -3,6 +3,7 @@
 use super::Place;
 use super::config::{self, NodeConfig, Role, Settings};
 use clap::{Args, ValueEnum};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener};
@@ -58,8 +59,8 @@ impl std::fmt::Debug for SetupFlags {
 }
 
 impl SetupFlags {
-    /// Each flag of a part that is given, with its value.
-    fn given(&self) -> Result<Vec<(Role, String, String)>, Failure> {
+    /// Each flag of a part that is given, with its last value.
+    fn given(&self) -> Result<BTreeMap<(Role, String), String>, Failure> {
         let ports = [
             self.port,
             self.agent_port,
@@ -68,9 +69,9 @@ impl SetupFlags {
         ];
         let ports = Role::ALL.into_iter().zip(ports);
         let port = |(role, port): (Role, Option<u16>)| {
-            Some((role, role.port().0.to_owned(), port?.to_string()))
+            Some(((role, role.port().0.to_owned()), port?.to_string()))
         };
-        let mut given: Vec<_> = ports.filter_map(port).collect();
+        let mut given: BTreeMap<_, _> = ports.filter_map(port).collect();
         for text in &self.set {
             let split = || {
                 let (name, value) = text.split_once('=')?;
@@ -84,7 +85,7 @@ impl SetupFlags {
             })?;
             config::check(&role.command(), key, value)
                 .map_err(|why| Failure::usage(format!("--set: {why}")))?;
-            given.push((role, key.to_owned(), value.to_owned()));
+            given.insert((role, key.to_owned()), value.to_owned());
         }
         Ok(given)
     }
@@ -110,7 +111,7 @@ impl SetupFlags {
                 scheduler.insert("mesos_user".into(), "nobody".into());
             }
         }
-        for (role, key, value) in self.given()? {
+        for ((role, key), value) in self.given()? {
             let settings = config.parts.get_mut(&role).ok_or_else(|| {
                 Failure::usage(format!(
                     "a host that joins with an agent's token runs no {}: leave its flags out, or \
@@ -129,11 +130,11 @@ impl SetupFlags {
 
     /// Checks that a repeated command asks for nothing else than what the host has stored.
     pub(super) fn agree(&self, ip: Option<IpAddr>, stored: &NodeConfig) -> Result<(), Failure> {
-        let differs = |(role, key, value): &(Role, String, String)| {
+        let differs = |((role, key), value): &((Role, String), String)| {
             stored.parts.get(role).and_then(|all| all.get(key)) != Some(value)
         };
         let other = match self.given()?.into_iter().find(differs) {
-            Some((role, key, _)) => format!("{key} in [{}]", role.name()),
+            Some(((role, key), _)) => format!("{key} in [{}]", role.name()),
             None if ip.is_some_and(|ip| ip != stored.ip) => String::from("ip"),
             None => return Ok(()),
         };

@@ -15,7 +15,7 @@ pub struct Flags {
     #[arg(long, global = true)]
     output: Option<PathBuf>,
     #[command(flatten)]
-    secure: secure::Flags,
+    secure: secure::SecureFlags,
 }
 
 #[derive(Clone, Debug, Subcommand)]

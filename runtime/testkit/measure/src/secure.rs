@@ -20,7 +20,7 @@ static IDENTITY: Mutex<Option<Identity>> = Mutex::new(None);
 /// Flags of all measurements.
 #[derive(Clone, Debug, Args)]
 #[command(rename_all = "snake_case")]
-pub struct Flags {
+pub struct SecureFlags {
     /// Start secure clusters, and send all requests with TLS and the operator's token.
     #[arg(long, global = true)]
     secure: bool,
@@ -32,7 +32,7 @@ pub struct Flags {
     ca_file: Option<PathBuf>,
 }
 
-impl Flags {
+impl SecureFlags {
     pub fn apply(&self) -> Result<(), String> {
         IS_WANTED.store(self.secure, Ordering::Relaxed);
         let files = self.token_file.as_ref().zip(self.ca_file.as_ref());

@@ -100,7 +100,6 @@ pub struct Outcome {
 /// # Errors
 /// When the cluster cannot be started, or a fault is not possible on this host.
 pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outcome, String> {
-    let start = Instant::now();
     let failed = |what: &str, error: &dyn std::fmt::Display| format!("{what}: {error}");
     let scene = Scene::start(options);
     let mut scene = scene.map_err(|error| failed("cannot start the cluster", &error))?;
@@ -112,7 +111,8 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     let addresses = scene.cluster.masters();
     let client = scene.cluster.client();
     let writers = Writers::start(client, &addresses, options.writers, options.seed);
-    let mut round = options.first_round;
+    // On a busy host, the start of the cluster could take all of a short time.
+    let (mut round, start) = (options.first_round, Instant::now());
     while start.elapsed() < options.time && !options.stop.load(Ordering::Relaxed) {
         let done = Round {
             options,

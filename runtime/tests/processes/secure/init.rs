@@ -113,6 +113,7 @@ fn three_hosts(cluster: &mut SecureCluster) {
 fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
+    contains(&cluster.says(&["masters"]), "0 of 1 may fail");
     let [second, third] = [(); 2].map(|()| cluster.join("master", &[]));
     contains(&cluster.hosts[second].node.log_text(), "has two masters");
     assert!(
@@ -124,6 +125,12 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
     until("the agent has the list of all masters", || {
         let list = fs::read_to_string(cluster.hosts[agent].path("masters")).ok()?;
         list.contains("3=").then_some(())
+    });
+    until("the new majority is shown", || {
+        cluster
+            .says(&["masters"])
+            .contains("1 of 3 may fail")
+            .then_some(())
     });
     // The agent's host was only ever given the address of the first master.
     for host in [agent, 0, second] {
@@ -148,7 +155,8 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
 
 #[test]
 fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
-    let mut cluster = SecureCluster::start(&[]);
+    // This is the second value of that flag, and the last one counts.
+    let mut cluster = SecureCluster::start(&["--set=agent.resources=cpus:1;mem:512"]);
     let app = json!({ "id": "/web", "cpus": 0.1, "mem": 32, "cmd": "exec sleep 600" });
     run_app(&cluster, &app);
     let id = tasks(&cluster, 0, "/web", 1)[0]["id"].clone();

@@ -10,4 +10,5 @@ mod commands;
 mod gate;
 mod rotation;
 mod secrets;
+mod trust;
 mod views;

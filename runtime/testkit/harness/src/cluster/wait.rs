@@ -97,9 +97,15 @@ impl Cluster {
     pub async fn wait_for_replicas(&self, patience: Duration) -> Result<(), String> {
         let start = Instant::now();
         loop {
+            // All are asked at once: a handshake can take longer than the time between two writes.
+            let ask = |address: String| {
+                let client = self.client.clone();
+                tokio::spawn(async move { client.get(&address, "/metrics/snapshot").await })
+            };
+            let asked: Vec<_> = self.masters().into_iter().map(ask).collect();
             let mut applied = Vec::new();
-            for index in 0..self.plan.masters {
-                let metrics = self.metrics(index).await;
+            for answer in asked {
+                let metrics = answer.await.ok().and_then(Result::ok).map(|it| it.json());
                 let voting = metrics.filter(|m| m["registrar/log/recovered"] == 1.0);
                 applied.push(voting.map(|metrics| metrics["log/applied"].clone()));
             }

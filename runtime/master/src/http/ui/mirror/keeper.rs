@@ -473,6 +473,7 @@ impl Keeper {
         self.disks.describe(&mut masters);
         self.update.agents += self.usage.update(cluster);
         let is_new = cluster.masters != masters || cluster.maintenance != maintenance;
+        cluster.about.quorum = masters.len() as u32 / 2 + 1;
         (cluster.masters, cluster.maintenance) = (masters, maintenance);
         let are_new = !roles.iter().eq(cluster.roles().values());
         if are_new {
