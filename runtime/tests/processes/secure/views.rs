@@ -98,6 +98,7 @@ fn principals_see_and_change_only_what_is_theirs() {
     acls_filter_by_user(&teams);
     views_of_the_master_are_refused(&teams);
     sandboxes_belong_to_their_apps(&teams);
+    links_do_not_lead_into_other_sandboxes(&teams);
     changes_need_the_right_to_their_object(&teams);
     the_stream_is_filtered(&teams);
     tasks_are_killed_by_their_own_team(&teams);
@@ -214,6 +215,26 @@ fn sandboxes_belong_to_their_apps(teams: &Teams) {
         log("shop_web").1.contains("hello").then_some(())
     });
     assert_eq!([log("bank_db").0, log(POSER).0], [404, 404]);
+}
+
+fn links_do_not_lead_into_other_sandboxes(teams: &Teams) {
+    let (cluster, operator) = (&teams.cluster, teams.cluster.operator());
+    let [_, other] = running(cluster, "bank_db");
+    let cmd = format!("ln -s ../../../{other}/runs/latest link; sleep 1000");
+    let app = json!({ "id": "/shop/link", "cmd": cmd, "cpus": 0.1, "mem": 32 });
+    let added = operator.post(cluster.service(), "/v2/apps", &app);
+    added.expect(201);
+    let [framework, id] = running(cluster, "shop_link");
+    for (what, shown) in [
+        ("log?path=link/stdout", "hello"),
+        ("download?path=link/stdout", "hello"),
+        ("files?path=link", "stdout"),
+    ] {
+        let path = format!("/tepui/v1/tasks/{framework}/{id}/{what}");
+        let is_shown = |who| view(who, cluster.master(), &path).1.contains(shown);
+        until(what, || is_shown(&operator).then_some(()));
+        assert!(!is_shown(&teams.shop), "{what}");
+    }
 }
 
 fn changes_need_the_right_to_their_object(teams: &Teams) {
