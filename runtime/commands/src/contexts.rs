@@ -102,7 +102,7 @@ impl Reach {
         if self.use_given_token()? {
             return Ok(());
         }
-        let tokens = credentials::file::Stored::read(settings().as_deref())?;
+        let tokens = credentials::file::Stored::read(settings().as_deref()).unwrap_or_default();
         match credentials::probe(&tokens, server, PATIENCE)? {
             Some(token) => Ok(credentials::install(token, &self.target()?.masters)?),
             None => Ok(()),

@@ -59,7 +59,11 @@ pub(crate) fn choose(
     if let Some(token) = given(token_file)? {
         return install(token, &target.masters);
     }
-    let stored = Stored::read(settings)?;
+    let stored = match Stored::read(settings) {
+        // --master needs no settings, and a script may run with the HOME of another user.
+        Err(_) if target.name.is_none() => return Ok(()),
+        stored => stored?,
+    };
     let mut all = stored.clusters.values();
     let own = all.find(|one| target.name.is_some() && one.is_for(&target.masters));
     let token = match own {

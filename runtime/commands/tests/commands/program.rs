@@ -61,6 +61,16 @@ fn contexts_name_clusters() {
 }
 
 #[test]
+fn unreadable_tokens_stop_only_commands_with_a_context() {
+    let (mut place, folder) = place();
+    place.run(&["context", "add", "prod", "10.0.0.1:5050"]);
+    std::fs::create_dir(folder.path().join("tepui/credentials.toml")).expect("a new name");
+    assert_eq!(place.run(&["agents", "--master", "a:1"]).code, 0);
+    let ran = place.run(&["agents"]);
+    assert!(ran.code == 1 && ran.errors.contains("credentials.toml"));
+}
+
+#[test]
 fn a_protected_cluster_is_named_before_each_change() {
     let (mut place, _folder) = place();
     place.run(&["context", "add", "prod", "10.0.0.1:5050", "--protect"]);
