@@ -9,14 +9,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_base::access::{Caller, Credential, Denied, Gate, How, Known};
+use tepui_base::cli::security;
 use tepui_base::driver::Handle;
 use tepui_base::net::{Hello, Kind};
 use tepui_core::access::{Access, HostId, Mode};
-use tepui_core::ids::Peer;
+use tepui_core::ids::{MasterId, Peer};
 use tepui_core::master::{Input, MasterNode, Subscriber};
 use tepui_core::message::agent::ToMaster;
 use tepui_core::message::scheduler;
-use tepui_http::secure::{Arrival, Name};
+use tepui_http::secure::{self, Arrival, Name};
 use tokio::sync::{Notify, watch};
 
 /// How often the mode and the expiry of tokens are checked. Changes of the registry are not polled.
@@ -43,6 +44,7 @@ struct Shared {
 struct Entry {
     kind: Kind,
     from: SocketAddr,
+    certificate: Option<secure::Peer>,
     caller: Caller,
     cut: Arc<Notify>,
 }
@@ -50,14 +52,21 @@ struct Entry {
 impl Entry {
     /// Why the connection must end. Tokens are checked by [`Admitted::follow`].
     fn flaw(&self, mode: Mode, access: &Access) -> Option<&'static str> {
-        let is_revoked = |host| access.is_revoked(host);
-        match self.caller.is_open() {
-            true => (mode == Mode::Secure).then_some(NO_NAME),
-            false => self
-                .caller
-                .host()
-                .is_some_and(is_revoked)
-                .then_some("Its host was revoked."),
+        if self.caller.is_open() {
+            return (mode == Mode::Secure).then_some(NO_NAME);
+        }
+        let (host, certificate) = (self.caller.host()?, self.certificate.as_ref()?);
+        let master = match self.caller.node() {
+            Some(Name::Master { id, .. }) => Some(MasterId(*id)),
+            _ => None,
+        };
+        match access.hosts.get(&host) {
+            Some(host) if host.revoked.is_some() => Some("Its host was revoked."),
+            // This key could renew, so a rotation need not disconnect the whole cluster.
+            Some(host) if *host.key.0 == certificate.key && host.master == master => None,
+            _ => certificate
+                .is_retired()
+                .then_some("Its authority was retired."),
         }
     }
 }
@@ -111,7 +120,10 @@ impl PeerGuard {
         let mut checked = None;
         loop {
             let (mode, access) = (self.gate.mode(), self.access.borrow_and_update().clone());
-            if checked.replace((mode, access.revision)) != Some((mode, access.revision)) {
+            // This process learns of a retired authority later than the registry does.
+            let now = Some((mode, access.revision, security::identity()));
+            if checked != now {
+                checked = now;
                 let mut cut = Vec::new();
                 shared.open.lock().retain(|_, entry| {
                     let Some(why) = entry.flaw(mode, &access) else {
@@ -203,6 +215,7 @@ impl PeerGuard {
         let entry = Entry {
             kind,
             from: proof.0.from,
+            certificate: proof.0.peer.clone(),
             caller: caller.clone(),
             cut: Arc::clone(&cut),
         };
@@ -309,7 +322,7 @@ impl Admitted {
             return Err(String::from(if self.caller.is_open() {
                 NO_NAME
             } else {
-                "This host was revoked."
+                "This host was revoked, or its authority was retired."
             }));
         };
         let (mut access, (arrival, credential)) = (self.guard.access.clone(), &self.proof);

@@ -23,7 +23,7 @@ pub const RENEW: &str = "/security/renew";
 pub const CERTIFICATE: &str = "/security/certificate";
 /// POST, by agents and schedulers, about the credential of their caller.
 pub const WHOIS: &str = "/security/whois";
-/// POST [`Ticket`]: [`Issued`].
+/// POST [`Ticket`], with a token: [`Issued`].
 pub const TICKET: &str = "/security/ticket";
 /// GET: [`Whoami`].
 pub const WHOAMI: &str = "/security/whoami";

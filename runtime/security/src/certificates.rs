@@ -360,6 +360,14 @@ pub fn public_key(certificate: &[u8]) -> Result<Vec<u8>, String> {
     Ok(parse(certificate)?.public_key().raw.to_vec())
 }
 
+/// The subject of a certificate, in DER.
+///
+/// # Errors
+/// If it is invalid.
+pub fn subject(certificate: &[u8]) -> Result<Vec<u8>, String> {
+    Ok(parse(certificate)?.subject().as_raw().to_vec())
+}
+
 /// The pin of an authority's certificate.
 ///
 /// # Errors

@@ -51,7 +51,9 @@ impl Writer<'_> {
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&fresh, &path)?;
-            self.locked.sync_all()
+            self.locked.sync_all()?;
+            // The folder itself may be new. The one above it need not be readable.
+            File::open(self.folder.0.join("..")).map_or(Ok(()), |above| above.sync_all())
         };
         written().map_err(|error| format!("cannot write {}: {error}", path.display()))
     }

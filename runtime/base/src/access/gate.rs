@@ -26,6 +26,8 @@ pub const ROUTES: &str = "/debug/routes";
 /// cluster's authority.
 pub const AUTHORITY: HeaderName = HeaderName::from_static("x-tepui-authority");
 
+const RETIRED: &str = "The authority of this connection's certificate was retired. Connect again.";
+
 /// What a request needs before its handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
@@ -130,7 +132,10 @@ impl Gate {
             return Ok(Caller::new(Known::open(), address, None, self.refuse));
         }
         let plain_from = (!arrival.is_tls).then(|| address.to_canonical());
-        let node = arrival.peer.as_ref().map(|peer| peer.name.as_ref());
+        let node = arrival.peer.as_ref().map(|peer| match &peer.name {
+            Ok(_) if peer.is_retired() => Err(RETIRED),
+            name => name.as_ref().map_err(|why| why.0.as_str()),
+        });
         let (known, node) = match (credential, node) {
             // An instance sends its token and its certificate, which was issued for that token.
             (_, Some(Ok(name @ Name::Instance { .. }))) | (None, Some(Ok(name))) => {

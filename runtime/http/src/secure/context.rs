@@ -108,6 +108,10 @@ impl Context {
         self.pin
     }
 
+    pub(super) fn trusts(&self, authority: Pin) -> bool {
+        self.trust.has(authority)
+    }
+
     /// See [`Setup::allows_plain`].
     #[must_use]
     pub fn allows_plain(&self) -> bool {
@@ -203,10 +207,12 @@ impl Context {
             .map_err(|_| late())??;
         let peer = tls.get_ref().1.peer_certificates().and_then(|chain| {
             let own = EndEntityCert::try_from(chain.first()?).ok()?;
-            Some(Peer {
-                key: key_digest(&own.subject_public_key_info()),
-                name: self.trust.verify(chain, UnixTime::now().as_secs()),
-            })
+            let (name, signers) = match self.trust.path(chain, UnixTime::now().as_secs()) {
+                Ok((name, signers)) => (Ok(name), signers),
+                Err(why) => (Err(why), Vec::new()),
+            };
+            let key = key_digest(&own.subject_public_key_info());
+            Some(Peer { key, name, signers })
         });
         Ok(Wire::encrypted(tls.into(), &arrival, peer, None))
     }

@@ -1,5 +1,6 @@
 //! Who is at the other end of a connection.
 
+use super::Pin;
 use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::net::SocketAddr;
@@ -118,6 +119,18 @@ pub struct Peer {
     /// The name, if a trusted authority has signed the certificate and it was valid at the
     /// handshake.
     pub name: Result<Name, Unverified>,
+    /// The authorities on the path that has proved the name.
+    pub(super) signers: Vec<Pin>,
+}
+
+impl Peer {
+    /// Whether this process has stopped trusting the authority that proved the name. A thief of
+    /// that authority must not keep a name by keeping a connection open.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        let is_distrusted = |own: &super::Context| !self.signers.iter().any(|pin| own.trusts(*pin));
+        self.name.is_ok() && super::context().as_deref().is_some_and(is_distrusted)
+    }
 }
 
 /// How a connection has arrived. Every HTTP request has this as an extension.

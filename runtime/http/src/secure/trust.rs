@@ -32,7 +32,11 @@ impl Pin {
     }
 
     fn of_anchor(anchor: &TrustAnchor<'_>) -> Pin {
-        let digest = key_digest(&spki_for_anchor(anchor));
+        Pin::of_key(&spki_for_anchor(anchor))
+    }
+
+    fn of_key(public_key: &[u8]) -> Pin {
+        let digest = key_digest(public_key);
         Pin(std::array::from_fn(|index| digest[index]))
     }
 }
@@ -99,12 +103,26 @@ impl Trust {
         })
     }
 
+    pub(super) fn has(&self, authority: Pin) -> bool {
+        let listed = self.authorities.iter().map(Pin::of_anchor);
+        listed.chain(self.pin).any(|pin| pin == authority)
+    }
+
     /// The name that a chain proves at `now`, in seconds since 1970. The peer's own certificate is
     /// the first one.
     ///
     /// # Errors
     /// The cause and the cure.
     pub fn verify(&self, chain: &[impl AsRef<[u8]>], now: u64) -> Result<Name, Unverified> {
+        self.path(chain, now).map(|(name, _)| name)
+    }
+
+    /// Like [`Trust::verify`], with the authorities on the path.
+    pub(super) fn path(
+        &self,
+        chain: &[impl AsRef<[u8]>],
+        now: u64,
+    ) -> Result<(Name, Vec<Pin>), Unverified> {
         let chain = chain.iter().take(CHAIN_MAX);
         let chain: Vec<CertificateDer<'_>> = chain.map(|der| der.as_ref().into()).collect();
         let invalid = |error| explain(&error);
@@ -128,9 +146,13 @@ impl Trust {
         // Every certificate of the cluster is for servers and for clients.
         let (all, usage) = (self.algorithms.all, KeyUsage::server_auth());
         let path = own.verify_for_usage(all, &anchors, &between, now, usage, None, None);
-        path.map_err(invalid)?;
+        let path = path.map_err(invalid)?;
+        let signers = path.intermediate_certificates();
+        let signers = signers.map(|one| Pin::of_key(&one.subject_public_key_info()));
+        let signers = signers.chain([Pin::of_anchor(path.anchor())]).collect();
         own.valid_uri_names()
             .find_map(Name::from_uri)
+            .map(|name| (name, signers))
             .ok_or_else(|| {
                 Unverified(String::from(
                     "the certificate has no name of a host: only those that the masters issue are \

@@ -206,6 +206,16 @@ pub(super) async fn rotate(asked: &Asked) -> Done {
         let why = "The cluster has or had an authority with this key: use a new key.";
         return Err(conflict(why));
     }
+    // Hosts use only the first certificate with each subject in a chain.
+    let subject = certificates::subject(new.certificate());
+    let is_namesake =
+        |one: &access::Authority| certificates::subject(&one.certificate.0) == subject;
+    if access.authorities.iter().any(is_namesake) {
+        return Err(conflict(
+            "The cluster has or had an authority with this subject: use a new one, for example \
+             with the year in its common name.",
+        ));
+    }
     let cross = former.cross_sign(&new).map_err(invalid)?;
     let more = |key: &ClusterKey| vec![add(access, &new, Some(&cross), key)];
     keeper.replace_key(access.key, more).await?;

@@ -1,6 +1,6 @@
 //! What a master does by itself to bring the cluster to what [`Access`] says.
 
-use super::{Keeper, authority, keys};
+use super::{Keeper, authority, hosts, keys};
 use crate::http::leader::LeaderView;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -31,6 +31,9 @@ const NUDGE_PAUSE: Duration = Duration::from_secs(5);
 
 /// A change seals more secrets again only up to this size.
 const RESEAL_BYTES_MAX: usize = 256 << 10;
+
+/// The most renewals in one change.
+const RENEWALS_MAX: usize = 4_096;
 
 /// Runs for as long as the master does.
 pub async fn perform_duties(keeper: Keeper) {
@@ -65,6 +68,12 @@ async fn keep_up(keeper: &Keeper, access: &Access, leader: &LeaderView) -> Resul
         match (security::identity(), leader) {
             (Some(own), _) if is_outdated(keeper, access, &own).await? => security::nudge(),
             (Some(_), _) | (None, LeaderView::Unknown) => {}
+            (None, LeaderView::ThisMaster) if access.mode == Mode::Secure => {
+                let stored = keeper.parts.folder.identity().map_err(Refusal::Conflict)?;
+                if stored.is_none() {
+                    hosts::certify_leader(keeper).await?;
+                }
+            }
             (None, LeaderView::ThisMaster) => enrol(keeper, &keeper.parts.me.address).await?,
             (None, LeaderView::Other(leader)) => enrol(keeper, &leader.address).await?,
         }
@@ -141,9 +150,19 @@ async fn lead(
         let founding = keeper.parts.folder.founding().map_err(Refusal::Conflict)?;
         return match founding {
             Some(founding) => keeper.change(founding.changes).await,
+            // `access` may be from before this master led.
+            None if security::identity().is_some() && keeper.access().mode == Mode::Open => {
+                Err(Refusal::Conflict(format!(
+                    "This master has the identity of a secure cluster, but its log has no such \
+                     cluster, so no token works. Restore it with `tepui masters rescue`, or \
+                     remove {} to give that cluster up.",
+                    keeper.parts.folder.path().display()
+                )))
+            }
             None => Ok(()),
         };
     }
+    store_renewals(keeper).await?;
     // This is first, so that a complete rotation has also replaced the cluster key.
     reseal(keeper, access).await?;
     if authority::is_rotating(access) {
@@ -160,6 +179,20 @@ async fn lead(
         }
     }
     Ok(())
+}
+
+/// Stores many renewals in one change, since each change copies the table of hosts on all masters.
+/// A host whose renewal is lost is still behind, and is nudged again.
+async fn store_renewals(keeper: &Keeper) -> Result<(), Refusal> {
+    let access = keeper.access();
+    let renewed = std::iter::from_fn(|| keeper.renewed.lock().pop_first());
+    let renewed = renewed.filter(|(id, _)| !access.is_revoked(*id));
+    let changes = renewed.map(|(id, authority)| Change::Renew { id, authority });
+    let changes: Vec<_> = changes.take(RENEWALS_MAX).collect();
+    match changes.is_empty() {
+        true => Ok(()),
+        false => keeper.change(changes).await,
+    }
 }
 
 /// Seals the secrets with the key in use that still have a former one.
@@ -218,8 +251,9 @@ pub(super) async fn nudge_agents(keeper: Keeper, hosts: Option<BTreeSet<HostId>>
             nudges.join_next().await;
         }
         nudges.spawn(async move {
-            let (expect, address) = (Expect::Host(host), address(&agent));
-            drop(timeout(NUDGE_PATIENCE, expect.post(&address, api::NUDGE, b"{}")).await);
+            let url = format!("https://{}{}", address(&agent), api::NUDGE);
+            // The answer is not read: that of a stolen agent may have no end.
+            drop(timeout(NUDGE_PATIENCE, Expect::Host(host).follow(&url, Some(b"{}"))).await);
         });
     }
     nudges.join_all().await;

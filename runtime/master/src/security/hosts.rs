@@ -1,5 +1,6 @@
 //! Joins, renews and revokes hosts, and certifies instances of schedulers.
 
+use super::Keeper;
 use super::authority::{self, latest};
 use super::directory::{check_token, revoked};
 use super::routes::{Asked, Declined, Done, conflict, invalid};
@@ -43,6 +44,18 @@ fn canonical(name: &str) -> String {
     }
 }
 
+/// The result is kept, since every host asks every half minute while a cluster is being secured.
+fn masters_names(keeper: &Keeper, access: &Access) -> Vec<String> {
+    let mut kept = keeper.masters_names.lock();
+    if kept.0 != access.revision {
+        let hosts = access.hosts.values();
+        let masters = hosts.filter(|host| host.master.is_some() && host.revoked.is_none());
+        let names = masters.flat_map(|host| &host.names).cloned();
+        *kept = (access.revision, names.collect());
+    }
+    kept.1.clone()
+}
+
 /// The `wanted` names that the caller may have. curl and browsers trust a server by these alone,
 /// so only a caller that comes from a master's address gets that master's name.
 async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<String>> {
@@ -51,9 +64,8 @@ async fn names(asked: &Asked, wanted: &[String], is_master: bool) -> Done<Vec<St
     let members = members
         .iter()
         .filter_map(|one| one.address.rsplit_once(':'));
-    let hosts = asked.access.hosts.values();
-    let masters = hosts.filter(|host| host.master.is_some() && host.revoked.is_none());
-    let taken = masters.flat_map(|host| &host.names).map(String::as_str);
+    let of_hosts = masters_names(&asked.master.security, &asked.access);
+    let taken = of_hosts.iter().map(String::as_str);
     let taken = taken.chain(members.map(|(host, _)| host));
     let taken: Vec<String> = taken.map(canonical).collect();
     for name in wanted.iter().take(PATTERNS_MAX).map(|one| canonical(one)) {
@@ -78,9 +90,17 @@ async fn resolves_to(name: &str, ip: IpAddr) -> bool {
 }
 
 async fn issue(asked: &Asked, name: &Name, key: &[u8], wanted: &[String]) -> Done<Identity> {
-    let (keeper, access) = (&asked.master.security, &asked.access);
+    let names = names(asked, wanted, matches!(name, Name::Master { .. })).await?;
+    Ok(identity(&asked.master.security, &asked.access, (name, key), names).await?)
+}
+
+async fn identity(
+    keeper: &Keeper,
+    access: &Access,
+    (name, key): (&Name, &[u8]),
+    names: Vec<String>,
+) -> Result<Identity, Refusal> {
     let is_master = matches!(name, Name::Master { .. });
-    let names = names(asked, wanted, is_master).await?;
     let subject = Subject {
         public_key: key,
         name,
@@ -88,12 +108,13 @@ async fn issue(asked: &Asked, name: &Name, key: &[u8], wanted: &[String]) -> Don
     };
     let (signer, lifetime) = (authority::signer(keeper, access)?, keeper.parts.lifetime);
     let own = signer.issue(&subject, certificates::now(), lifetime);
+    let own = own.map_err(Refusal::Invalid)?;
     let all = access.authorities.iter();
     let all = all.map(|one| (&one.certificate.0, one.cross.as_ref().map(|cross| &cross.0)));
     let members = keeper.members().await?.into_iter();
     let sealed = latest(access)?.key.clone().filter(|_| is_master);
     Ok(Identity {
-        chain: certificates::to_pem(&certificates::chain(own.map_err(invalid)?, all)),
+        chain: certificates::to_pem(&certificates::chain(own, all)),
         authorities: authority::pem(access)?,
         mode: access.mode,
         masters: members.map(|one| (one.id.0, one.address)).collect(),
@@ -103,6 +124,47 @@ async fn issue(asked: &Asked, name: &Name, key: &[u8], wanted: &[String]) -> Don
             lifetime_seconds: lifetime.as_secs(),
         }),
     })
+}
+
+/// Gives a leader without an identity a new one, and revokes the lost one. That happens after a
+/// rescue, when only the registry and the cluster key are left. Both together can sign anyway.
+pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
+    let (access, parts) = (keeper.access(), &keeper.parts);
+    // A mistyped folder has no cluster key, and must change nothing.
+    authority::signer(keeper, &access)?;
+    let key = parts
+        .folder
+        .ensure_key()
+        .map_err(Refusal::Conflict)?
+        .public();
+    let (digest, master, at) = (key_digest(&key), Some(parts.me.id), token::now());
+    let (id, names) = (host_id(&digest), parts.names.clone());
+    let lost = access
+        .hosts
+        .iter()
+        .filter(|(other, host)| **other != id && host.master == master);
+    let mut changes: Vec<_> = lost.map(|(&id, _)| Change::Revoke { id, at }).collect();
+    let host = Host {
+        names: names.clone(),
+        master,
+        key: digest[..].into(),
+        authority: latest(&access)?.number,
+        joined: at,
+        revoked: None,
+    };
+    changes.push(Change::Join {
+        token: None,
+        id,
+        host,
+    });
+    let own = identity(keeper, &access, (&name_of(id, master), &key), names).await?;
+    keeper.change(changes).await?;
+    parts
+        .folder
+        .replace(None, &own)
+        .map_err(Refusal::Conflict)?;
+    tracing::warn!("this master had no identity, and has joined as host {id} by its cluster key");
+    Ok(())
 }
 
 fn name_of(HostId(host): HostId, master: Option<MasterId>) -> Name {
@@ -244,8 +306,7 @@ pub(super) async fn renew(asked: &Asked) -> Done<Identity> {
     let identity = issue(asked, &name_of(id, host.master), &key, &host.names).await?;
     let authority = latest(&asked.access)?.number;
     if leads && host.authority != authority {
-        let changes = vec![Change::Renew { id, authority }];
-        asked.master.security.change(changes).await?;
+        asked.master.security.renewed.lock().insert(id, authority);
     }
     Ok(identity)
 }

@@ -18,11 +18,13 @@ use crate::http::leader::Leader;
 use crate::http::operator::Requests;
 use directory::Registered;
 use keys::Keyring;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_base::access::{Audit, Gate};
 use tepui_base::driver::Handle;
-use tepui_core::access::{Access, Change, Sealed};
+use tepui_core::access::{Access, Change, HostId, Sealed};
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator::{Refusal, Request};
 use tepui_core::model::MasterInfo;
@@ -68,6 +70,10 @@ pub struct Keeper {
     keyring: Arc<Keyring>,
     directory: Arc<Registered>,
     gate: Gate,
+    /// The authority of each host whose renewal is not stored yet.
+    renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
+    /// The names of the masters' hosts, and the revision that they are of.
+    masters_names: Arc<Mutex<(u64, Vec<String>)>>,
 }
 
 fn ending() -> Refusal {
@@ -85,6 +91,8 @@ impl Keeper {
             parts: Arc::new(parts),
             keyring,
             directory,
+            renewed: Arc::default(),
+            masters_names: Arc::default(),
         }
     }
 

@@ -18,7 +18,7 @@ use tepui_base::access::{Caller, Need};
 use tepui_base::cli::security;
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Answered, json, method_not_allowed, text};
-use tepui_core::access::{Access, Action, Change, Object};
+use tepui_core::access::{Access, Action, Change, Mode, Object};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Arrival;
 use tepui_security::api;
@@ -167,6 +167,11 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
     };
     let body = master.bodies.read_within(body, bytes_max, BODY_TIMEOUT);
     let body = body.await?;
+    // A slow body must not carry the rights of an open cluster into a secure one.
+    if caller.is_open() && master.security.gate.mode() == Mode::Secure {
+        let why = "This cluster has become secure: use https and a token.";
+        return Err(text(StatusCode::UNAUTHORIZED, why));
+    }
     let is_local = need == Need::Master || [api::WHOAMI, api::RENEW].contains(&path);
     if let Some(elsewhere) = master.elsewhere(path).filter(|_| !is_local) {
         return Err(elsewhere);

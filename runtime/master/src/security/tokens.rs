@@ -2,11 +2,11 @@
 
 use super::Keeper;
 use super::authority::pin;
-use super::directory::{Holder, Ticket, check_token};
-use super::routes::{Asked, Declined, Done, invalid};
+use super::directory::{Ticket, check_token, revoked};
+use super::routes::{Asked, Declined, Done, conflict, invalid};
 use std::time::Duration;
 use tepui_base::access::{Caller, Denied, Known, Whois};
-use tepui_core::access::{Access, Action, Change, Grant, Object, Principal, TokenId};
+use tepui_core::access::{Access, Action, Change, Grant, HostId, Object, Principal, TokenId};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Name;
 use tepui_security::api::{self, Issued, ListedPrincipal, ListedToken, Purpose};
@@ -183,23 +183,27 @@ pub(super) async fn ticket(asked: &Asked) -> Done<Issued> {
     let server = Name::from_uri(&asked.read::<api::Ticket>()?.server);
     let server =
         server.ok_or_else(|| invalid("The server must be named as its certificate is."))?;
-    let caller = &asked.caller;
-    let holder = match (caller.known().token, caller.host(), caller.name()) {
-        (Some(id), ..) => Holder::Token(id),
-        (_, Some(id), _) => Holder::Host(id, matches!(caller.node(), Some(Name::Master { .. }))),
-        (.., Some(name)) => Holder::Principal(name.to_owned()),
-        _ => return Err(invalid("A caller without a name needs no ticket.")),
-    };
-    // An open stream is checked again by its token. Without one, it ends with the ticket.
-    let lifetime = match holder {
-        Holder::Token(_) => TICKET_LIFETIME,
-        Holder::Principal(_) | Holder::Host(..) => SESSION_LIFETIME,
-    };
-    let expires = certificates::now() + lifetime.as_secs();
+    // A ticket gets further tickets, so one for a password would outlast that password.
+    let token = asked.caller.known().token;
+    let token = token.ok_or_else(|| invalid("Only a caller with a token gets a ticket."))?;
+    // Commands have no list of revocations, but send nothing to such a server without a ticket.
+    match server {
+        Name::Master { host, .. } | Name::Agent { host }
+            if asked.access.is_revoked(HostId(host)) =>
+        {
+            return Err(conflict(revoked(HostId(host))));
+        }
+        Name::Instance { token, .. } => {
+            let usable = asked.access.usable_token(TokenId(token), token::now());
+            usable.map_err(|why| conflict(format!("That instance's {why}")))?;
+        }
+        _ => {}
+    }
+    let expires = certificates::now() + TICKET_LIFETIME.as_secs();
     let key = asked.master.security.key_in_use().await?;
     Ok(Issued {
         id: String::new(),
-        token: Ticket { holder, expires }.seal(&key, &server),
+        token: Ticket { token, expires }.seal(&key, &server),
         expires: Some(expires),
     })
 }

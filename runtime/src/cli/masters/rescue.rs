@@ -128,6 +128,12 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
          masters add'.",
         to.display()
     ));
+    if let Some(key) = rescued.registry.access().key {
+        say::line(format_args!(
+            "The registry is sealed with cluster-{key:016x}.key. Add --security_dir with that \
+             master's former folder, or with a new one that has the saved cluster-*.key files."
+        ));
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,6 +1,7 @@
 //! The thread that renews a process' identity. It may block on the disk.
 
 use super::{Applicant, INSTALLED, NUDGE, identity};
+use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tepui_core::access::Mode;
@@ -43,6 +44,8 @@ impl Source {
 pub(super) struct Renewal {
     source: Source,
     applicant: Applicant,
+    /// What the folder had at the latest look.
+    seen: Mutex<Option<Identity>>,
 }
 
 fn install(identity: Identity, key: &Key) -> Result<(), String> {
@@ -63,7 +66,12 @@ fn is_due(identity: &Identity) -> bool {
 impl Renewal {
     /// Returns when the first identity is installed, or there is none.
     pub(super) fn start(source: Source, applicant: Applicant) -> Result<(), String> {
-        let (renewal, (report, started)) = (Renewal { source, applicant }, mpsc::channel());
+        let (seen, (report, started)) = (Mutex::default(), mpsc::channel());
+        let renewal = Renewal {
+            source,
+            applicant,
+            seen,
+        };
         let failed = |error: std::io::Error| format!("cannot start to renew certificates: {error}");
         let work = async move {
             let begun = renewal.begin().await.map_err(|refused| refused.why);
@@ -96,33 +104,40 @@ impl Renewal {
         Ok(self.look()?)
     }
 
-    /// Installs what is in the folder, which another process may have written. A master renews its
-    /// own certificate first, so that it never needs a leader for that.
+    /// Installs what another process has written into the folder. A master renews its own
+    /// certificate first, so that it never needs a leader for that.
     fn look(&self) -> Result<(), String> {
         let Source::Host(folder, _) = &self.source else {
             return Ok(());
         };
         // A process never becomes open again, even if its folder is deleted.
-        let Some(mut stored) = folder.identity()? else {
+        let Some(stored) = folder.identity()? else {
             return Ok(());
         };
-        let own = identity();
-        if is_due(&stored)
-            && let Some(renewed) = folder.renew_alone(&stored)?
-        {
-            match folder.replace(Some(&stored), &renewed) {
-                Ok(_) => stored = renewed,
-                // A full disk must not end the certificate, so it is kept in memory.
-                Err(why) if own.as_deref().is_none_or(is_due) => {
-                    tracing::warn!("{why}");
-                    stored = renewed;
-                }
-                Err(_) => {}
-            }
+        let (own, mut seen) = (identity(), self.seen.lock());
+        let mut wanted = match own.as_deref() {
+            // On a full disk the file stays behind, and must not undo a renewal.
+            Some(own) if seen.as_ref() == Some(&stored) => own.clone(),
+            _ => stored.clone(),
+        };
+        wanted.mode = wanted.mode.max(super::mode());
+        if is_due(&wanted) {
+            wanted = folder.renew_alone(&wanted)?.unwrap_or(wanted);
         }
-        match own {
-            Some(own) if *own == stored || is_due(&stored) && !is_due(&own) => Ok(()),
-            _ => install(stored, &folder.key()?),
+        if own.as_deref() != Some(&wanted) {
+            install(wanted, &folder.key()?)?;
+        }
+        *seen = Some(stored);
+        Ok(())
+    }
+
+    /// Writes the installed identity, if the folder has an older one.
+    fn save(&self) -> Result<(), String> {
+        match (&self.source, identity(), &*self.seen.lock()) {
+            (Source::Host(folder, _), Some(own), Some(seen)) if *own != *seen => {
+                folder.replace(Some(seen), &own).map(drop)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -131,7 +146,7 @@ impl Renewal {
         let (mut check_at, mut not_before) = (Instant::now(), Instant::now());
         let (mut pause, mut logged) = (TICK, String::new());
         loop {
-            let mut outcome = self.look();
+            let mut outcome = self.look().and_then(|()| self.save());
             let is_wanted = |own: &Arc<Identity>| is_due(own) || check_at <= Instant::now();
             let own = identity().filter(|own| not_before <= Instant::now() && is_wanted(own));
             if let Some(own) = own {
