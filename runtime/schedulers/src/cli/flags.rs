@@ -5,6 +5,7 @@ use clap::Args;
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
 use tepui_base::cli::flags::{EndWithParent, Logging, allowed_host};
+use tepui_base::cli::security::{Applicant, Part, SecurityFlags};
 use tepui_base::cli::{Failure, exposure, process};
 use tepui_base::http::browser::Authority;
 use tepui_base::net::address;
@@ -78,6 +79,8 @@ pub struct InstanceFlags {
     #[arg(long, hide = true)]
     pub(super) listen_on_stdin: bool,
     #[command(flatten)]
+    pub(super) security: SecurityFlags,
+    #[command(flatten)]
     pub(super) logging: Logging,
     #[command(flatten)]
     pub(super) parent: EndWithParent,
@@ -138,6 +141,23 @@ impl InstanceFlags {
         self.framework_name.as_deref().unwrap_or(kind.api)
     }
 
+    /// With the command in the name, the two schedulers never read each other's entries. Pages find
+    /// them by this name too.
+    pub(super) fn stored_name(&self, kind: Kind) -> String {
+        format!("{}/{}", kind.command, self.name(kind))
+    }
+
+    /// This instance, as it asks for an identity.
+    pub(super) fn applicant(&self, kind: Kind) -> Applicant {
+        Applicant {
+            part: Part::Scheduler(self.stored_name(kind)),
+            work_dir: None,
+            masters: self.master.clone(),
+            address: self.advertised(self.port(kind)),
+            names: vec![self.host()],
+        }
+    }
+
     /// Each task names its user, because the masters keep that of the framework for ever.
     pub(super) fn default_user(&self) -> Result<DefaultUser, Failure> {
         Ok(match self.user()? {
@@ -170,10 +190,10 @@ impl InstanceFlags {
             "failover_timeout": self.failover_timeout,
             "checkpoint": true,
             "hostname": self.host(),
-            "webui_url": format!("http://{address}"),
+            "webui_url": format!("{}://{address}", tepui_http::secure::scheme()),
             "capabilities": capabilities.map(|name| json!({ "type": name })),
         });
-        if self.http_credentials.is_none() && exposure::is_beyond_loopback(self.ip()) {
+        if self.http_credentials.is_none() && exposure::is_open_at(self.ip()) {
             info["labels"] = json!({ "labels": [{ "key": exposure::LABEL, "value": "true" }] });
         }
         let invalid = |why: String| {

@@ -59,23 +59,24 @@ fn run<L: Hosted>(
 ) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, kind.command)?;
     let failed = |error: std::io::Error| Failure::run(format!("cannot serve the API: {error}"));
+    let security = flags.security.start(&flags.applicant(kind))?;
     let listener = api::listen(flags, kind)?;
     let address = flags.advertised(listener.local_addr().map_err(failed)?.port());
     let info = flags.framework(kind, &address)?;
-    // With the command in the name, the two schedulers never read each other's entries. Pages find
-    // them by this name too.
-    let node = Config::new(&format!("{}/{}", kind.command, info.name), &address);
+    let node = Config::new(&flags.stored_name(kind), &address);
     node.validate()
         .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;
     let rng = fresh_rng(kind.command).map_err(|error| Failure::run(error.to_string()))?;
     let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
     process::block_on_apart(threads.clamp(2, THREADS_MAX), |serving| async move {
         let signals = Signals::listen(&flags.parent)?;
-        tracing::info!("serves the API of {} at http://{address}", kind.api);
+        let scheme = tepui_http::secure::scheme();
+        tracing::info!("serves the API of {} at {scheme}://{address}", kind.api);
         let (instance, owner) = Instance::new(address);
         {
             let _entered = serving.enter();
-            let served = api::served(flags, kind, &instance, router(instance.clone()), refuse);
+            let api = (router(instance.clone()), security.gate());
+            let served = api::served(flags, kind, &instance, api, refuse);
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             serving.spawn(api::accept(listener, served));
         }

@@ -119,7 +119,9 @@ impl From<tepui_services::Error> for Error {
                     body: json!({ "message": message, "deployments": ids }),
                 }
             }
-            Rejected::TooManyDeployments(_) => Error::new(StatusCode::FORBIDDEN, message),
+            Rejected::TooManyDeployments(_) | Rejected::Forbidden(_) => {
+                Error::new(StatusCode::FORBIDDEN, message)
+            }
         }
     }
 }

@@ -23,6 +23,8 @@ mod request;
 mod routes;
 mod write;
 
+pub use routes::{PATHS, need};
+
 use crate::instance::Instance;
 use axum::Router;
 use axum::http::StatusCode;
@@ -55,6 +57,12 @@ pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     probes::start(&instance);
     let events = events::Events::start(&instance);
     routes::router(instance, events, settings)
+}
+
+/// Whether this API answers `path`.
+#[must_use]
+pub fn is_route(path: &str) -> bool {
+    request::Route::of(path).is_some()
 }
 
 /// An error in the form that Marathon's clients read.

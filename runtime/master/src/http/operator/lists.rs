@@ -136,7 +136,14 @@ pub fn framework_to_v1(part: &FrameworkPart, sums: &UsageSums) -> get_frameworks
         offers: part
             .offers
             .iter()
-            .map(|one| offer::to_v1(one, form))
+            .map(|one| {
+                let mut offer = offer::to_v1(one, form);
+                offer
+                    .url
+                    .iter_mut()
+                    .for_each(crate::http::scheduler::set_scheme);
+                offer
+            })
             .collect(),
         inverse_offers: Vec::new(),
         allocated_resources: to_v1(&sums.used, form),

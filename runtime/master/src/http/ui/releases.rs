@@ -147,7 +147,9 @@ pub async fn of_all(addresses: Vec<Arc<str>>, patience: Duration) -> Vec<(Arc<st
 }
 
 async fn request(address: &str) -> Option<Release> {
-    let answer = client::get_start(address, "/version", ANSWER_BYTES_MAX).await;
+    let answer = client::Expect::Agent
+        .get_start(address, "/version", ANSWER_BYTES_MAX)
+        .await;
     parse(&answer.ok()?.body)
 }
 

@@ -94,7 +94,8 @@ impl Usage {
 
 async fn measure(address: &str) -> Option<Measured> {
     let sample = async || {
-        let answer = client::get_start(address, "/monitor/statistics", SAMPLE_BYTES_MAX);
+        let answer =
+            client::Expect::Agent.get_start(address, "/monitor/statistics", SAMPLE_BYTES_MAX);
         let answer = answer.await.ok()?;
         serde_json::from_slice::<Vec<Sample>>(&answer.body).ok()
     };

@@ -5,6 +5,7 @@ mod hints;
 mod readers;
 mod refusals;
 mod requests;
+mod rights;
 
 use crate::marathon::Settings;
 use axum::Router;
@@ -14,6 +15,7 @@ use axum::response::Response;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
+use tepui_base::access::{Caller, Known};
 use tepui_core::resources::Role;
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};
@@ -36,7 +38,8 @@ impl Api {
     }
 
     fn of(instance: crate::instance::Instance<Services>) -> Api {
-        Api(crate::marathon::start(instance, Settings::default()))
+        let router = crate::marathon::start(instance, Settings::default());
+        Api(router.layer(axum::Extension(Caller::of(Known::open()))))
     }
 
     fn instance() -> crate::instance::Instance<Services> {

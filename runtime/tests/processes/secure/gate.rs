@@ -1,0 +1,180 @@
+//! The gate in front of every server: routes, streams, floods and the audit log.
+
+use crate::support::PATIENCE;
+use crate::support::secure::{SecureCluster, basic};
+use crate::support::until;
+use serde_json::{Value, json};
+use tepui_base::access::PLACES_MAX;
+use tepui_testkit::http::{Connection, IN_JSON};
+use tepui_testkit::identity::Identity;
+
+/// These tell only that a server runs, which one leads, or where the login is.
+const OPEN: [&str; 9] = [
+    "/health",
+    "/version",
+    "/redirect",
+    "/ping",
+    "/v2/leader/self",
+    "/tepui/v1/leads",
+    "/tepui/v1/ready",
+    "/ui/login",
+    "/ui/logout",
+];
+
+/// These check a secret in the request, and refuse one that is empty.
+const WITH_OWN_SECRET: [&str; 2] = ["/security/join", "/security/renew"];
+
+/// Every name may ask these: about itself, and where the masters are.
+const FOR_ANY_NAME: [&str; 1] = ["/security/whoami"];
+
+/// A path that matches `pattern`.
+fn filled(pattern: &str) -> String {
+    let mut parts = pattern.split(['{', '}']);
+    let mut path = String::new();
+    while let Some(text) = parts.next() {
+        path.push_str(text);
+        path.extend(parts.next().map(|_| "x"));
+    }
+    path
+}
+
+#[test]
+fn every_route_refuses_callers_without_a_name_and_without_rights() {
+    let mut cluster = SecureCluster::start(&[]);
+    let agent = cluster.join("agent", &[]);
+    let callers = [
+        ("no TLS", Identity::default(), 401),
+        ("no name", cluster.anonymous(), 401),
+        (
+            "a wrong token",
+            cluster.bearer(&format!("{}0", cluster.token)),
+            401,
+        ),
+        (
+            "no rights",
+            cluster.bearer(&cluster.principal("none", &json!({}))),
+            403,
+        ),
+        ("an agent", cluster.as_host(agent), 403),
+    ];
+    let mut passed = Vec::new();
+    for server in [
+        cluster.master(),
+        cluster.agent(),
+        cluster.service(),
+        cluster.cron(),
+    ] {
+        let routes = cluster
+            .operator()
+            .get(server, "/debug/routes")
+            .expect(200)
+            .json();
+        let routes = routes
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| filled(one.as_str().unwrap()));
+        let routes: Vec<String> = routes.chain([String::from("/a/new/route")]).collect();
+        assert!(routes.len() > 30, "{server} lists only {routes:?}");
+        for (path, (who, client, refusal)) in routes
+            .iter()
+            .flat_map(|path| callers.iter().map(move |one| (path, one)))
+        {
+            for method in ["GET", "POST", "PUT", "DELETE"] {
+                let answer = client.call(server, method, path, &json!({}));
+                let is = |list: &[&str]| list.iter().any(|own| path.ends_with(own));
+                let is_expected = answer.status == *refusal
+                    || is(&OPEN)
+                    || is(&WITH_OWN_SECRET) && (400..500).contains(&answer.status)
+                    || is(&FOR_ANY_NAME) && *refusal == 403
+                    || ["/", "/ui"].contains(&path.as_str()) && answer.body.is_empty();
+                if !is_expected {
+                    passed.push(format!(
+                        "{method} {server}{path} with {who}: {}",
+                        answer.status
+                    ));
+                }
+            }
+        }
+    }
+    assert!(passed.is_empty(), "{}", passed.join("\n"));
+}
+
+#[test]
+fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
+    let cluster = SecureCluster::start(&[]);
+    let rights = json!({ "may": ["run"], "apps": ["/shop/%"], "users": ["www"] });
+    let token = cluster.principal("shop", &rights);
+    let (shop, service) = (cluster.bearer(&token), cluster.service());
+    let app = |id: &str| json!({ "id": id, "cmd": "true", "user": "www", "instances": 0 });
+    shop.post(service, "/v2/apps", &app("/shop/web"))
+        .expect(201);
+    shop.post(service, "/v2/apps", &app("/bank")).expect(403);
+    let forged = [("x-tepui-for", "e30=")];
+    shop.send(service, "GET", "/v2/apps", &forged, b"")
+        .expect(403);
+    let audit = cluster
+        .operator()
+        .get(service, "/security/audit?principal=shop");
+    assert!(!audit.text().contains(&token));
+    let brief = |line: &Value| json!([line["action"], line["object"], line["status"]]);
+    let lines: Vec<Value> = audit.json().as_array().unwrap().iter().map(brief).collect();
+    let expected = [
+        json!(["update_apps", "app /shop/web", 201]),
+        json!(["update_apps", "app /bank", 403]),
+        json!(["", "", 403]),
+    ];
+    assert!(
+        lines.len() == 3 && expected.iter().all(|line| lines.contains(line)),
+        "{lines:?}"
+    );
+
+    let mut events = Connection::open_as(&shop, service, PATIENCE).unwrap();
+    events.send("GET", "/v2/events", &[("Accept", "text/event-stream")], b"");
+    let streams_are = |count: &str| {
+        let metrics = cluster
+            .operator()
+            .get(service, "/metrics/prometheus")
+            .text();
+        let line = metrics
+            .lines()
+            .find(|line| line.contains("streams_active") && !line.starts_with('#'));
+        line?.ends_with(count).then_some(())
+    };
+    until("the stream is open", || streams_are(" 1"));
+    cluster.post("/security/principals/delete", &json!({ "id": "shop" }));
+    until("the stream is closed", || streams_are(" 0"));
+    shop.get(service, "/v2/apps").expect(401);
+}
+
+#[test]
+fn a_flood_of_one_principal_leaves_room_for_others() {
+    let cluster = SecureCluster::start(&[]);
+    let rights = json!({ "may": ["view"], "roles": ["%"], "apps": ["%"], "jobs": ["%"] });
+    let plain = |name: &str| {
+        Identity::default().authorized(&basic(name, &cluster.principal(name, &rights)))
+    };
+    let (eager, other, master) = (plain("eager"), plain("other"), cluster.master());
+    let refused = other.get(master, "/state").expect(401).text();
+    assert!(refused.contains("tepui security plain"), "{refused}");
+    cluster.post(
+        "/security/plain_networks",
+        &json!({ "networks": ["127.0.0.0/8"] }),
+    );
+    let unfinished = || {
+        let mut connection = Connection::open_as(&eager, master, PATIENCE).unwrap();
+        let head = connection.head("POST", "/api/v1", IN_JSON, Some(9));
+        connection.write_all(head.as_bytes()).unwrap();
+        connection
+    };
+    let mut held: Vec<Connection> = (1..PLACES_MAX).map(|_| unfinished()).collect();
+    until("the flood is refused", || {
+        held.push(unfinished());
+        (eager.get(master, "/state").status == 429).then_some(())
+    });
+    other.get(master, "/state").expect(200);
+    drop(held);
+    until("its places are free", || {
+        (eager.get(master, "/state").status == 200).then_some(())
+    });
+}
