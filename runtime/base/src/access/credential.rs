@@ -76,8 +76,8 @@ impl Credential {
         });
         found.ok_or_else(|| {
             Denied::Refused(format!(
-                "The Authorization header must be 'Bearer TOKEN', or Basic with a principal and its \
-                 secret, in at most {CREDENTIAL_BYTES_MAX} bytes."
+                "The Authorization header must be 'Bearer TOKEN', or Basic with a principal and \
+                 its secret, in at most {CREDENTIAL_BYTES_MAX} bytes."
             ))
         })
     }

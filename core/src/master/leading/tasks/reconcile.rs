@@ -200,6 +200,13 @@ impl Leading {
         self.agents.is_in_transition(agent_id) || self.agents.unreachable().contains_key(agent_id)
     }
 
+    /// Makes [`Self::end_doubts`] answer for this task, if the question has named its agent.
+    fn keep_in_doubt(&mut self, asker: FrameworkIndex, task: &TaskId, agent: Option<&AgentId>) {
+        if let Some(agent) = agent {
+            (self.tasks).keep_in_doubt(agent, &self.frameworks[asker].id, task);
+        }
+    }
+
     /// Answers a request for the state of one task. Without a record of the task, the answer
     /// depends on how the task ended, and on the state of its agent.
     fn reconcile_one<'a>(
@@ -237,10 +244,7 @@ impl Leading {
         }
         if self.is_silent_about(agent_id) {
             // Schedulers ask ever more rarely, and a lost launch holds up its work meanwhile.
-            if let Some(agent_id) = agent_id {
-                let framework_id = &self.frameworks[framework].id;
-                self.tasks.keep_in_doubt(agent_id, framework_id, task_id);
-            }
+            self.keep_in_doubt(framework, task_id, agent_id);
             return out.probe(Probe::ReconcileSilent);
         }
         let (state, message) = match agent_id {
@@ -259,10 +263,7 @@ impl Leading {
         status.agent_id = agent_id.cloned();
         if state == TaskState::Unreachable {
             status.unreachable_at = agent_id.and_then(|id| self.agents.unreachable_since(id));
-            if let Some(agent_id) = agent_id {
-                let framework_id = &self.frameworks[framework].id;
-                self.tasks.keep_in_doubt(agent_id, framework_id, task_id);
-            }
+            self.keep_in_doubt(framework, task_id, agent_id);
         }
         let told = self.tell(framework, Arc::new(status), out);
         if told && state == TaskState::Gone {
