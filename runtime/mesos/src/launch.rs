@@ -34,13 +34,11 @@ pub fn of_task(
     let mut inherited = user;
     if let Some(executor) = executor {
         let mut message: v1::ExecutorInfo = decode(&executor.verbatim)?;
-        // The agent's executor for groups has no process, but files are fetched for it.
-        let has_files = message
-            .command
-            .as_ref()
-            .is_some_and(|own| !own.uris.is_empty());
-        if message.r#type != Some(executor_info::Type::Default) || has_files {
+        // The agent's executor for groups has no process. The agent's user would fetch its files.
+        if message.r#type != Some(executor_info::Type::Default) {
             add_user(&mut launch, Some(&executor.command), user);
+        } else if message.command.is_some() {
+            return Err(String::from("the 'DEFAULT' executor has a command"));
         }
         add_parts(
             &mut launch,
@@ -51,14 +49,12 @@ pub fn of_task(
         inherited = executor.command.user.as_deref().unwrap_or(user);
     }
     let mut message: v1::TaskInfo = decode(&task.verbatim)?;
-    // A task of a group runs with the user in its message, and a command task with the model's.
-    let in_message = message
-        .command
-        .as_ref()
-        .is_some_and(|own| own.user.is_some());
+    // A task of a group inherits no user only if its message and its model both name one.
+    let in_message = message.command.as_ref().and_then(|own| own.user.as_ref());
+    let in_model = task.command.as_ref().and_then(|own| own.user.as_ref());
     match executor {
         None => add_user(&mut launch, task.command.as_ref(), user),
-        Some(_) if in_message => {}
+        Some(_) if in_message.and(in_model).is_some() => {}
         Some(_) => launch.users.push(inherited.to_owned()),
     }
     launch
@@ -305,6 +301,22 @@ mod tests {
         for (fields, expected) in cases {
             assert_eq!(users(&task(fields)), expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_group_gains_no_user_by_a_message_that_differs() {
+        let executor = r#""executor": { "executor_id": { "value": "e" }, "type": "DEFAULT" }"#;
+        let mut forged = task(&format!(r#"{executor}, "command": {{ "user": "a" }}"#));
+        forged.command = Some(CommandInfo::shell("true"));
+        assert_eq!(users(&forged), ["a", "own"]);
+        let files = br#"{ "executor_id": { "value": "e" }, "type": "DEFAULT",
+            "command": { "uris": [{ "value": "http://a/b.tar" }] } }"#;
+        let files: v1::ExecutorInfo = json::decode(files).unwrap();
+        let executor = ExecutorInfo {
+            verbatim: protobuf::encode(&files).into(),
+            ..ExecutorInfo::clone(forged.executor.as_ref().unwrap())
+        };
+        assert!(of_task(&forged, Some(&executor), "own").is_err());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use tepui_base::access::Caller;
 use tepui_core::access::{Action, Object};
 use tepui_mesos::launch;
-use tepui_workload::{DefaultUser, TaskSpec};
+use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
 /// Checks the users, privileges, host paths and secrets of the tasks of an app or a job.
 ///
@@ -27,12 +27,11 @@ pub fn may_launch(
         .users
         .retain(|user| user == "root" || Some(user.as_str()) != default.name());
     // An image chooses its own user, who reaches the host only through the host's paths.
-    let has_image = outline
-        .container
-        .as_ref()
-        .is_some_and(|own| own.image.is_some());
-    if has_image && command.user.is_none() {
-        let reaches_host = !launch.host_paths.is_empty();
+    let with_image = outline.container.as_ref().filter(|own| own.image.is_some());
+    if let Some(own) = with_image.filter(|_| command.user.is_none()) {
+        // Docker Engine runs no executors, so nothing would keep one in its image.
+        let is_outside = own.kind == ContainerKind::Docker && outline.executor.is_some();
+        let reaches_host = is_outside || !launch.host_paths.is_empty();
         launch.users = reaches_host
             .then(|| String::from("root"))
             .into_iter()

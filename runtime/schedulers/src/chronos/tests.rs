@@ -373,7 +373,7 @@ async fn secrets_are_shown_as_posted_and_must_be_defined() {
     ] {
         assert_eq!(shown.pointer(path), job.pointer(path));
     }
-    job["secrets"].take();
+    job["secrets"] = json!({});
     let (status, text) = client
         .send("POST /scheduler/iso8601", &job.to_string())
         .await;

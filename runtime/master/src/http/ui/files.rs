@@ -1,10 +1,16 @@
 //! Sandbox files, which the master reads from agents: browsers often cannot reach these.
+//!
+//! It asks in the caller's name. With a master's rights, a link that a task has made would lead
+//! into any sandbox of its agent.
 
 use super::mirror::Mirror;
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use http_body_util::Full;
 use serde::Deserialize;
+use std::time::Duration;
+use tepui_base::access::Caller;
 use tepui_base::http::client;
 use tepui_base::http::file_query::READ_BYTES_MAX;
 use tepui_page::time::Moment;
@@ -13,6 +19,12 @@ use tokio::sync::Semaphore;
 
 /// How many agents are asked at the same time.
 const REQUESTS_MAX: usize = 64;
+
+/// How long an agent may take for a folder or a part of a file.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Enough for the longest list of a folder.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 static REQUESTS: Semaphore = Semaphore::const_new(REQUESTS_MAX);
 
@@ -60,27 +72,50 @@ fn locate(mirror: &Mirror, place: &Place) -> Result<(String, String), String> {
     Ok((address, format!("{agent}{sandbox}/{path}")))
 }
 
-async fn ask(address: &str, what: &str, path: &str, more: &str) -> Result<Vec<u8>, String> {
+async fn get(address: &str, caller: &Caller, url: &str) -> Result<Response, String> {
+    let request = Request::get(url)
+        .header(header::HOST, address)
+        .header(header::CONNECTION, "close")
+        .body(Full::default());
+    let mut request = request.map_err(|error| format!("cannot ask {address}: {error}"))?;
+    caller.pass_on(request.headers_mut());
+    let answer = client::Expect::Agent.send(address, request).await?;
+    Ok(answer.map(Body::new))
+}
+
+async fn ask(
+    (address, caller): (&str, &Caller),
+    what: &str,
+    path: &str,
+    more: &str,
+) -> Result<Vec<u8>, String> {
     let _turn = REQUESTS
         .acquire()
         .await
         .map_err(|error| error.to_string())?;
     let url = format!("/files/{what}?path={}{more}", encoded(path));
-    let answer = client::get(address, &url).await?;
-    match answer.status {
-        StatusCode::OK => Ok(answer.body.to_vec()),
+    let asked = async {
+        let (head, body) = get(address, caller, &url).await?.into_parts();
+        let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
+        let body = body.map_err(|error| format!("cannot ask {address}: {error}"))?;
+        Ok((head.status, body))
+    };
+    let answer = tokio::time::timeout(TIMEOUT, asked).await;
+    let (status, body) = answer.unwrap_or_else(|_| Err(format!("{address} does not answer")))?;
+    match status {
+        StatusCode::OK => Ok(body.to_vec()),
         StatusCode::NOT_FOUND => Err(String::from("There is no such file.")),
         status => {
-            let text = String::from_utf8_lossy(&answer.body);
+            let text = String::from_utf8_lossy(&body);
             Err(format!("The agent answers {status}: {}", text.trim()))
         }
     }
 }
 
 /// The entries of a folder.
-pub async fn list(mirror: &Mirror, place: &Place) -> Result<Vec<Entry>, String> {
+pub async fn list(mirror: &Mirror, caller: &Caller, place: &Place) -> Result<Vec<Entry>, String> {
     let (address, path) = locate(mirror, place)?;
-    let body = ask(&address, "browse", &path, "").await?;
+    let body = ask((&address, caller), "browse", &path, "").await?;
     let entries: Vec<Browsed> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
     let entries = entries.into_iter().map(|entry| Entry {
         name: entry.path.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -92,10 +127,15 @@ pub async fn list(mirror: &Mirror, place: &Place) -> Result<Vec<Entry>, String> 
 }
 
 /// A part of a file.
-pub async fn read(mirror: &Mirror, place: &Place, part: Part) -> Result<Text, String> {
+pub async fn read(
+    mirror: &Mirror,
+    caller: &Caller,
+    place: &Place,
+    part: Part,
+) -> Result<Text, String> {
     let (address, path) = locate(mirror, place)?;
     let read = async |more: String| {
-        let body = ask(&address, "read", &path, &more).await?;
+        let body = ask((&address, caller), "read", &path, &more).await?;
         serde_json::from_slice::<Read>(&body).map_err(|error| error.to_string())
     };
     let size = read(String::from("&offset=-1")).await?.offset;
@@ -123,17 +163,17 @@ pub async fn read(mirror: &Mirror, place: &Place, part: Part) -> Result<Text, St
 }
 
 /// A whole file, which browsers store and never show.
-pub async fn download(mirror: &Mirror, place: &Place) -> Response {
+pub async fn download(mirror: &Mirror, caller: &Caller, place: &Place) -> Response {
     let (address, path) = match locate(mirror, place) {
         Ok(located) => located,
         Err(why) => return (StatusCode::NOT_FOUND, format!("{why}\n")).into_response(),
     };
-    let url = format!("http://{address}/files/download?path={}", encoded(&path));
-    match client::follow(&url, None).await {
+    let url = format!("/files/download?path={}", encoded(&path));
+    match get(&address, caller, &url).await {
         Err(why) => (StatusCode::BAD_GATEWAY, format!("{why}\n")).into_response(),
         Ok(answer) => {
             let (head, body) = answer.into_parts();
-            let mut response = Response::new(Body::new(body));
+            let mut response = Response::new(body);
             *response.status_mut() = head.status;
             let kept = [header::CONTENT_LENGTH, header::CONTENT_DISPOSITION];
             for name in kept {

@@ -274,10 +274,14 @@ async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
         };
         given = Some(match need {
             Need::Stream { .. } => return stream::answer(&master.mirror),
-            Need::Download(place) => return files::download(&master.mirror, &place).await,
-            Need::Folder(place) => Given::Folder(files::list(&master.mirror, &place).await),
+            Need::Download(place) => {
+                return files::download(&master.mirror, &asked.caller, &place).await;
+            }
+            Need::Folder(place) => {
+                Given::Folder(files::list(&master.mirror, &asked.caller, &place).await)
+            }
             Need::Part { file, part } => {
-                Given::Part(files::read(&master.mirror, &file, part).await)
+                Given::Part(files::read(&master.mirror, &asked.caller, &file, part).await)
             }
             Need::Sandboxes(sought) => {
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)

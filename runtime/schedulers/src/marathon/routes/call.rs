@@ -1,6 +1,7 @@
 //! One request, and the steps that its handlers share.
 
 use super::Api;
+use super::rights::without_others;
 use crate::hints::Hints;
 use crate::marathon::error::Error;
 use crate::marathon::request::Query;
@@ -125,7 +126,9 @@ impl Call {
         let Reply::Changed(changed) = self.ask(request).await? else {
             unreachable!("the answer to a change is Reply::Changed");
         };
-        changed.hints.iter().for_each(|hint| self.hints.add(hint));
+        for hint in &changed.hints {
+            self.hints.add(&without_others(&self.caller, hint));
+        }
         if !dry_run {
             self.hints.log();
         }

@@ -1,7 +1,6 @@
 //! `/v2/groups`.
 
 use super::call::{Answer, Call, aside, existing, json, valid};
-use super::rights::prune;
 use crate::marathon::error::Error;
 use crate::marathon::read;
 use crate::marathon::request::GroupEmbed;
@@ -25,7 +24,7 @@ pub async fn show(call: &Call, id: &str) -> Answer {
         ))
     });
     let (mut group, context, apps) = read.await??;
-    prune(&call.caller, &mut group);
+    call.prune(&mut group)?;
     aside(context.size(&apps), move || {
         let app = |json: &mut Object<'_>, definition: &Definition| match apps
             .binary_search_by_key(&&definition.app.id, |view| &view.definition.app.id)
@@ -73,7 +72,7 @@ pub async fn version(call: &Call, id: &str, version: &str) -> Answer {
     let mut group = call
         .read(move |services, _| services.group_at(&id, version))
         .await??;
-    prune(&call.caller, &mut group);
+    call.prune(&mut group)?;
     aside(usize::MAX, move || {
         json(write::object(|json| {
             write::group::group(json, &group, embed, &write::app::definition);

@@ -51,7 +51,9 @@ pub async fn abdicate(call: &Call) -> Answer {
 pub async fn info(call: &Call) -> Answer {
     let api = &*call.api;
     let leader = api.instance.leader().ok_or(Unavailable::NotLeading)?;
-    let callbacks = call.read(|services, _| services.callbacks()).await?;
+    let mut callbacks = call.read(|services, _| services.callbacks()).await?;
+    // A callback's URL may contain a password.
+    callbacks.retain(|_| call.caller.rights().is_admin());
     let (host, port) = api.instance.address().rsplit_once(':').unwrap_or_default();
     Ok(json(write::object(|json| {
         json.put("name", "marathon");

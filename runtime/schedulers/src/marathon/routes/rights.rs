@@ -107,7 +107,7 @@ pub fn sees(caller: &Caller, id: &PathId) -> bool {
 
 /// Removes the apps that the caller may not see, and the groups that then show nothing. Returns
 /// whether anything is left.
-pub fn prune(caller: &Caller, group: &mut Group) -> bool {
+fn prune(caller: &Caller, group: &mut Group) -> bool {
     if caller.may(Action::ViewApps, &Object::app(&all_in(&group.id))) {
         return true;
     }
@@ -116,7 +116,24 @@ pub fn prune(caller: &Caller, group: &mut Group) -> bool {
     !(group.apps.is_empty() && group.groups.is_empty())
 }
 
+/// A hint without the id of an app that the caller may not see. Such an id follows the colon.
+pub fn without_others(caller: &Caller, hint: &str) -> String {
+    let other = hint.split(' ').nth(1).filter(|word| word.starts_with('/'));
+    match other.filter(|id| !caller.may(Action::ViewApps, &Object::app(id))) {
+        Some(id) => hint.replacen(&format!(" {id} "), " another app ", 1),
+        None => hint.to_owned(),
+    }
+}
+
 impl Call {
+    /// Removes what the caller may not see. Refuses a group of which that is all, but for the root.
+    pub fn prune(&self, group: &mut Group) -> Result<(), Error> {
+        match prune(&self.caller, group) || group.id.is_root() {
+            true => Ok(()),
+            false => self.require_group(Action::ViewApps, &group.id),
+        }
+    }
+
     pub fn require(&self, action: Action, id: &PathId) -> Result<(), Error> {
         let decided = self.caller.decide(action, &Object::app(id.as_str()));
         decided.map_err(forbidden)
@@ -185,14 +202,9 @@ impl Call {
             if !caller.may(Action::UpdateApps, &object) {
                 return caller.decide(Action::UpdateApps, &object);
             }
-            let Some((app, outline)) = new else {
-                return Ok(());
-            };
-            // Another role has other quotas and reservations.
-            if let Some(role) = app.role.as_ref().filter(|role| **role != config.role) {
-                caller.decide(Action::RegisterFrameworks, &Object::role(role.as_str()))?;
-            }
-            may_launch(&caller, &object, &outline, &config.user)
+            new.map_or(Ok(()), |outline| {
+                may_launch(&caller, &object, &outline, &config.user)
+            })
         })))
     }
 }

@@ -58,6 +58,7 @@ async fn a_team_sees_only_its_own_apps() {
         "apps/bank/vault",
         "apps/bank/vault/tasks",
         "apps/bank/vault/versions",
+        "groups/bank",
         "groups/bank/versions",
     ] {
         team.expect(403, &format!("GET /v2/{path}"), "").await;
@@ -110,7 +111,6 @@ async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
     let volume = json!({ "containerPath": "/host", "hostPath": "/etc", "mode": "RO" });
     for (change, word) in [
         (json!({ "user": "root" }), "root"),
-        (json!({ "role": "bank" }), "role bank"),
         (
             json!({ "fetch": [{ "uri": "file:///etc/shadow" }] }),
             "/etc/shadow",
@@ -124,7 +124,9 @@ async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
             "privileged",
         ),
         (
-            json!({ "env": { "A": { "secret": "a" } }, "secrets": { "a": { "source": "bank/key" } } }),
+            json!({
+                "env": { "A": { "secret": "a" } }, "secrets": { "a": { "source": "bank/key" } },
+            }),
             "bank/key",
         ),
     ] {
@@ -138,6 +140,36 @@ async fn a_team_changes_only_its_own_apps_and_gains_no_right_by_them() {
     admin.expect(200, line, json!({ "user": "root" })).await;
     team.expect(200, line, json!({ "instances": 3 })).await;
     team.expect(403, line, json!({ "cmd": "id" })).await;
+}
+
+#[tokio::test]
+async fn hints_and_settings_tell_a_team_nothing_of_others() {
+    let (admin, team) = both(Verb::Run);
+    let on_port = |id| {
+        let mut app = app(id);
+        app["portDefinitions"] = json!([{ "port": 10_080 }]);
+        app
+    };
+    let post = "POST /v2/apps?embed=tepui";
+    admin.expect(201, post, on_port("/bank/vault")).await;
+    let hints = team.expect(201, post, on_port("/shop/web")).await["tepui"].to_string();
+    assert!(hints.contains("another app has the same"), "{hints}");
+    let subscribe = "POST /v2/eventSubscriptions?callbackUrl=http://127.0.0.1:1/key";
+    admin.expect(200, subscribe, "").await;
+    for (who, sees) in [(&admin, true), (&team, false)] {
+        assert_eq!(who.get("/v2/info").await.to_string().contains("/key"), sees);
+    }
+}
+
+#[tokio::test]
+async fn a_docker_image_gives_a_custom_executor_no_user() {
+    let (_, team) = both(Verb::Run);
+    let container = json!({ "type": "DOCKER", "docker": { "image": "a" } });
+    let mut app = json!({ "id": "/shop/a", "cmd": "id", "container": container });
+    team.expect(200, "POST /v2/apps?dryRun=true", app.clone())
+        .await;
+    app["executor"] = json!("/bin/sh");
+    team.expect(403, "POST /v2/apps", app).await;
 }
 
 #[test]
