@@ -29,7 +29,7 @@ impl Services {
             let after = app.after.as_ref().map(|definition| &*definition.app);
             let new = after
                 .filter(is_new)
-                .map(|after| (after, outline(after, &self.shared.config)));
+                .map(|after| outline(after, &self.shared.config));
             guard.0(&app.id, new).map_err(Error::Forbidden)?;
             // The deployment that is cancelled may have apps of other teams too.
             let locking = self.deployments.locking(&app.id).filter(|_| cancels);
