@@ -403,7 +403,7 @@ impl Machine for MasterNode {
                 message,
             } => self.on_scheduler(peer, Some(subscriber), message, out),
             Input::RightsChanged { peer, subscriber } => {
-                self.on_rights_changed(now, peer, subscriber)
+                self.on_rights_changed(now, peer, subscriber);
             }
             Input::Disconnected { peer } => self.on_disconnected(now, peer),
             Input::Operator { id, request } => self.on_operator(id, request, out),

@@ -141,7 +141,7 @@ impl Counters {
         match input {
             Input::FromAgent { message, .. } => self.heard_agent(message),
             Input::FromScheduler { peer, message } | Input::FromPrincipal { peer, message, .. } => {
-                self.heard_scheduler(*peer, message)
+                self.heard_scheduler(*peer, message);
             }
             Input::Disconnected { peer } => self.statistics().frameworks.hung_up(*peer),
             _ => {}

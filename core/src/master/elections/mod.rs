@@ -61,7 +61,7 @@ impl Elections {
                 Err(refusal) => cx.refuse(id, refusal),
             },
             leading::Input::FromScheduler { peer, message } => {
-                self.on_call(peer, None, message, cx)
+                self.on_call(peer, None, message, cx);
             }
             leading::Input::FromPrincipal {
                 peer,

@@ -260,7 +260,7 @@ impl Machine for Leading {
                 message,
             } => self.on_call(peer, Some(subscriber), message, out),
             Input::RightsChanged { peer, subscriber } => {
-                self.on_rights_changed(peer, &subscriber.rights, out)
+                self.on_rights_changed(peer, &subscriber.rights, out);
             }
             Input::Disconnected { peer } => self.on_disconnected(peer, out),
             Input::Operator { id, request } => self.on_request(id, request, out),

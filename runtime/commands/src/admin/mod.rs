@@ -149,8 +149,8 @@ fn time(seconds: u64, now: Moment) -> String {
 
 /// One line for each fact that has a text.
 fn facts<const N: usize>(all: [(&str, String); N]) -> String {
-    let all = all.iter().filter(|(_, text)| !text.is_empty());
-    all.map(|(name, text)| [&format!("{name:<12}"), &*plain(text), "\n"].concat())
+    let all = all.into_iter().filter(|(_, text)| !text.is_empty());
+    all.map(|(name, text)| [&format!("{name:<12}"), &*plain(&text), "\n"].concat())
         .collect()
 }
 

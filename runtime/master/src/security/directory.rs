@@ -68,7 +68,7 @@ impl Ticket {
     }
 }
 
-fn refused(why: impl ToString) -> Denied {
+fn refused(why: impl std::fmt::Display) -> Denied {
     Denied::Refused(why.to_string())
 }
 

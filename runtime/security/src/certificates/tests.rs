@@ -24,7 +24,7 @@ fn of_master(authority: &Authority, now: u64) -> Vec<u8> {
 }
 
 fn trusting(authority: &Authority) -> Trust {
-    Trust::new(&[authority.certificate.clone()], None).unwrap()
+    Trust::new(std::slice::from_ref(&authority.certificate), None).unwrap()
 }
 
 fn pinning(authority: &Authority) -> Trust {

@@ -42,7 +42,7 @@ impl From<String> for Refused {
     }
 }
 
-fn for_now(why: impl ToString) -> Refused {
+fn for_now(why: impl std::fmt::Display) -> Refused {
     let (why, is_final) = (why.to_string(), false);
     Refused { why, is_final }
 }

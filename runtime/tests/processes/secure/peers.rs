@@ -236,7 +236,7 @@ fn an_instance_needs_the_right_to_its_name_for_as_long_as_it_runs() {
         until(what, || {
             let message: ToScheduler = own.next().unwrap();
             format!("{message:?}").contains(what).then_some(())
-        })
+        });
     };
     until_sent("Lead");
     cluster.principal("ci", &json!({ "may": ["run"] }));
