@@ -226,7 +226,7 @@ impl Flags {
         if rights.may.contains(&access::Verb::Run) && rights.users.is_empty() && !rights.is_admin()
         {
             let set = command(&["principal", "set", name, "--users", "USER"]);
-            session.hint(format_args!("It can start no task without a user: {set}"));
+            session.hint(format_args!("Its tasks cannot choose their user: {set}"));
         }
         if new.password.is_some() {
             return self.how.asking.done(session, &format!("Added {name}."));
