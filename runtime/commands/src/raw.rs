@@ -115,7 +115,7 @@ pub fn api(session: &mut Session<'_, '_>, flags: &Api) -> Result<(), Failure> {
     }
     let text = format!("{} answered {status}", session.target.masters);
     Err(Failure::new(
-        if matches!(status, 401 | 403) {
+        if status == 403 {
             code::REFUSED
         } else {
             code::FAILED
