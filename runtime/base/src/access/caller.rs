@@ -152,10 +152,15 @@ impl Caller {
             return Ok(());
         }
         let verb = action.verbs()[0].name();
-        let what = format!(
-            "{} on {object}: that needs the verb '{verb}' there",
-            action.name()
-        );
+        let as_anybody = Object {
+            user: None,
+            ..*object
+        };
+        let lack = match self.may(action, &as_anybody) {
+            true => String::from("that user in its --users"),
+            false => format!("the verb '{verb}' there"),
+        };
+        let what = format!("{} on {object}: that needs {lack}", action.name());
         Err(self.forbid(action, object, &what))
     }
 
@@ -167,6 +172,12 @@ impl Caller {
         let why = format!("{name} may not {what}. `tepui whoami` shows your rights.");
         self.note(action, object, Some(why.clone()));
         why
+    }
+
+    /// Audits a change that a secret in the request has allowed, and not the caller's rights.
+    pub fn record(&self, done: &str) {
+        self.note(Action::Administer, &Object::CLUSTER, None);
+        self.specify(done);
     }
 
     /// Replaces the object of the latest decision in the audit log by what was done.
@@ -221,5 +232,32 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Caller, Infallible> {
         Ok(Caller::in_head(head))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tepui_core::access::Verb;
+
+    #[test]
+    fn a_refusal_names_what_is_missing() {
+        let rights = Arc::new(Rights {
+            may: vec![Verb::Run],
+            apps: vec!["/shop/%".into()],
+            ..Rights::default()
+        });
+        let caller = Caller::of(Known {
+            rights,
+            ..Known::anonymous()
+        });
+        for (app, lack) in [("/shop/web", "--users"), ("/bank", "the verb 'run'")] {
+            let object = Object {
+                user: Some("nobody"),
+                ..Object::app(app)
+            };
+            let why = caller.decide(Action::RunTasks, &object).unwrap_err();
+            assert!(why.contains(lack), "{why}");
+        }
     }
 }

@@ -265,6 +265,7 @@ pub(super) async fn join(asked: &Asked) -> Done<Joined> {
         );
         let changes = vec![Change::Join { token, id, host }];
         asked.change(changes, &done).await?;
+        asked.caller.record(&done);
     }
     let mut keys = api::Keys::default();
     if let Some(MasterId(number)) = master.filter(|_| is_proved) {

@@ -42,6 +42,8 @@ fn filled(pattern: &str) -> String {
 fn every_route_refuses_callers_without_a_name_and_without_rights() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
+    let audit = cluster.operator().get(cluster.master(), "/security/audit");
+    assert!(audit.text().contains("Joined"), "{}", audit.text());
     let callers = [
         ("no TLS", Identity::default(), 401),
         ("no name", cluster.anonymous(), 401),
