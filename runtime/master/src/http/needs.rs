@@ -51,7 +51,8 @@ fn of_mesos(method: &Method, path: &str) -> Option<Need> {
     Some(match bare.strip_suffix(".json").unwrap_or(bare) {
         "/health" | "/version" | "/redirect" => Need::Public,
         // Each call of these has its own action.
-        "/api/v1" | "/api/v1/" | "/api/v1/operator" | "/api/v1/scheduler" => Need::Named,
+        "/api/v1" | "/api/v1/" | "/api/v1/operator" => Need::Named,
+        "/api/v1/scheduler" => Need::Partly(Action::RegisterFrameworks),
         // Agents ask for the masters too.
         "/masters" if is_read => Need::Named,
         "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {

@@ -78,6 +78,7 @@ pub async fn after_round(
     recovered(leader.map(drop))?;
     recovered(cluster.wait_for_replicas(PATIENCE).await)?;
     recovered(cluster.wait_for_all_agents(PATIENCE).await)?;
+    recovered(cluster.wait_for_answers(PATIENCE).await)?;
     work.flows(scene).await?;
     work.check(&scene.runs)?;
     if let Some(wrong) = writers.wrong().first() {

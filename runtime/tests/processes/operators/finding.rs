@@ -100,7 +100,11 @@ fn the_help_has_groups_and_flags_have_both_spellings() {
     let first: Vec<&str> = first
         .filter_map(|line| line.split_whitespace().next())
         .collect();
-    assert_eq!(first, ["local", "run", "status", "logs", "why"], "{help}");
+    assert_eq!(
+        first,
+        ["local", "init", "join", "run", "status", "logs", "why"],
+        "{help}"
+    );
     for line in [
         "agent --work-dir x --help",
         "drain --dry_run --help",

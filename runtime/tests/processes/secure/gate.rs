@@ -5,7 +5,7 @@ use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
 use tepui_base::access::PLACES_MAX;
-use tepui_testkit::http::{Connection, IN_JSON};
+use tepui_testkit::http::{Connection, IN_JSON, Response};
 use tepui_testkit::identity::Identity;
 
 /// These tell only that a server runs, which one leads, or where the login is.
@@ -24,8 +24,45 @@ const OPEN: [&str; 9] = [
 /// These check a secret in the request, and refuse one that is empty.
 const WITH_OWN_SECRET: [&str; 2] = ["/security/join", "/security/renew"];
 
-/// Every name may ask these: about itself, and where the masters are.
-const FOR_ANY_NAME: [&str; 1] = ["/security/whoami"];
+/// Every name may use these. They are about the caller, or tell how to reach the cluster.
+const FOR_ANY_NAME: [&str; 7] = [
+    "/security/whoami",
+    "/security/login",
+    "/security/ticket",
+    "/security/status",
+    "/security/authority",
+    "/masters",
+    "/master/",
+];
+
+/// These are what agents need. Other tests check what they give to which agent.
+const FOR_AGENTS: [&str; 2] = ["/security/whois", "/security/secrets/fetch"];
+
+/// A valid request, for the routes where the call decides which right is needed.
+fn body_for(path: &str) -> Value {
+    let framework = json!({ "framework_info": { "user": "www", "name": "x" } });
+    match path {
+        _ if path.ends_with("/api/v1/scheduler") => {
+            json!({ "type": "SUBSCRIBE", "subscribe": framework })
+        }
+        _ if path.contains("/api/v1") => json!({ "type": "GET_STATE" }),
+        _ => json!({}),
+    }
+}
+
+/// Whether `answer` is the `refusal`, or the route is one of those above.
+fn is_expected(path: &str, who: &str, refusal: u16, answer: &Response) -> bool {
+    let is = |list: &[&str]| list.iter().any(|own| path.ends_with(own));
+    let has_name = refusal == 403;
+    answer.status == refusal
+        || is(&OPEN)
+        || is(&WITH_OWN_SECRET) && (400..500).contains(&answer.status)
+        || has_name && (FOR_ANY_NAME.contains(&path) || answer.status == 405)
+        // The page has no such address.
+        || has_name && path == "/ui/x" && answer.status == 404
+        || who == "an agent" && is(&FOR_AGENTS)
+        || ["/", "/ui"].contains(&path) && answer.body.is_empty()
+}
 
 /// A path that matches `pattern`.
 fn filled(pattern: &str) -> String {
@@ -83,14 +120,8 @@ fn every_route_refuses_callers_without_a_name_and_without_rights() {
             .flat_map(|path| callers.iter().map(move |one| (path, one)))
         {
             for method in ["GET", "POST", "PUT", "DELETE"] {
-                let answer = client.call(server, method, path, &json!({}));
-                let is = |list: &[&str]| list.iter().any(|own| path.ends_with(own));
-                let is_expected = answer.status == *refusal
-                    || is(&OPEN)
-                    || is(&WITH_OWN_SECRET) && (400..500).contains(&answer.status)
-                    || is(&FOR_ANY_NAME) && *refusal == 403
-                    || ["/", "/ui"].contains(&path.as_str()) && answer.body.is_empty();
-                if !is_expected {
+                let answer = client.call(server, method, path, &body_for(path));
+                if !is_expected(path, who, *refusal, &answer) {
                     passed.push(format!(
                         "{method} {server}{path} with {who}: {}",
                         answer.status

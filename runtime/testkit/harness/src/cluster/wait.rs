@@ -23,6 +23,24 @@ impl Cluster {
         self.wait_for_leader_but(&[], patience).await
     }
 
+    /// Waits until each master and agent answers. One whose certificate has expired during a fault
+    /// must renew it first.
+    ///
+    /// # Errors
+    /// When one does not answer in time.
+    pub async fn wait_for_answers(&self, patience: Duration) -> Result<(), String> {
+        let start = Instant::now();
+        for node in 0..self.agents().end {
+            while self.ask(node, "/version").await.is_none() {
+                if start.elapsed() > patience {
+                    return Err(format!("{} does not answer", self.name(node)));
+                }
+                tokio::time::sleep(LOOK_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits for a leader. The masters in `without` are not asked: for example, a paused one would
     /// not answer.
     ///
