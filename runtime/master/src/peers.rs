@@ -200,7 +200,21 @@ impl PeerGuard {
             );
             return Err(refuse(&caller, why));
         }
+        if !caller.is_open() && !matches!(hello.kind, Kind::Master(_)) {
+            self.founded().await?;
+        }
         Ok(self.watch(peer, hello.kind, caller, (arrival.clone(), credential)))
+    }
+
+    /// Waits until the registry has the founding of `tepui init`. Before that the core decides as
+    /// in an open cluster: it would give a scheduler no name, and so its tasks to no app or job.
+    async fn founded(&self) -> Result<(), String> {
+        let mut access = self.access.clone();
+        let founded = access.wait_for(|access| access.mode != Mode::Open);
+        match tokio::time::timeout(CHECK_EVERY, founded).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(String::from("This master has not read its log yet.")),
+        }
     }
 
     /// Adds a connection whose caller has proved its name with `proof`.
