@@ -63,7 +63,7 @@ pub struct Status {
     pub mode: Mode,
     /// Of the authority that signs.
     pub pin: Option<String>,
-    /// The number of that authority; 0 if there is none.
+    /// The number of that authority; 0 if the cluster has no authority.
     pub authority: u64,
     pub authority_expires: Option<u64>,
     /// Whether a former authority is still trusted.

@@ -403,7 +403,7 @@ pub fn to_pem(certificates: &[impl AsRef<[u8]>]) -> String {
 /// The certificates in a PEM file.
 ///
 /// # Errors
-/// If there is none, or one is damaged.
+/// If the text has no certificate, or a damaged one.
 pub fn from_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     // The parser's errors quote the text, which may also contain a key.

@@ -146,7 +146,7 @@ impl Folder {
         key.ok_or_else(|| self.damaged(KEY))
     }
 
-    /// The host's key, which is made if there is none.
+    /// The host's key. It is created if the folder has no key.
     pub fn ensure_key(&self) -> Result<Key, String> {
         let writer = self.writer()?;
         if self.read(KEY)?.is_none() {
@@ -155,7 +155,7 @@ impl Folder {
         self.key()
     }
 
-    /// Gives this process the host's identity, without renewing it. `None` if there is none.
+    /// Gives this process the host's identity, without renewing it. `None` before it joins.
     pub fn install(&self) -> Result<Option<Identity>, String> {
         let identity = self.identity()?;
         if let Some(identity) = &identity {

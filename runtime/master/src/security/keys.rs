@@ -189,7 +189,7 @@ impl Keeper {
         self.change(changes).await
     }
 
-    /// The key that seals new values. It is made if there is none.
+    /// The key that seals new values. The first call in a cluster creates it.
     pub(super) async fn key_in_use(&self) -> Result<ClusterKey, Refusal> {
         let made = match self.access().key {
             Some(_) => Ok(()),

@@ -138,7 +138,7 @@ impl Keeper {
         node.inspect(|_| ()).await.ok_or_else(ending)
     }
 
-    /// Seals `value` with the cluster key, which is made if there is none yet.
+    /// Seals `value` with the cluster key. The first call in a cluster creates that key.
     ///
     /// # Errors
     /// If this master lacks the key, or cannot make one.

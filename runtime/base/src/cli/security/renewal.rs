@@ -64,7 +64,7 @@ fn is_due(identity: &Identity) -> bool {
 }
 
 impl Renewal {
-    /// Returns when the first identity is installed, or there is none.
+    /// Returns when the first identity is installed, or at once if the host has no identity.
     pub(super) fn start(source: Source, applicant: Applicant) -> Result<(), String> {
         let (seen, (report, started)) = (Mutex::default(), mpsc::channel());
         let renewal = Renewal {
