@@ -47,9 +47,8 @@ fn a_master_that_begins_anew_with_its_first_flags_stops_nobody() {
     // they connect again.
     until("it has begun", || {
         let whole = masters.0.masters[0].log_text();
-        let marks = ["leads under ballot", "joins as a new incarnation"];
         let life = whole.get(log.len()..)?;
-        marks.iter().any(|mark| life.contains(mark)).then_some(())
+        life.contains("leads under ballot").then_some(())
     });
     masters.kill(1);
     masters.start_in(1, &[1], &elsewhere);

@@ -11,6 +11,7 @@ use crate::log::membership::{MASTERS_MAX, Membership, MembershipError, Votes};
 use crate::log::message::Message;
 use crate::log::out::Out;
 use crate::log::pipeline::Proposal;
+use crate::log::status::Status;
 use crate::time::Time;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -209,7 +210,15 @@ impl Node {
     /// have learned more than this master, and may even lead. Only its votes and rejections are
     /// ignored.
     pub(super) fn should_handle(&self, from: MasterId, message: &Message) -> bool {
-        self.replica.membership.contains(from)
+        let membership = &self.replica.membership;
+        // A master that is configured to be alone takes its vote without asking anybody. That vote
+        // is only good for a cluster of its own, so it first founds one. Otherwise it would vote
+        // among masters that knew it before it lost its disk.
+        let is_founder = membership.count() == 1 && membership.epoch() == 0;
+        if is_founder && self.replica.status != Status::Recovering {
+            return false;
+        }
+        membership.contains(from)
             || !matches!(
                 message,
                 Message::Promise(_)

@@ -405,3 +405,19 @@ fn a_late_vote_of_an_earlier_incarnation_hides_nothing_of_the_current_one() {
         "{sent:?}"
     );
 }
+
+/// The others may count on votes that this master gave before it lost its disk.
+#[test]
+fn a_master_that_begins_alone_promises_nothing_to_an_older_cluster() {
+    let mut alone = Alone::new(1);
+    assert_eq!(alone.node.replica.status, Status::Voting);
+    alone.done.clear();
+    let message = Message::Prepare {
+        ballot: super::ballot(2, PEER),
+        first: Position(1),
+    };
+    alone.hear(PEER, message);
+    assert_eq!(alone.sent(PEER), []);
+    alone.wait(Duration::ZERO);
+    assert_eq!(alone.node.replica.membership.epoch(), 1);
+}
