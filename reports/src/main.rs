@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
-    planning, schedulers, soak, speed, state, swarm, tasks,
+    planning, schedulers, security, soak, speed, state, swarm, tasks,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -48,6 +48,8 @@ enum Command {
     Planning(planning::Options),
     /// Measures the schedulers of services and of jobs, and checks their goals.
     Schedulers(schedulers::Options),
+    /// Measures what TLS and rights cost, and how long a host takes to join.
+    Security(security::Options),
     /// Injects random faults into a real cluster, checks what it promises, and measures how long it
     /// takes to recover.
     Soak(soak::Options),
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
         Command::Schedulers(options) => schedulers::run(&options, &setup),
+        Command::Security(options) => security::run(&options, &setup),
         Command::Speed(options) => speed::run(&options, &setup),
         Command::State(options) => state::run(&options, &setup),
         Command::Swarm(options) => swarm::run(&options, &setup),

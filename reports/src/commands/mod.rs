@@ -11,6 +11,7 @@ pub mod launch;
 pub mod mutants;
 pub mod planning;
 pub mod schedulers;
+pub mod security;
 pub mod soak;
 pub mod speed;
 pub mod state;

@@ -1,0 +1,232 @@
+//! What TLS and rights cost, in paired runs, and how long a host takes to join.
+
+use super::{Error, at, real_isolation};
+use crate::{Report, Setup};
+use clap::Args;
+use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Instant;
+use tepui_show::Table;
+use tepui_testkit::ports::free_ports;
+
+/// The most that a secure cluster may take, as a multiple of an open one.
+const RATIO_GOAL: f64 = 1.1;
+const JOIN_GOAL_MS: f64 = 2_000.0;
+
+/// How to measure.
+#[derive(Args, Debug)]
+pub struct Options {
+    /// How many pairs of runs, and how many hosts join.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50))]
+    pairs: u8,
+}
+
+/// The arguments of `tepui measure`, and its rows: a description, the place of the figure in the
+/// output, and the factor that makes milliseconds of it.
+type Trial = (&'static str, &'static [(&'static str, &'static str, f64)]);
+
+const TRIALS: [Trial; 4] = [
+    (
+        "tasks --agents=500 --tasks=100000",
+        &[("100,000 launches on 500 simulated agents", "/seconds", 1e3)],
+    ),
+    (
+        "schedulers scale --size=100 --rounds=5",
+        &[(
+            "an app grows to 100 containers on four real agents",
+            "/times/running/p50_ms",
+            1.0,
+        )],
+    ),
+    (
+        "failover --kills=7",
+        &[
+            (
+                "`kill -9` of the leader, until the next one",
+                "/new_leader/p50_ms",
+                1.0,
+            ),
+            (
+                "the same, until all agents are back",
+                "/agents_back/p50_ms",
+                1.0,
+            ),
+            (
+                "the same, until the first offer",
+                "/first_offer/p50_ms",
+                1.0,
+            ),
+        ],
+    ),
+    (
+        "schedulers large --size=3000 --rounds=3",
+        &[
+            ("`GET /v2/apps` with 3,000 apps", "/times/list/p50_ms", 1.0),
+            (
+                "3,000 apps are posted, each on a new connection",
+                "/times/posted/p50_ms",
+                1.0,
+            ),
+        ],
+    ),
+];
+
+/// Measures and writes `security.md`.
+///
+/// # Errors
+/// If a run fails.
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let pairs = options.pairs;
+    let isolation = real_isolation(setup)? + " Simulated agents start no process.";
+    let mut report = Report::new("What security costs", &isolation);
+    report.text(format!(
+        "Each measurement runs on an open cluster and on a secure one, in {pairs} pairs whose \
+         order alternates. On the secure one, all connections use TLS, and the client has the \
+         operator's token. The clients share the host's cores, so their side of TLS counts too. \
+         Times are medians, and the ratio is the median of the pairs' ratios."
+    ));
+    let goal = format!("at most {RATIO_GOAL}");
+    let mut table = Table::new(&["ms", "open", "secure", "ratio", "range of ratios", &goal]);
+    for (arguments, rows) in TRIALS {
+        let runs: Result<Vec<_>, _> = (0..pairs).map(|n| pair(setup, arguments, n)).collect();
+        let runs = runs?;
+        for (name, place, factor) in rows {
+            let figures = |side: usize| {
+                let figure = |run: &[Value; 2]| Some(run[side].pointer(place)?.as_f64()? * factor);
+                let all: Option<Vec<f64>> = runs.iter().map(figure).collect();
+                all.ok_or_else(|| Error(format!("tepui measure {arguments}: no {place}")))
+            };
+            table.row(row(name, &figures(0)?, &figures(1)?));
+        }
+    }
+    report.table(table);
+    report.text("From the start of `tepui join` until it prints that the host is ready.");
+    report.table(joins(setup.tepui()?, pairs)?);
+    report.write(setup, "security")
+}
+
+/// The outputs of an open run and of a secure one.
+fn pair(setup: &Setup, arguments: &str, number: u8) -> Result<[Value; 2], Error> {
+    eprintln!("{arguments}: pair {}", number + 1);
+    let mut outputs = [Value::Null, Value::Null];
+    for side in [number % 2, 1 - number % 2].map(usize::from) {
+        let words = arguments
+            .split(' ')
+            .chain((side == 1).then_some("--secure"));
+        outputs[side] = setup.measure(&words.collect::<Vec<_>>())?;
+        if let Some(why) = outputs[side]["error"].as_str() {
+            return Err(Error(format!("tepui measure {arguments}: {why}")));
+        }
+    }
+    Ok(outputs)
+}
+
+/// The least, the median and the greatest.
+fn spread(mut all: Vec<f64>) -> [f64; 3] {
+    all.sort_by(f64::total_cmp);
+    [all[0], all[all.len() / 2], all[all.len() - 1]]
+}
+
+fn verdict(is_met: bool) -> String {
+    String::from(if is_met { "yes" } else { "no" })
+}
+
+fn row(name: &str, open: &[f64], secure: &[f64]) -> [String; 6] {
+    let ratios = secure.iter().zip(open).map(|(secure, open)| secure / open);
+    let [least, ratio, greatest] = spread(ratios.collect());
+    [
+        name.to_owned(),
+        format!("{:.1}", spread(open.to_vec())[1]),
+        format!("{:.1}", spread(secure.to_vec())[1]),
+        format!("{ratio:.2}"),
+        format!("{least:.2} to {greatest:.2}"),
+        verdict(ratio <= RATIO_GOAL),
+    ]
+}
+
+/// The process of `tepui init` or `join`. It stops its parts on SIGTERM.
+struct Host(Child);
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        let pid = nix::unistd::Pid::from_raw(self.0.id().cast_signed());
+        // It may have ended already.
+        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
+        let _ = self.0.wait();
+    }
+}
+
+/// Runs `command` on free ports of loopback, and waits until the host is ready.
+fn host(mut command: Command, folder: &Path, is_master: bool) -> Result<Host, Error> {
+    let flags = ["agent_port", "port", "service_port", "cron_port"];
+    let ports = free_ports(if is_master { flags.len() } else { 1 })?;
+    let flags = flags.iter().zip(&ports);
+    command.args(flags.map(|(flag, port)| format!("--{flag}={port}")));
+    command.arg("--ip=127.0.0.1").arg("--work_dir");
+    command.arg(folder.join(ports[0].to_string()));
+    let mut host = Host(command.stdout(Stdio::piped()).spawn()?);
+    let output = BufReader::new(host.0.stdout.as_mut().expect("it is piped"));
+    let mut lines = output.lines().map_while(Result::ok);
+    match lines.any(|line| line.starts_with("ready ")) {
+        true => Ok(host),
+        false => Err(Error(String::from("a host has ended before it was ready"))),
+    }
+}
+
+fn joins(binary: &Path, count: u8) -> Result<Table, Error> {
+    let mut table = Table::new(&["ms", "median", "longest", "goal", "met"]);
+    for (name, purpose) in [
+        ("an agent", "agent"),
+        ("a master with both schedulers", "master"),
+    ] {
+        let times: Result<Vec<f64>, _> = (0..count).map(|_| join(binary, purpose)).collect();
+        let [_, median, longest] = spread(times?);
+        table.row([
+            name.to_owned(),
+            format!("{median:.0}"),
+            format!("{longest:.0}"),
+            format!("{JOIN_GOAL_MS:.0}"),
+            verdict(longest <= JOIN_GOAL_MS),
+        ]);
+    }
+    Ok(table)
+}
+
+/// Founds a cluster, and returns the milliseconds in which a second host joins it.
+fn join(binary: &Path, purpose: &str) -> Result<f64, Error> {
+    let folder = tempfile::tempdir()?;
+    let tepui = |arguments: &[&str]| {
+        let mut command = Command::new(binary);
+        for variable in ["XDG_CONFIG_HOME", "XDG_STATE_HOME"] {
+            command.env(variable, folder.path().join(variable));
+        }
+        command.args(arguments);
+        command
+    };
+    let _first = host(tepui(&["init"]), folder.path(), true)?;
+    let output = at(
+        "tepui token",
+        tepui(&["token", "create", "--join", purpose]).output(),
+    )?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let line = printed
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("tepui "));
+    let line = line.ok_or_else(|| Error(String::from("tepui token has printed no command")))?;
+    let (command, start) = (tepui(&line.split(' ').collect::<Vec<_>>()), Instant::now());
+    let _second = host(command, folder.path(), purpose == "master")?;
+    Ok(start.elapsed().as_secs_f64() * 1e3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ratio_is_that_of_pairs_so_a_slow_minute_does_not_count() {
+        let row = row("x", &[10.0, 100.0, 20.0], &[12.0, 105.0, 21.6]);
+        assert_eq!(row[1..], ["20.0", "21.6", "1.08", "1.05 to 1.20", "yes"]);
+    }
+}
