@@ -1,5 +1,7 @@
 //! What callers do, and which verbs allow it.
 
+use crate::model::ResourceOperation;
+use crate::resources::Resources;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
 
@@ -123,6 +125,19 @@ impl Action {
     #[must_use]
     pub fn name(self) -> &'static str {
         self.into()
+    }
+
+    /// The action of an operation, and the resources that it concerns.
+    #[must_use]
+    pub const fn of_operation(operation: &ResourceOperation) -> (Action, &Resources) {
+        use ResourceOperation as O;
+        match operation {
+            O::Reserve { resources, .. } => (Action::ReserveResources, resources),
+            O::Unreserve { resources } => (Action::UnreserveResources, resources),
+            O::Create { volumes } => (Action::CreateVolumes, volumes),
+            O::Destroy { volumes } => (Action::DestroyVolumes, volumes),
+            O::Grow { volume, .. } | O::Shrink { volume, .. } => (Action::ResizeVolumes, volume),
+        }
     }
 
     /// Whether Mesos' ACLs have this action.

@@ -6,6 +6,7 @@ use super::state::{
     Sealed, Secret, TOKENS_MAX, Token, TokenId,
 };
 use crate::time::Wall;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -43,7 +44,7 @@ pub enum Change {
     Revoke { id: HostId, at: Wall },
     /// Adds or replaces a principal.
     SetPrincipal { name: String, principal: Principal },
-    /// Deletes a principal and its tokens.
+    /// Deletes a principal, its tokens, and those that were obtained with them.
     DeletePrincipal { name: String },
     /// Adds a token, and forgets those that expired long before it.
     AddToken { id: TokenId, token: Token },
@@ -181,7 +182,7 @@ impl Access {
             Change::Join { token, id, host } => self.join(*token, *id, host)?,
             Change::Renew { id, authority } => {
                 let host = self.host_mut(*id)?;
-                require(host.revoked.is_none(), || revoked(*id))?;
+                require(host.revoked.is_none(), || why_revoked(*id))?;
                 host.authority = *authority;
             }
             Change::Revoke { id, at } => drop(self.host_mut(*id)?.revoked.get_or_insert(*at)),
@@ -189,8 +190,7 @@ impl Access {
             Change::DeletePrincipal { name } => {
                 let found = Arc::make_mut(&mut self.principals).remove(name);
                 require(found.is_some(), || format!("there is no principal {name}"))?;
-                Arc::make_mut(&mut self.tokens)
-                    .retain(|_, one| one.grant.principal() != Some(name));
+                self.delete_tokens(|_, one| one.grant.principal() == Some(name));
             }
             Change::AddToken { id, token } => self.add_token(*id, token)?,
             Change::DeleteToken { id } => self.delete_token(*id)?,
@@ -249,7 +249,7 @@ impl Access {
 
     fn join(&mut self, token: Option<TokenId>, id: HostId, host: &Host) -> Applied {
         if let Some(known) = self.hosts.get(&id) {
-            require(known.revoked.is_none(), || revoked(id))?;
+            require(known.revoked.is_none(), || why_revoked(id))?;
             return require(known.key == host.key && known.master == host.master, || {
                 format!("host {id} has joined before, with another key or in another role")
             });
@@ -333,19 +333,23 @@ impl Access {
     }
 
     fn delete_token(&mut self, id: TokenId) -> Applied {
-        let tokens = Arc::make_mut(&mut self.tokens);
-        require(tokens.remove(&id).is_some(), || {
+        require(self.tokens.contains_key(&id), || {
             format!("there is no token {id}: see `tepui token list`")
         })?;
-        let mut deleted = alloc::collections::BTreeSet::from([id]);
-        while !deleted.is_empty() {
-            let parents = core::mem::take(&mut deleted);
-            tokens.retain(|id, one| {
-                let is_orphan = one.parent.is_some_and(|parent| parents.contains(&parent));
-                !(is_orphan && deleted.insert(*id))
+        self.delete_tokens(|other, _| *other == id);
+        Ok(())
+    }
+
+    /// Also deletes the tokens that were obtained with these. They may be of other principals.
+    fn delete_tokens(&mut self, is_meant: impl Fn(&TokenId, &Token) -> bool) {
+        let (mut deleted, mut count) = (BTreeSet::new(), usize::MAX);
+        while count != deleted.len() {
+            count = deleted.len();
+            Arc::make_mut(&mut self.tokens).retain(|id, one| {
+                let is_orphan = one.parent.is_some_and(|parent| deleted.contains(&parent));
+                !((is_orphan || is_meant(id, one)) && deleted.insert(*id))
             });
         }
-        Ok(())
     }
 
     fn set_secret(&mut self, name: &str, value: &Sealed, changed: Wall) -> Applied {
@@ -373,6 +377,8 @@ impl Access {
     }
 }
 
-fn revoked(id: HostId) -> String {
+/// The sentence for a host that was revoked.
+#[must_use]
+pub fn why_revoked(id: HostId) -> String {
     format!("host {id} was revoked. To bring it back, join it with an empty work directory")
 }

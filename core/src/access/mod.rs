@@ -12,8 +12,8 @@ mod state;
 mod tests;
 
 pub use action::{Action, Verb};
-pub use change::{AccessReject, Change, check_secret_name};
-pub use rights::{Acls, HostPath, Launch, Object, Rights, Rule, covers};
+pub use change::{AccessReject, Change, check_secret_name, why_revoked};
+pub use rights::{Acls, HostPath, Launch, Object, Rights, Rule, acl_covers, covers};
 pub use state::{
     AUTHORITIES_MAX, Access, Authority, Bytes, Grant, HOSTS_MAX, Host, HostId, Mode,
     NAME_BYTES_MAX, PATTERNS_MAX, PRINCIPALS_MAX, Principal, SECRET_BYTES_MAX, SECRETS_BYTES_MAX,

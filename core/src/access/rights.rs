@@ -1,6 +1,7 @@
 //! The one decision: whether a principal may do an action on an object.
 
 use super::{Action, Verb};
+use crate::resources::Resource;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
@@ -110,6 +111,12 @@ pub fn covers(pattern: &str, name: &str) -> bool {
         Some(start) => name.len() > start.len() && name.starts_with(start),
         None => pattern == name,
     }
+}
+
+/// Like [`covers`], for a name in one of Mesos' ACLs. There only `ROLE/%` is a pattern.
+#[must_use]
+pub fn acl_covers(listed: &str, name: &str) -> bool {
+    listed == name || listed.ends_with("/%") && covers(listed, name)
 }
 
 fn any_covers(patterns: &[String], name: &str) -> bool {
@@ -256,13 +263,9 @@ impl Acls {
 
     /// As in Mesos, a request without a subject matches only the rules for all objects.
     fn allows(&self, action: Action, subject: Option<&str>) -> bool {
-        let names = |listed: &String, name: &str| match listed.ends_with("/%") {
-            true => covers(listed, name),
-            false => listed == name,
-        };
         let found = self.of(action).find(|rule| match (&rule.objects, subject) {
             (None, _) => true,
-            (Some(listed), Some(name)) => listed.iter().any(|one| names(one, name)),
+            (Some(listed), Some(name)) => listed.iter().any(|one| acl_covers(one, name)),
             (Some(_), None) => false,
         });
         found.map_or(self.permissive, |rule| rule.allows)
@@ -325,6 +328,32 @@ impl<'a> Object<'a> {
     pub const fn secret(name: &'a str) -> Object<'a> {
         Object {
             secret: Some(name),
+            ..Object::CLUSTER
+        }
+    }
+
+    /// An endpoint, by the path that Mesos' ACLs have for it.
+    #[must_use]
+    pub const fn endpoint(path: &'a str) -> Object<'a> {
+        Object {
+            path: Some(path),
+            ..Object::CLUSTER
+        }
+    }
+
+    /// The reservation or the volume in `item` that `action` changes.
+    #[must_use]
+    pub fn resource(action: Action, item: &'a Resource) -> Object<'a> {
+        let reservation = item.kind.reservations.last();
+        let principal = match action {
+            Action::ReserveResources | Action::UnreserveResources => {
+                reservation.and_then(|level| level.principal.as_deref())
+            }
+            _ => item.kind.volume().and_then(|own| own.principal.as_deref()),
+        };
+        Object {
+            role: reservation.map(|level| level.role.as_str()),
+            principal,
             ..Object::CLUSTER
         }
     }

@@ -209,6 +209,18 @@ fn tokens_end_with_their_parent_and_the_last_administrator_stays() {
         .unwrap();
     assert_eq!(access.tokens.keys().collect::<Vec<_>>(), [&TokenId(4)]);
     assert!(access.apply(&[own(5, Some(3))]).is_err());
+    // A deleted administrator must not keep a login under another name.
+    let other = String::from("ana");
+    let of_other = token(6, Grant::Principal(other.clone()), None);
+    let (name_of_other, principal) = (other.clone(), Principal::default());
+    let added = Change::SetPrincipal {
+        name: name_of_other,
+        principal,
+    };
+    let deleted = Change::DeletePrincipal { name: other };
+    let changes = [added, of_other, own(7, Some(6)), deleted];
+    access.apply(&changes).unwrap();
+    assert_eq!(access.tokens.keys().collect::<Vec<_>>(), [&TokenId(4)]);
     let before = access.clone();
     assert!(access.apply(&[Change::DeletePrincipal { name }]).is_err());
     assert_eq!(access, before);

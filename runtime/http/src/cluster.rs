@@ -37,20 +37,20 @@ pub struct Answer {
     pub body: Bytes,
 }
 
+impl Answer {
+    /// The start of the body, for a message.
+    #[must_use]
+    pub fn excerpt(&self) -> String {
+        crate::excerpt(&String::from_utf8_lossy(&self.body))
+    }
+}
+
 /// Sends a GET to `http://address/path`, following redirects.
 ///
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn get(address: &str, path: &str) -> Result<Answer, String> {
-    get_start(address, path, usize::MAX).await
-}
-
-/// Like [`get`], but stops reading the body after `enough` bytes, or a few more.
-///
-/// # Errors
-/// If the request fails. The text names the address.
-pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answer, String> {
-    Expect::Master.get_start(address, path, enough).await
+    Expect::Master.get(address, path).await
 }
 
 /// Sends JSON in a POST to `http://address/path`, following redirects.
@@ -58,10 +58,10 @@ pub async fn get_start(address: &str, path: &str, enough: usize) -> Result<Answe
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
-    Expect::Master.post(address, path, json).await
+    ask(&Expect::Master, address, path, Some(json), usize::MAX).await
 }
 
-/// Each method fails as the function of its name in [`crate::cluster`] does. In a secure cluster,
+/// Each method fails as [`get`] does. In a secure cluster,
 /// only the redirects of masters are followed.
 impl Expect {
     /// Like [`get`].
@@ -69,7 +69,7 @@ impl Expect {
         ask(self, address, path, None, usize::MAX).await
     }
 
-    /// Like [`get_start`].
+    /// Like [`get`], but stops reading the body after `enough` bytes, or a few more.
     pub async fn get_start(
         &self,
         address: &str,
@@ -77,11 +77,6 @@ impl Expect {
         enough: usize,
     ) -> Result<Answer, String> {
         ask(self, address, path, None, enough).await
-    }
-
-    /// Like [`post`].
-    pub async fn post(&self, address: &str, path: &str, json: &[u8]) -> Result<Answer, String> {
-        ask(self, address, path, Some(json), usize::MAX).await
     }
 
     /// Like [`follow`].

@@ -4,11 +4,12 @@
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
+use crate::security::json_body;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
@@ -63,16 +64,7 @@ async fn read<T: DeserializeOwned>(
     head: &Parts,
     body: Body,
 ) -> Result<T, Response> {
-    // Browsers let any web page send other content types without a preflight request.
-    let kind = head.headers.get(header::CONTENT_TYPE);
-    if kind.is_none_or(|kind| !kind.as_bytes().starts_with(b"application/json")) {
-        let why = "Expecting 'Content-Type: application/json'.";
-        return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
-    }
-    let body = master
-        .bodies
-        .read_within(body, BODY_BYTES_MAX, BODY_TIMEOUT)
-        .await?;
+    let body = json_body(master, head, body, (BODY_BYTES_MAX, BODY_TIMEOUT)).await?;
     master.elsewhere(head.uri.path()).map_or(Ok(()), Err)?;
     // The decoder's error could quote a value.
     let invalid = "The body is not the JSON of this route. A value must be Base64.";
@@ -203,40 +195,43 @@ async fn fetch(
     body: Body,
 ) -> Answer {
     let wanted: Fetch = read(&master, &head, body).await?;
-    let forbidden = || {
+    let refusal = |status| {
         let what =
             "have these secrets: this leader has sent no live task that names them to its host";
         let object = wanted
             .names
             .first()
             .map_or(Object::CLUSTER, |name| Object::secret(name));
-        text(
-            StatusCode::FORBIDDEN,
-            caller.forbid(Action::UseSecrets, &object, what),
-        )
+        text(status, caller.forbid(Action::UseSecrets, &object, what))
     };
     let host = caller.host().map(|host| host.0);
     if host.is_none() && !caller.is_open() {
-        return Err(forbidden());
+        return Err(refusal(StatusCode::FORBIDDEN));
     }
     let asked = wanted.clone();
     let found = master.node.inspect(move |node| {
         let executor = (&asked.framework_id, &asked.executor_id);
-        let (leading, agent) = (node.leading()?, (host, &asked.agent_id));
-        Some(
-            leading
-                .task_of_container(agent, executor, asked.task_id.as_ref())?
-                .cloned(),
-        )
+        let (leading, task_id) = (node.leading()?, asked.task_id.as_ref());
+        let of = |host| leading.task_of_container((host, &asked.agent_id), executor, task_id);
+        let task = of(host)?;
+        let launched = |id| leading.launched_on_host(None, &asked.framework_id, id);
+        let is_inherited =
+            task.is_none() && of(None)?.is_some_and(|one| launched(&one.task_id).is_none());
+        Some((task.cloned(), is_inherited))
     });
     // After an election, the agent repeats its request until it has registered again.
-    let task = found
+    let (task, is_inherited) = found
         .await
         .flatten()
         .ok_or_else(|| to_leader(None, api::FETCH))?;
+    // Only the agent's report proves a launch by a former leader, and a stolen agent can invent
+    // one. With this status the agent drops the task, and the scheduler launches another.
+    if is_inherited {
+        return Err(refusal(StatusCode::GONE));
+    }
     let named = task.map(|task| named(&task, wanted.task_id.is_none()));
     if !named.is_some_and(|named| wanted.names.is_subset(&named)) {
-        return Err(forbidden());
+        return Err(refusal(StatusCode::FORBIDDEN));
     }
     let (access, mut values) = (master.security.access(), Values::new());
     for name in wanted.names {

@@ -8,7 +8,7 @@ mod tests;
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::access::{Acls, Action, Rule, covers};
+use tepui_core::access::{Acls, Action, Rule, acl_covers};
 
 /// Mesos checks a second list for these actions: the user of the parent container.
 const UNDER_PARENT: [(Action, &str); 2] = [
@@ -53,13 +53,9 @@ struct Entry {
 impl Entry {
     /// A `principal` or `object` of `None` stands for one that no entry names.
     fn matches(&self, principal: Option<&str>, object: Option<&str>) -> bool {
-        let names = |listed: &String, name: &str| match listed.ends_with("/%") {
-            true => covers(listed, name),
-            false => listed == name,
-        };
         let has = |list: &Option<Vec<String>>, name: Option<&str>| match list {
             None => true,
-            Some(list) => name.is_some_and(|name| list.iter().any(|one| names(one, name))),
+            Some(list) => name.is_some_and(|name| list.iter().any(|one| acl_covers(one, name))),
         };
         has(&self.principals, principal) && has(&self.objects, object)
     }

@@ -263,3 +263,14 @@ pub struct ListedHost {
     pub joined: u64,
     pub revoked: Option<u64>,
 }
+
+/// The first names of a list of nodes in [`Status`], for a sentence.
+#[must_use]
+pub fn some_of(names: &[String]) -> String {
+    const SHOWN_MAX: usize = 10;
+    let shown = names[..names.len().min(SHOWN_MAX)].join(", ");
+    match names.len().saturating_sub(SHOWN_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

@@ -1,5 +1,7 @@
 //! Random bytes, digests, and hexadecimal text.
 
+pub use tepui_http::secure::key_digest as digest;
+
 use ring::rand::{SecureRandom, SystemRandom};
 
 pub(crate) fn random<const N: usize>() -> [u8; N] {
@@ -7,12 +9,6 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.expect("the kernel has random numbers");
     bytes
-}
-
-/// The SHA-256 of `bytes`.
-#[must_use]
-pub fn digest(bytes: &[u8]) -> [u8; 32] {
-    tepui_http::secure::key_digest(bytes)
 }
 
 /// The id that a digest gives to a key.

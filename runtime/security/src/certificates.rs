@@ -7,6 +7,7 @@ mod key;
 pub use key::Key;
 pub use tepui_http::secure::{Pin, key_digest};
 
+use crate::bytes::random;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{
@@ -90,9 +91,9 @@ impl Authority {
     pub fn new(now: u64) -> Result<Authority, String> {
         let key = Key::generate()?;
         // Clients find an issuer by its name, so each authority has another one.
-        let id = u64::from_be_bytes(random()?);
+        let id = u64::from_be_bytes(random());
         let title = format!("Tepui authority {id:016x}");
-        let params = for_authority(params(&title, starting(now, AUTHORITY_LIFETIME))?);
+        let params = for_authority(params(&title, starting(now, AUTHORITY_LIFETIME)));
         let certificate = params.self_signed(&key).map_err(cannot_sign)?;
         Authority::of(certificate.der(), key)
     }
@@ -200,7 +201,7 @@ impl Authority {
             Name::Agent { host } => format!("Tepui host {host}"),
             Name::Instance { .. } => String::from("Tepui scheduler"),
         };
-        let mut params = params(&title, starting(now, lifetime))?;
+        let mut params = params(&title, starting(now, lifetime));
         let uri = subject.name.uri().try_into().map_err(cannot_sign)?;
         params.subject_alt_names = vec![SanType::URI(uri)];
         for host in subject.hosts.iter().filter_map(|host| host_name(host)) {
@@ -224,7 +225,7 @@ impl Authority {
     /// If the subject of `new` has an encoding that is not supported.
     pub fn cross_sign(&self, new: &Authority) -> Result<Vec<u8>, String> {
         let parsed = parse(&new.certificate)?;
-        let mut params = for_authority(params("", validity(&new.certificate)?)?);
+        let mut params = for_authority(params("", validity(&new.certificate)?));
         params.distinguished_name = subject_of(&parsed).ok_or(
             "the subject of the new authority has an encoding that is not supported: use UTF-8",
         )?;
@@ -252,13 +253,6 @@ fn cannot_sign(error: impl std::fmt::Display) -> String {
     format!("cannot sign a certificate: {error}")
 }
 
-fn random<const N: usize>() -> Result<[u8; N], String> {
-    let mut bytes = [0; N];
-    let filled = tepui_http::provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| "this host has no random numbers")?;
-    Ok(bytes)
-}
-
 fn starting(now: u64, lifetime: Duration) -> Validity {
     Validity {
         from: now.saturating_sub(BACKDATED),
@@ -266,15 +260,15 @@ fn starting(now: u64, lifetime: Duration) -> Validity {
     }
 }
 
-fn params(title: &str, validity: Validity) -> Result<CertificateParams, String> {
+fn params(title: &str, validity: Validity) -> CertificateParams {
     let at = |time: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time.min(TIME_MAX));
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (at(validity.from), at(validity.until));
     // The default depends only on the key, and browsers reject two certificates with one number.
-    params.serial_number = Some(random::<16>()?.to_vec().into());
+    params.serial_number = Some(random::<16>().to_vec().into());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
-    Ok(params)
+    params
 }
 
 fn for_authority(mut params: CertificateParams) -> CertificateParams {

@@ -11,11 +11,11 @@
 mod found;
 mod join;
 
-pub use found::{Founding, found, host_id, new_authority, operator};
-pub use join::{Refused, ask, join, patiently, public_key};
+pub use found::{Founding, found, host_id, new_authority, new_host, operator};
+pub use join::{Refused, ask, confirm, join, patiently, public_key};
 
 use crate::api::Identity;
-use crate::certificates::{self, Authority, Key, Pin, Subject, Validity};
+use crate::certificates::{self, Authority, Key, Subject, Validity};
 use crate::seal::{self, ClusterKey};
 use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder, File};
@@ -233,11 +233,6 @@ impl Identity {
     /// When the certificate is valid.
     pub fn validity(&self) -> Result<Validity, String> {
         certificates::validity(&self.certificate()?)
-    }
-
-    /// The pin of the newest authority.
-    pub fn pin(&self) -> Result<Pin, String> {
-        certificates::pin(&self.authority()?)
     }
 
     /// The `HOST:PORT` of each master.

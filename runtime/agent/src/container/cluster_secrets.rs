@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use std::time::Duration;
 use tepui_core::agent::ContainerLaunch;
 use tepui_core::ids::TaskId;
-use tepui_core::model::TaskInfo;
+use tepui_core::model::{Reason, TaskInfo, Termination};
 use tepui_http::cluster;
 use tepui_mesos::secrets::{Secrets, name_of, names};
 use tepui_mesos::v1::{self, secret};
@@ -22,6 +22,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The longest `NAME=VALUE` that Linux passes to a program.
 const VARIABLE_BYTES_MAX: usize = 128 * 1024 - 1;
+
+const NEW_LEADER: &str = "cannot get its secrets: the leader has changed since the launch";
+
+/// Why the tasks of a container are dropped instead of failed, if its start has ended with `error`.
+pub(crate) fn interruption(error: &str) -> Option<Termination> {
+    (error == NEW_LEADER).then(|| Termination::new(Reason::MasterDisconnected, error))
+}
 
 impl Containers {
     /// The description of a task that is about to start, with the values of its secrets.
@@ -107,7 +114,10 @@ impl Containers {
             values = self.fetch_secrets(&wanted) => values,
             () = stop.requested() => return Err(String::from(DESTROYED)),
         };
-        let values = values.map_err(|why| format!("cannot get its secrets: {why}"))?;
+        let values = values.map_err(|why| match why == NEW_LEADER {
+            true => why,
+            false => format!("cannot get its secrets: {why}"),
+        })?;
         info.each(&mut |secret| {
             let name = secret.reference.as_ref().map(name_of);
             if let Some(value) = name.and_then(|name| values.get(&name)) {
@@ -139,8 +149,11 @@ impl Containers {
                 }
                 // Masters of earlier releases store no secrets.
                 Ok(answer) if answer.status == StatusCode::NOT_FOUND => return Ok(Values::new()),
+                Ok(answer) if answer.status == StatusCode::GONE => {
+                    return Err(NEW_LEADER.into());
+                }
                 Ok(answer) => {
-                    let why = tepui_http::excerpt(&String::from_utf8_lossy(&answer.body));
+                    let why = answer.excerpt();
                     if answer.status.is_client_error() {
                         return Err(why);
                     }

@@ -140,8 +140,7 @@ impl Containers {
 }
 
 /// The agent runs a program with an empty user as its own, which rights must count as root.
-#[must_use]
-pub fn named(user: &str) -> &str {
+fn named(user: &str) -> &str {
     if user.is_empty() { "root" } else { user }
 }
 

@@ -1,7 +1,6 @@
 //! `/metrics/snapshot` of an agent, with Mesos' names.
 
 use super::AgentHttp;
-use super::needs::{CallNeed, METRICS};
 use super::state::used;
 use crate::container::disk::Figures;
 use crate::node::history::{AgentHistory, TaskEntry};
@@ -9,24 +8,15 @@ use axum::extract::State;
 use axum::response::Response;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use tepui_base::access::Caller;
 use tepui_base::histogram::OF_AGENT;
 use tepui_base::http::metrics::{amount, of_host};
 use tepui_base::http::prometheus;
-use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, json};
 use tepui_core::model::TaskState;
 use tepui_core::resources::Resources;
 
 /// Answers `/metrics/snapshot`.
-pub async fn snapshot(
-    State(agent): State<AgentHttp>,
-    caller: Caller,
-    asked: Parameters,
-) -> Response {
-    if let Err(refusal) = CallNeed::Endpoint(METRICS).check(&caller) {
-        return refusal.into_answer();
-    }
+pub async fn snapshot(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
     if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
         return refused;
     }
@@ -34,10 +24,7 @@ pub async fn snapshot(
 }
 
 /// Answers `/metrics`.
-pub async fn for_prometheus(State(agent): State<AgentHttp>, caller: Caller) -> Response {
-    if let Err(refusal) = CallNeed::Endpoint(METRICS).check(&caller) {
-        return refusal.into_answer();
-    }
+pub async fn for_prometheus(State(agent): State<AgentHttp>) -> Response {
     prometheus::answer(&all(&agent).await, &OF_AGENT, "")
 }
 

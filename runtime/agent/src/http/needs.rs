@@ -8,10 +8,11 @@ use tepui_base::access::{Caller, Need};
 use tepui_core::access::{Action, Object};
 use tepui_mesos::media::Refusal;
 use tepui_mesos::v1::agent::call::Type;
+use tepui_security::api::NUDGE;
 
 /// The paths for which Mesos' ACLs have `get_endpoints`.
-pub(super) const METRICS: &str = "/metrics/snapshot";
-pub(super) const STATISTICS: &str = "/monitor/statistics";
+const METRICS: &str = "/metrics/snapshot";
+const STATISTICS: &str = "/monitor/statistics";
 pub(super) const CONTAINERS: &str = "/containers";
 pub(super) const FILES: &str = "/files/debug";
 
@@ -27,10 +28,11 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
     Some(match plain_path(head) {
         "/health" | "/version" => Need::Public,
         "/api/v1" | "/api/v1/operator" => Need::Named,
-        "/security/nudge" => Need::Master,
+        NUDGE => Need::Master,
         "/state" => Need::Whole(Action::ViewCluster),
         "/flags" => Need::Whole(Action::ViewFlags),
-        "/metrics" | METRICS | STATISTICS => Need::Partly(Action::GetEndpoints),
+        "/metrics" | METRICS => Need::Endpoint(METRICS),
+        STATISTICS => Need::Endpoint(STATISTICS),
         CONTAINERS => Need::Partly(Action::ViewContainers),
         "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {
             Need::Partly(Action::AccessSandboxes)
@@ -107,16 +109,12 @@ impl CallNeed {
     /// # Errors
     /// The answer 403.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Refusal> {
-        let (action, path) = match self {
+        let (action, object) = match self {
             // A container is checked once its name was read.
             CallNeed::Named | CallNeed::Container(..) => return Ok(()),
             CallNeed::Partly(action) if caller.rights().allows_some(action) => return Ok(()),
-            CallNeed::Partly(action) | CallNeed::Whole(action) => (action, None),
-            CallNeed::Endpoint(path) => (Action::GetEndpoints, Some(path)),
-        };
-        let object = Object {
-            path,
-            ..Object::CLUSTER
+            CallNeed::Partly(action) | CallNeed::Whole(action) => (action, Object::CLUSTER),
+            CallNeed::Endpoint(path) => (Action::GetEndpoints, Object::endpoint(path)),
         };
         caller.decide(action, &object).map_err(forbidden)
     }

@@ -18,7 +18,6 @@ use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::empty;
 use tepui_base::http::{body, ending, process};
 use tepui_core::access::{Action, Object};
-use tepui_core::model::ResourceOperation;
 use tepui_core::resources::Role;
 use tepui_mesos::convert::{ids, operation, time};
 use tepui_mesos::media::{Media, Refusal, negotiate_streaming};
@@ -192,17 +191,7 @@ async fn get_operations(agent: &AgentHttp, caller: &Caller) -> response::GetOper
     });
     let (id, reports) = read.await.unwrap_or_default();
     let operations = reports.iter().filter(|report| {
-        use ResourceOperation::{Create, Destroy, Grow, Reserve, Shrink, Unreserve};
-        let (Reserve { resources, .. }
-        | Unreserve { resources }
-        | Create { volumes: resources }
-        | Destroy { volumes: resources }
-        | Grow {
-            volume: resources, ..
-        }
-        | Shrink {
-            volume: resources, ..
-        }) = &*report.operation;
+        let (_, resources) = Action::of_operation(&report.operation);
         let mut roles = resources.iter().map(|item| Object {
             role: item.kind.reserved_role().map(Role::as_str),
             ..Object::CLUSTER

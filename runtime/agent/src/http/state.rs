@@ -1,7 +1,7 @@
 //! An agent's classic pages: state, containers, resource usage, flags, version.
 
 use super::convert;
-use super::needs::{CONTAINERS, CallNeed, STATISTICS};
+use super::needs::{CONTAINERS, CallNeed};
 use super::visible::OF_STATE;
 use super::{AgentHttp, model};
 use crate::node::history::{AgentHistory, ExecutorEntry};
@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tepui_base::access::Caller;
+use tepui_base::http::process::shown_flags;
 use tepui_base::http::refusal::IntoAnswer;
 use tepui_base::http::reply::{Parameters, json, text};
 use tepui_core::access::{Action, Object, Rights, Verb};
@@ -30,7 +31,10 @@ pub fn seconds(time: SystemTime) -> f64 {
 
 /// `/flags`.
 pub async fn flags(State(agent): State<AgentHttp>, asked: Parameters) -> Response {
-    json(&value!({ "flags": *agent.flags }), asked.jsonp())
+    json(
+        &value!({ "flags": shown_flags(&agent.flags) }),
+        asked.jsonp(),
+    )
 }
 
 /// `/state`.
@@ -105,7 +109,7 @@ fn page(agent: &AgentHttp, history: &AgentHistory) -> Map<String, Value> {
     let leader = agent.masters.called().unwrap_or_default();
     let leader_host = leader.rsplit_once(':').map_or("", |(host, _)| host);
     add("master_hostname", value!(leader_host));
-    add("flags", value!(*agent.flags));
+    add("flags", value!(shown_flags(&agent.flags)));
     let root = agent.work_dir.root();
     let agent_id = history.agent_id.as_ref();
     let shown = |(id, entry)| model::framework(id, entry, root, agent_id);
@@ -220,9 +224,6 @@ pub async fn statistics(
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    if let Err(refusal) = CallNeed::Endpoint(STATISTICS).check(&caller) {
-        return refusal.into_answer();
-    }
     // The verb `metrics` is enough for the statistics of the caller's roles, apps and jobs.
     let mut rights = caller.rights().clone();
     rights.may.push(Verb::View);

@@ -15,7 +15,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::SystemTime;
 use tepui_core::access::{Action, Mode, Object};
 use tepui_http::secure::{self, Arrival, Name};
 
@@ -45,6 +44,8 @@ pub enum Need {
     Partly(Action),
     /// The action on the whole cluster.
     Whole(Action),
+    /// [`Action::GetEndpoints`] on this path of Mesos' ACLs, by whichever name it was requested.
+    Endpoint(&'static str),
 }
 
 /// A server's table of needs. A request for which it returns `None` is closed to all but
@@ -154,9 +155,8 @@ impl Gate {
     pub fn audit(&self, caller: &Caller, request: &str, status: StatusCode, refusal: Option<&str>) {
         let known = caller.known();
         let line = |action: &str, object: String, refusal: Option<String>| {
-            let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             self.audit.write(AuditLine {
-                time: i64::try_from(time.as_millis()).unwrap_or(i64::MAX),
+                time: tepui_security::token::now().0,
                 principal: known.name.clone(),
                 how: known.how,
                 token: known.token.map(|id| id.to_string()),
@@ -387,10 +387,6 @@ fn is_sent_on(status: StatusCode) -> bool {
 }
 
 fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
-    let whole = Object {
-        path: Some(path),
-        ..Object::CLUSTER
-    };
     let only = |holds: bool, who: &str| match holds || caller.is_open() {
         true => Ok(()),
         false => Err(format!("Only {who} of the cluster may call this.")),
@@ -405,7 +401,10 @@ fn check(caller: &Caller, need: Need, path: &str) -> Result<(), String> {
         Need::Partly(action) if caller.rights().allows_some(action) => Ok(()),
         // Only the handler can tell whether an administrator's request changes anything.
         Need::Whole(Action::Administer) if caller.rights().is_admin() => Ok(()),
-        Need::Partly(action) | Need::Whole(action) => caller.decide(action, &whole),
+        Need::Partly(action) | Need::Whole(action) => {
+            caller.decide(action, &Object::endpoint(path))
+        }
+        Need::Endpoint(path) => caller.decide(Action::GetEndpoints, &Object::endpoint(path)),
     }
 }
 

@@ -19,5 +19,5 @@ pub use credential::{
 };
 pub use gate::{AUTHORITY, Gate, Need, Needs, ROUTES};
 pub use places::PLACES_MAX;
-pub use remote::{Remote, WHOIS, Whois};
+pub use remote::{Remote, Whois};
 pub use streams::WatchedByHandler;

@@ -10,11 +10,9 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tepui_core::access::Mode;
+use tepui_security::api::WHOIS;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
-
-/// The masters' route. It takes a [`Whois`], and answers 200 with a `Result<Known, Denied>`.
-pub const WHOIS: &str = "/security/whois";
 
 /// How long an answer is used. A deleted token works for this long.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(5);
@@ -25,7 +23,7 @@ const QUESTIONS_MAX: usize = 8;
 /// How long one master may take.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A question to a master.
+/// The body of a request to [`WHOIS`]. A master answers 200 with a `Result<Known, Denied>`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Whois {
     /// What the caller has presented.
@@ -93,7 +91,7 @@ impl Remote {
                 let address = target.find().await.map_err(|error| error.to_string())?;
                 let answer = client::post(&address, WHOIS, &body).await?;
                 let read = serde_json::from_slice::<Result<Known, Denied>>(&answer.body);
-                read.map_err(|_| tepui_http::excerpt(&String::from_utf8_lossy(&answer.body)))
+                read.map_err(|_| answer.excerpt())
             };
             failure = match timeout(PATIENCE, asking).await {
                 Err(_) => format!("{target} does not answer"),

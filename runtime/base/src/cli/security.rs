@@ -10,7 +10,6 @@ use axum::routing::post;
 use clap::Args;
 use parking_lot::RwLock;
 use renewal::{Renewal, Source};
-use std::convert::Infallible;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -36,7 +35,6 @@ pub struct SecurityFlags {
     /// A token with which a master or an agent joins a secure cluster. It is ignored once the host
     /// has joined. Prefer the variable: all users of a host can read command lines.
     #[arg(long = "join_token", env = "TEPUI_JOIN_TOKEN", hide_env_values = true)]
-    #[arg(value_parser = |text: &str| Ok::<_, Infallible>(Hidden(text.to_owned())))]
     join_token: Option<Hidden>,
     /// A file with the join token. For a scheduler, a file with the token of a principal that may
     /// run it [default in a task: $TEPUI_TOKEN].
@@ -44,9 +42,15 @@ pub struct SecurityFlags {
     token_file: Option<PathBuf>,
 }
 
-/// The token is parsed later, since clap would print an invalid one.
+/// A token on a command line. It is parsed later, since clap would print an invalid one.
 #[derive(Clone)]
-struct Hidden(String);
+pub struct Hidden(pub String);
+
+impl From<String> for Hidden {
+    fn from(text: String) -> Hidden {
+        Hidden(text)
+    }
+}
 
 impl fmt::Debug for Hidden {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -13,14 +13,14 @@ use serde_json::json;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use tepui_base::cli::security::Hidden;
 use tepui_base::net::address;
 use tepui_core::access::Mode;
-use tepui_security::api::{self, Force, Issued, ListedHost, NewAuthority, Purpose, Status};
+use tepui_security::api::{
+    self, Force, Issued, ListedHost, NewAuthority, Purpose, Status, some_of,
+};
 use tepui_security::folder::{self, Folder};
 use tepui_security::token::Token;
-
-/// How many names of hosts a sentence has.
-const NAMES_MAX: usize = 10;
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -106,22 +106,6 @@ struct Join {
     hostname: Option<String>,
 }
 
-/// A text that `Debug` and the errors of the command line do not show.
-#[derive(Clone)]
-struct Hidden(String);
-
-impl From<String> for Hidden {
-    fn from(text: String) -> Hidden {
-        Hidden(text)
-    }
-}
-
-impl std::fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("..")
-    }
-}
-
 impl Join {
     fn run(&self) -> Result<(), Failure> {
         let token: Token = self.token.0.parse().map_err(Failure::usage)?;
@@ -199,14 +183,6 @@ impl Security {
         );
         let json = json!({ "token": issued.token, "context": saved.ok() });
         self.how.asking.show(session, &json, &text)
-    }
-}
-
-fn some_of(names: &[String]) -> String {
-    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
     }
 }
 

@@ -57,10 +57,7 @@ impl Tickets {
             return Err(refused.message);
         }
         let issued = serde_json::from_slice(&answer.body).map(|issued: Issued| issued.token);
-        issued.map_err(|_| {
-            let why = tepui_http::excerpt(&String::from_utf8_lossy(&answer.body));
-            format!("{address} answers {}: {why}", answer.status)
-        })
+        issued.map_err(|_| format!("{address} answers {}: {}", answer.status, answer.excerpt()))
     }
 }
 

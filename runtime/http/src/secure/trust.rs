@@ -125,7 +125,7 @@ impl Trust {
     ) -> Result<(Name, Vec<Pin>), Unverified> {
         let chain = chain.iter().take(CHAIN_MAX);
         let chain: Vec<CertificateDer<'_>> = chain.map(|der| der.as_ref().into()).collect();
-        let invalid = |error| explain(&error);
+        let invalid = |error| explain(&error, self.pin.is_some());
         let (own, rest) = chain.split_first().ok_or(invalid(webpki::Error::BadDer))?;
         let own = EndEntityCert::try_from(own).map_err(invalid)?;
 
@@ -162,7 +162,7 @@ impl Trust {
     }
 }
 
-fn explain(error: &webpki::Error) -> Unverified {
+fn explain(error: &webpki::Error, is_pinned: bool) -> Unverified {
     use webpki::Error::{
         CertExpired, CertNotValidYet, InvalidSignatureForPublicKey, UnknownIssuer,
     };
@@ -187,6 +187,11 @@ fn explain(error: &webpki::Error) -> Unverified {
             time(not_after.as_secs()),
             time(now.as_secs()),
         ),
+        // A pin is always a part of a token.
+        UnknownIssuer | InvalidSignatureForPublicKey if is_pinned => String::from(
+            "the certificate is of another cluster, or the token has a typing error: its \
+             fingerprint does not fit. Copy the token again, and check the address",
+        ),
         UnknownIssuer | InvalidSignatureForPublicKey => String::from(
             "the certificate is of another cluster: no trusted authority has signed it. Check the \
              address, and use a token of the cluster that runs there. A host that is to change \
@@ -196,6 +201,28 @@ fn explain(error: &webpki::Error) -> Unverified {
             "the certificate is invalid ({error}): only those that the masters issue are valid here"
         ),
     })
+}
+
+/// The methods that rustls requires of both verifiers. They prove that the peer has its key.
+macro_rules! verify_signatures {
+    () => {
+        verify_signatures!(verify_tls12_signature);
+        verify_signatures!(verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
+    ($verify:ident) => {
+        fn $verify(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            $verify(message, certificate, signature, &self.algorithms)
+        }
+    };
 }
 
 /// Ends the handshake with a server that proves no name. The error contains an [`Unverified`].
@@ -218,27 +245,7 @@ impl ServerCertVerifier for Trust {
         }
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }
 
 /// Checks only that a client has the key of its certificate. [`Trust::verify`] follows after the
@@ -261,25 +268,5 @@ impl ClientCertVerifier for Trust {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    verify_signatures!();
 }

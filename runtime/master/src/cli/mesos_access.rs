@@ -85,9 +85,7 @@ pub(super) async fn store(files: Option<MesosFiles>, keeper: Keeper, leader: Lea
             let hashing =
                 tokio::task::spawn_blocking(move || changes(&files, &access, own, rights));
             let Ok(changes) = hashing.await else { return };
-            if !changes.is_empty()
-                && let Err(why) = keeper.change(changes).await
-            {
+            if let Err(why) = keeper.change(changes).await {
                 tracing::error!("cannot store the principal {name:?} of Mesos' files: {why}");
                 is_complete = false;
             }

@@ -1,6 +1,7 @@
 //! What each route of a master needs before its handler runs. Routes that are not named here are
 //! for administrators: flags, logs, the registry, everything below `/debug`, and every new route.
 
+use super::classic::metrics::METRICS;
 use axum::http::Method;
 use axum::http::request::Parts;
 use tepui_base::access::Need;
@@ -58,7 +59,8 @@ fn of_mesos(method: &Method, path: &str) -> Option<Need> {
         "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles" => {
             Need::Whole(Action::ViewCluster)
         }
-        "/metrics" | "/metrics/snapshot" | "/system/stats" => Need::Partly(Action::GetEndpoints),
+        "/metrics" | METRICS => Need::Endpoint(METRICS),
+        "/system/stats" => Need::Partly(Action::GetEndpoints),
         "/quota" => change(Action::UpdateQuotas),
         "/weights" => change(Action::UpdateWeights),
         "/maintenance/schedule" if is_read => Need::Whole(Action::GetMaintenanceSchedules),

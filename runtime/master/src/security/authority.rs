@@ -13,9 +13,6 @@ use tepui_security::certificates::{self, Authority};
 use tepui_security::folder;
 use tepui_security::seal::{self, ClusterKey};
 
-/// How many nodes a refusal names.
-const NAMED_MAX: usize = 10;
-
 /// How long a master may take to show its certificate.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -157,10 +154,7 @@ fn refuse_for(asked: &Asked, nodes: &[String], lack: &str, cure: &str) -> Done {
     if asked.read::<api::Force>()?.force || nodes.is_empty() {
         return Ok(());
     }
-    let mut named = nodes[..nodes.len().min(NAMED_MAX)].join(", ");
-    if nodes.len() > NAMED_MAX {
-        named += &format!(" and {} more", nodes.len() - NAMED_MAX);
-    }
+    let named = api::some_of(nodes);
     Err(conflict(format!("{lack}: {named}. {cure}")))
 }
 

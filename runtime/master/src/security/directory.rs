@@ -115,14 +115,9 @@ fn of_token(access: &Access, id: TokenId) -> Result<Known, Denied> {
     }
 }
 
-/// The sentence for a host that was revoked.
-pub(super) fn revoked(id: HostId) -> String {
-    format!("host {id} was revoked. To bring it back, join it with an empty work directory")
-}
-
 fn of_host(access: &Access, id: HostId, is_master: bool) -> Result<Known, Denied> {
     match access.is_revoked(id) {
-        true => Err(refused(revoked(id))),
+        true => Err(refused(access::why_revoked(id))),
         false => Ok(Known::host(id, is_master)),
     }
 }

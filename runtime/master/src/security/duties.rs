@@ -126,7 +126,7 @@ async fn enrol(keeper: &Keeper, leader: &str) -> Result<(), Refusal> {
         let joined = serde_json::from_slice::<Joined>(&answer.body);
         let joined = joined.map_err(|_| match answer.status.is_success() {
             true => String::from("the answer is invalid"),
-            false => tepui_http::excerpt(&String::from_utf8_lossy(&answer.body)),
+            false => answer.excerpt(),
         })?;
         parts.folder.replace(None, &joined.identity)?;
         security::nudge();
@@ -188,11 +188,8 @@ async fn store_renewals(keeper: &Keeper) -> Result<(), Refusal> {
     let renewed = std::iter::from_fn(|| keeper.renewed.lock().pop_first());
     let renewed = renewed.filter(|(id, _)| !access.is_revoked(*id));
     let changes = renewed.map(|(id, authority)| Change::Renew { id, authority });
-    let changes: Vec<_> = changes.take(RENEWALS_MAX).collect();
-    match changes.is_empty() {
-        true => Ok(()),
-        false => keeper.change(changes).await,
-    }
+    let changes = changes.take(RENEWALS_MAX).collect();
+    keeper.change(changes).await
 }
 
 /// Seals the secrets with the key in use that still have a former one.
@@ -216,10 +213,7 @@ async fn reseal(keeper: &Keeper, access: &Access) -> Result<(), Refusal> {
             bytes = 0;
         }
     }
-    match changes.is_empty() {
-        true => Ok(()),
-        false => keeper.change(changes).await,
-    }
+    keeper.change(changes).await
 }
 
 /// The agent's `HOST:PORT`.

@@ -2,7 +2,7 @@
 
 use super::Keeper;
 use super::authority::{self, latest};
-use super::directory::{check_token, revoked};
+use super::directory::check_token;
 use super::routes::{Asked, Declined, Done, conflict, invalid};
 use crate::http::leader::LeaderView;
 use std::net::IpAddr;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use tepui_base::net::address;
 use tepui_core::access::{
     Access, Action, Change, Grant, Host, HostId, Mode, NAME_BYTES_MAX, Object, PATTERNS_MAX,
+    why_revoked,
 };
 use tepui_core::ids::MasterId;
 use tepui_core::message::operator::Refusal;
@@ -17,7 +18,7 @@ use tepui_http::secure::{Name, key_digest};
 use tepui_security::api::{self, Identity, Joined, ListedHost};
 use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};
-use tepui_security::folder::host_id;
+use tepui_security::folder::{host_id, new_host};
 use tepui_security::token::{self, Token, seconds};
 
 /// How long DNS may take to confirm a name.
@@ -144,14 +145,7 @@ pub(super) async fn certify_leader(keeper: &Keeper) -> Result<(), Refusal> {
         .iter()
         .filter(|(other, host)| **other != id && host.master == master);
     let mut changes: Vec<_> = lost.map(|(&id, _)| Change::Revoke { id, at }).collect();
-    let host = Host {
-        names: names.clone(),
-        master,
-        key: digest[..].into(),
-        authority: latest(&access)?.number,
-        joined: at,
-        revoked: None,
-    };
+    let host = new_host(names.clone(), master, &digest, latest(&access)?.number);
     changes.push(Change::Join {
         token: None,
         id,
@@ -216,14 +210,8 @@ async fn admit(asked: &Asked, join: &api::Join, digest: &[u8; 32]) -> Done<(Host
             return Err(asked.forbid(why.into()));
         }
     };
-    let host = Host {
-        names: names(asked, &join.names, master.is_some()).await?,
-        master,
-        key: digest[..].into(),
-        authority: latest(&asked.access)?.number,
-        joined: token::now(),
-        revoked: None,
-    };
+    let names = names(asked, &join.names, master.is_some()).await?;
+    let host = new_host(names, master, digest, latest(&asked.access)?.number);
     Ok((host, token))
 }
 
@@ -232,7 +220,7 @@ fn known<'a>(asked: &'a Asked, digest: &[u8; 32]) -> Done<Option<&'a Host>> {
     let id = host_id(digest);
     let host = asked.access.hosts.get(&id);
     match host.filter(|host| *host.key.0 == digest[..]) {
-        Some(host) if host.revoked.is_some() => Err(asked.forbid(revoked(id))),
+        Some(host) if host.revoked.is_some() => Err(asked.forbid(why_revoked(id))),
         host => Ok(host.map(|host| &**host)),
     }
 }

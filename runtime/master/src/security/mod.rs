@@ -11,6 +11,7 @@ mod routes;
 mod tokens;
 
 pub use duties::perform_duties;
+pub(crate) use routes::json_body;
 pub use routes::{need, router};
 pub(crate) use tokens::setting;
 
@@ -53,6 +54,7 @@ pub struct KeeperParts {
     pub leader: Leader,
     pub requests: Requests,
     pub replica: Replica,
+    pub connections: crate::peers::Connections,
     pub folder: Folder,
     pub audit: Audit,
     /// This master.
@@ -125,6 +127,9 @@ impl Keeper {
     /// If this master does not lead, the state rejects a change, or a master may be of a release
     /// that could not read it.
     pub async fn change(&self, changes: Vec<Change>) -> Result<(), Refusal> {
+        if changes.is_empty() {
+            return Ok(());
+        }
         self.check_releases().await?;
         let KeeperParts { node, requests, .. } = &*self.parts;
         let busy = || Refusal::Busy(String::from("Too many requests wait. Try again."));

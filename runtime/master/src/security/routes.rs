@@ -5,7 +5,7 @@ use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
 use axum::Router;
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
@@ -147,6 +147,29 @@ impl Asked {
     }
 }
 
+/// Reads the body of a request below `/security/`, within these limits.
+pub(crate) async fn json_body(
+    master: &MasterHttp,
+    head: &Parts,
+    body: Body,
+    (bytes_max, timeout): (usize, Duration),
+) -> Result<Bytes, Response> {
+    let kind = head.headers.get(header::CONTENT_TYPE);
+    let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    // Browsers let any web page send other content types without a preflight request.
+    if head.method == Method::POST && !is_json {
+        let why = "Expecting 'Content-Type: application/json'.";
+        return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    let body = master.bodies.read_within(body, bytes_max, timeout).await?;
+    // A slow body must not carry the rights of an open cluster into a secure one.
+    if Caller::in_head(head).is_open() && master.security.gate.mode() == Mode::Secure {
+        let why = "This cluster has become secure: use https and a token.";
+        return Err(text(StatusCode::UNAUTHORIZED, why));
+    }
+    Ok(body)
+}
+
 async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
     let (head, body) = request.into_parts();
     let (path, methods, need) = route(&head).expect("only these routes lead here");
@@ -154,24 +177,12 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Answered {
         return Err(method_not_allowed(&head.method, methods));
     }
     let is_post = head.method == Method::POST;
-    let kind = head.headers.get(header::CONTENT_TYPE);
-    if is_post && kind.is_none_or(|kind| !kind.as_bytes().starts_with(b"application/json")) {
-        // Browsers let any web page send other content types without a preflight request.
-        let why = "Expecting 'Content-Type: application/json'.";
-        return Err(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
-    }
     let caller = Caller::in_head(&head);
     let bytes_max = match caller.rights().is_admin() {
         true => ADMIN_BYTES_MAX,
         false => BODY_BYTES_MAX,
     };
-    let body = master.bodies.read_within(body, bytes_max, BODY_TIMEOUT);
-    let body = body.await?;
-    // A slow body must not carry the rights of an open cluster into a secure one.
-    if caller.is_open() && master.security.gate.mode() == Mode::Secure {
-        let why = "This cluster has become secure: use https and a token.";
-        return Err(text(StatusCode::UNAUTHORIZED, why));
-    }
+    let body = json_body(&master, &head, body, (bytes_max, BODY_TIMEOUT)).await?;
     let is_local = need == Need::Master || [api::WHOAMI, api::RENEW].contains(&path);
     if let Some(elsewhere) = master.elsewhere(path).filter(|_| !is_local) {
         return Err(elsewhere);

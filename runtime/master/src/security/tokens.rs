@@ -2,11 +2,13 @@
 
 use super::Keeper;
 use super::authority::pin;
-use super::directory::{Ticket, check_token, revoked};
+use super::directory::{Ticket, check_token};
 use super::routes::{Asked, Declined, Done, conflict, invalid};
 use std::time::Duration;
 use tepui_base::access::{Caller, Denied, Known, Whois};
-use tepui_core::access::{Access, Action, Change, Grant, HostId, Object, Principal, TokenId};
+use tepui_core::access::{
+    Access, Action, Change, Grant, HostId, Object, Principal, TokenId, why_revoked,
+};
 use tepui_core::message::operator::Refusal;
 use tepui_http::secure::Name;
 use tepui_security::api::{self, Issued, ListedPrincipal, ListedToken, Purpose};
@@ -191,7 +193,7 @@ pub(super) async fn ticket(asked: &Asked) -> Done<Issued> {
         Name::Master { host, .. } | Name::Agent { host }
             if asked.access.is_revoked(HostId(host)) =>
         {
-            return Err(conflict(revoked(HostId(host))));
+            return Err(conflict(why_revoked(HostId(host))));
         }
         Name::Instance { token, .. } => {
             let usable = asked.access.usable_token(TokenId(token), token::now());

@@ -42,6 +42,24 @@ pub fn host_id(key_digest: &[u8; 32]) -> HostId {
     HostId(id_of(key_digest))
 }
 
+/// The record of a host that joins now, with a certificate of this `authority`.
+#[must_use]
+pub fn new_host(
+    names: Vec<String>,
+    master: Option<MasterId>,
+    key_digest: &[u8; 32],
+    authority: u64,
+) -> Host {
+    Host {
+        names,
+        master,
+        key: key_digest[..].into(),
+        authority,
+        joined: token::now(),
+        revoked: None,
+    }
+}
+
 /// The operator's own authority, or else a new one.
 pub fn new_authority(own: Option<&OwnAuthority>) -> Result<Authority, String> {
     match own {
@@ -86,14 +104,7 @@ pub fn found(
     folder.add_cluster_key(&cluster_key)?;
     let (digest, sealed) = (key_digest(&public_key), authority.key().to_der());
     let (id, sealed) = (host_id(&digest), cluster_key.seal(seal::AUTHORITY, &sealed));
-    let host = Host {
-        names: names.to_vec(),
-        master: Some(MasterId(1)),
-        key: digest[..].into(),
-        authority: 1,
-        joined: token::now(),
-        revoked: None,
-    };
+    let host = new_host(names.to_vec(), Some(MasterId(1)), &digest, 1);
     let (former, key, token) = (None, cluster_key.id(), None);
     let mut changes = vec![
         Change::UseKey { former, key },

@@ -20,7 +20,12 @@ fn refused(response: Response, status: u16, part: &str) {
     assert!(text.contains(part), "{text}");
 }
 
-fn join(folder: &Path, master: &str, token: &str, names: &[&str]) -> Result<api::Identity, String> {
+pub(super) fn join(
+    folder: &Path,
+    master: &str,
+    token: &str,
+    names: &[&str],
+) -> Result<api::Identity, String> {
     let (folder, masters) = (Folder::new(folder), [master.to_owned()]);
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let token = token.parse()?;
@@ -396,22 +401,6 @@ fn masters_with_expired_certificates_elect_a_leader_with_one_that_has_missed_a_r
     until_answer("the last has renewed", leader, (api::STATUS, None), is_done);
     until("it has the new cluster key", || {
         (Folder::new(&folders[2]).cluster_key_count() == 2).then_some(())
-    });
-}
-
-#[test]
-fn nothing_is_stored_while_a_master_is_of_the_former_release() {
-    let mut cluster = Cluster::with_masters(3, &[]);
-    let follower = (cluster.leader() + 1) % 3;
-    cluster.masters[follower].kill();
-    let enable =
-        |cluster: &Cluster| Identity::default().post(cluster.leading(), api::ENABLE, &json!({}));
-    refused(enable(&cluster), 409, "does not answer");
-    cluster.masters[follower].command.arg("--wire_version=5");
-    cluster.masters[follower].start();
-    until("the master is named", || {
-        let answer = enable(&cluster).expect(409).text();
-        answer.contains("Upgrade all masters first").then_some(())
     });
 }
 

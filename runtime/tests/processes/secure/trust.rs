@@ -47,11 +47,9 @@ fn set_secret(cluster: &SecureCluster, name: &str) -> u64 {
 
 /// Joins an agent's host on which nothing runs.
 fn join(cluster: &SecureCluster, token: &str, name: &str) -> (Folder, api::Identity) {
-    let (own, masters) = (Folder::new(cluster.path(name)), [cluster.master().into()]);
-    let (token, names) = (token.parse().unwrap(), [name.to_owned()]);
-    let joining = folder::join(&own, &masters, &token, "", &names);
-    let joined = Runtime::new().unwrap().block_on(joining).unwrap();
-    (own, joined)
+    let own = cluster.path(name);
+    let joined = super::authority::join(&own, cluster.master(), token, &[name]);
+    (Folder::new(own), joined.unwrap())
 }
 
 #[test]
@@ -170,27 +168,33 @@ fn no_ticket_is_for_a_password_a_revoked_host_or_an_instance_without_its_token()
 }
 
 #[test]
-fn a_request_that_began_before_the_cluster_was_secure_makes_no_token() {
+fn a_request_that_began_before_the_cluster_was_secure_makes_no_token_and_no_secret() {
     let cluster = Cluster::start(1, 0);
     let post = |path| Identity::default().post(cluster.leading(), path, &json!({}));
     post(api::ENABLE).expect(200);
-    let mut slow = Connection::open(cluster.master(), PATIENCE).unwrap();
-    let body = br#"{"purpose": "master"}"#;
+    // Each route ignores the fields of the other.
+    let body = br#"{"purpose": "master", "name": "db", "value": "YQ=="}"#;
     let headers = [
         ("Content-Type", "application/json"),
         ("Expect", "100-continue"),
     ];
-    let head = slow.head("POST", api::TOKENS, &headers, Some(body.len()));
-    slow.write_all(head.as_bytes()).unwrap();
-    // The master asks for the body when the request has passed the gate.
-    let mut asked = [0; 25];
-    slow.reader.read_exact(&mut asked).unwrap();
-    assert_eq!(&asked, b"HTTP/1.1 100 Continue\r\n\r\n");
+    let begun = [api::TOKENS, secrets::SET].map(|path| {
+        let mut slow = Connection::open(cluster.master(), PATIENCE).unwrap();
+        let head = slow.head("POST", path, &headers, Some(body.len()));
+        slow.write_all(head.as_bytes()).unwrap();
+        // The master asks for the body when the request has passed the gate.
+        let mut asked = [0; 25];
+        slow.reader.read_exact(&mut asked).unwrap();
+        assert_eq!(&asked, b"HTTP/1.1 100 Continue\r\n\r\n");
+        slow
+    });
     until("the cluster is secure", || {
         (post(api::ENFORCE).status == 200).then_some(())
     });
-    slow.write_all(body).unwrap();
-    slow.response().unwrap().expect(401);
+    for mut slow in begun {
+        slow.write_all(body).unwrap();
+        slow.response().unwrap().expect(401);
+    }
 }
 
 #[test]

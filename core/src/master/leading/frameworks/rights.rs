@@ -132,28 +132,15 @@ impl Leading {
         operation: &ResourceOperation,
         out: &mut Out<'_>,
     ) -> Result<(), String> {
-        use ResourceOperation as O;
         let Some(subscriber) = self.frameworks[framework].restricted() else {
             return Ok(());
         };
-        let (action, resources) = match operation {
-            O::Reserve { resources, .. } => (Action::ReserveResources, resources),
-            O::Unreserve { resources } => (Action::UnreserveResources, resources),
-            O::Create { volumes } => (Action::CreateVolumes, volumes),
-            O::Destroy { volumes } => (Action::DestroyVolumes, volumes),
-            O::Grow { volume, .. } | O::Shrink { volume, .. } => (Action::ResizeVolumes, volume),
-        };
+        let (action, resources) = Action::of_operation(operation);
         for item in resources {
-            let reservation = item.kind.reservations.last();
-            let object = Object {
-                role: reservation.map(|level| level.role.as_str()),
-                principal: match item.kind.volume() {
-                    Some(volume) => volume.principal.as_deref(),
-                    None => reservation.and_then(|level| level.principal.as_deref()),
-                },
-                ..Object::CLUSTER
-            };
-            if !subscriber.rights.allows(action, &object) {
+            if !subscriber
+                .rights
+                .allows(action, &Object::resource(action, item))
+            {
                 let (name, principal) = (action.name(), &subscriber.principal);
                 let why =
                     format!("the principal '{principal}' is not authorized to {name}: {item}");

@@ -4,7 +4,7 @@ use super::super::AgentHttp;
 use super::super::executor::proof::OwnExecutor;
 use super::super::needs::{CallNeed, forbidden, of_call};
 use super::call::Part;
-use crate::container::ownership::{Ownership, named};
+use crate::container::ownership::Ownership;
 use axum::http::request::Parts;
 use std::sync::Arc;
 use tepui_base::access::Caller;
@@ -139,9 +139,5 @@ impl Sender {
 pub(super) fn needs_of(agent: &AgentHttp, part: &Part) -> Launch {
     let around = super::parent(agent, &part.name[..1]).filter(|_| part.name.len() > 1);
     let user = around.map(|(_, user)| user).unwrap_or_default();
-    let mut needs = of_parts(&user, part.command.as_ref(), part.container.as_ref());
-    for user in &mut needs.users {
-        *user = named(user).to_owned();
-    }
-    needs
+    of_parts(&user, part.command.as_ref(), part.container.as_ref())
 }

@@ -30,10 +30,7 @@ use tepui_core::resources::Role;
 use tepui_core::wire;
 
 /// The metrics in any form. Mesos' ACLs know them by this path.
-pub const METRICS: Object<'static> = Object {
-    path: Some("/metrics/snapshot"),
-    ..Object::CLUSTER
-};
+pub const METRICS: &str = "/metrics/snapshot";
 
 /// Answers `/metrics/snapshot`.
 pub async fn snapshot(
@@ -41,9 +38,6 @@ pub async fn snapshot(
     caller: Caller,
     asked: Parameters,
 ) -> Response {
-    if let Err(refused) = caller.require(Action::GetEndpoints, &METRICS) {
-        return refused;
-    }
     if let Some(refused) = tepui_base::http::reply::bad_timeout(&asked) {
         return refused;
     }
@@ -55,9 +49,6 @@ pub async fn snapshot(
 
 /// Answers `/metrics`.
 pub async fn for_prometheus(State(master): State<MasterHttp>, caller: Caller) -> Response {
-    if let Err(refused) = caller.require(Action::GetEndpoints, &METRICS) {
-        return refused;
-    }
     match all(&master, &caller).await {
         Some(metrics) => prometheus::answer(&metrics, &OF_MASTER, &ui::faults(&master).await),
         None => ending(),

@@ -36,6 +36,7 @@ use tepui_base::http::file_query::Portion;
 use tepui_base::http::refusal::{IntoAnswer, media_headers};
 use tepui_base::http::reply::{empty, text};
 use tepui_base::http::{body, ending, process};
+use tepui_core::access::Action;
 use tepui_core::master::leading::MaintenanceStatus;
 use tepui_core::master::{Input, MasterNode};
 use tepui_core::message::operator;
@@ -230,7 +231,7 @@ async fn operations(master: &MasterHttp, head: &Parts, codec: Codec) -> Response
         Ok(reports) => encoded(codec, T::GetOperations, |answer| {
             let caller = Caller::in_head(head);
             let own = reports.iter().filter(|report| {
-                let mut items = rights::resources_of(&report.operation).iter();
+                let mut items = Action::of_operation(&report.operation).1.iter();
                 items.all(|item| visible::resource(caller.rights(), item))
             });
             let operations = own.map(operation::report_to_v1).collect();

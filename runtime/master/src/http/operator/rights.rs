@@ -10,14 +10,14 @@ use tepui_core::access::{Action, Object};
 use tepui_core::ids::{FrameworkId, TaskId};
 use tepui_core::message::operator::Request;
 use tepui_core::model::{FrameworkInfo, ResourceOperation, TaskInfo};
-use tepui_core::resources::{Reservation, Resource, Resources};
+use tepui_core::resources::Resources;
 use tepui_mesos::v1::master::call::Type;
 
 /// The right that a call needs. `None` for a change: [`MasterHttp::authorize`] checks its objects.
 /// Views of roles, frameworks and tasks are filtered afterwards.
 pub const fn of_call(kind: Type) -> Option<(Action, Object<'static>)> {
     let action = match kind {
-        Type::GetMetrics => return Some((Action::GetEndpoints, METRICS)),
+        Type::GetMetrics => return Some((Action::GetEndpoints, Object::endpoint(METRICS))),
         Type::Unknown
         | Type::GetHealth
         | Type::GetVersion
@@ -162,28 +162,17 @@ fn each(caller: &Caller, action: Action, mut objects: Vec<Object<'_>>) -> Decide
 }
 
 fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decided {
-    let (action, objects) = match operation {
-        ResourceOperation::Reserve { source, resources } if source.is_empty() => (
-            Action::ReserveResources,
-            resources.iter().map(last).collect(),
-        ),
+    let (action, resources) = Action::of_operation(operation);
+    let objects = match operation {
         // This can replace every reservation of the source, not only the last one.
-        ResourceOperation::Reserve { source, resources } => {
+        ResourceOperation::Reserve { source, .. } if !source.is_empty() => {
             let replaced = reservations(source);
             if !replaced.is_empty() {
                 each(caller, Action::UnreserveResources, replaced)?;
             }
-            (Action::ReserveResources, reservations(resources))
+            reservations(resources)
         }
-        ResourceOperation::Unreserve { resources } => (
-            Action::UnreserveResources,
-            resources.iter().map(last).collect(),
-        ),
-        ResourceOperation::Create { volumes } => (Action::CreateVolumes, of_volumes(volumes)),
-        ResourceOperation::Destroy { volumes } => (Action::DestroyVolumes, of_volumes(volumes)),
-        ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => {
-            (Action::ResizeVolumes, of_volumes(volume))
-        }
+        _ => Vec::from_iter(resources.iter().map(|item| Object::resource(action, item))),
     };
     // ACLs decide by this name who may undo the operation.
     let signs = matches!(action, Action::ReserveResources | Action::CreateVolumes);
@@ -197,44 +186,12 @@ fn of_operation(caller: &Caller, operation: &ResourceOperation) -> Decided {
     }
 }
 
-/// The resources that an operation concerns.
-pub const fn resources_of(operation: &ResourceOperation) -> &Resources {
-    match operation {
-        ResourceOperation::Reserve { resources, .. }
-        | ResourceOperation::Unreserve { resources } => resources,
-        ResourceOperation::Create { volumes } | ResourceOperation::Destroy { volumes } => volumes,
-        ResourceOperation::Grow { volume, .. } | ResourceOperation::Shrink { volume, .. } => volume,
-    }
-}
-
-fn reservation(reservation: &Reservation) -> Object<'_> {
-    Object {
-        principal: reservation.principal.as_deref(),
-        ..Object::role(reservation.role.as_str())
-    }
-}
-
 fn reservations(resources: &Resources) -> Vec<Object<'_>> {
     let all = resources
         .iter()
         .flat_map(|item| item.kind.reservations.iter());
-    all.map(reservation).collect()
-}
-
-fn last(item: &Resource) -> Object<'_> {
-    item.kind
-        .reservations
-        .last()
-        .map_or(Object::CLUSTER, reservation)
-}
-
-fn of_volumes(volumes: &Resources) -> Vec<Object<'_>> {
-    let each = volumes.iter().map(|item| Object {
-        principal: item
-            .kind
-            .volume()
-            .and_then(|volume| volume.principal.as_deref()),
-        ..last(item)
-    });
-    each.collect()
+    Vec::from_iter(all.map(|level| Object {
+        principal: level.principal.as_deref(),
+        ..Object::role(level.role.as_str())
+    }))
 }
