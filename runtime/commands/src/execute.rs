@@ -49,7 +49,8 @@ pub struct Flags {
     /// An environment variable for the task, NAME=VALUE. May be repeated.
     #[arg(long, value_parser = variable)]
     pub(crate) env: Vec<(String, String)>,
-    /// The user of the agent's host that runs the command [default: your own].
+    /// The user of the agent's host that runs the command [default: your own. In a secure cluster,
+    /// 'nobody' replaces root on agents that refuse root].
     #[arg(long, env = "TEPUI_USER")]
     pub(crate) user: Option<String>,
     /// The role whose offers are used.
@@ -148,6 +149,13 @@ impl Flags {
             command
                 .environment
                 .push((ROTATION.to_owned(), String::from("0")));
+        }
+        // The usual way to a secure cluster is `tepui init` as root, and its agents refuse root.
+        let is_own_user = self.user.is_none() && self.container.docker_image.is_none();
+        if is_own_user && tepui_http::secure::is_on() && nix::unistd::geteuid().is_root() {
+            let instead = (CommandInfo::USER_INSTEAD_OF_ROOT.into(), "nobody".into());
+            // A variable of --env comes later, and so it counts.
+            command.environment.insert(0, instead);
         }
         let task = TaskTemplate {
             name: self.name.clone(),

@@ -21,10 +21,12 @@ use clap::Args;
 use config::Role;
 use parts::Host;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tepui_base::cli::Failure;
 use tepui_base::cli::process::{self, WorkDirLock};
+use tepui_base::disk::replaced;
+use tepui_master::cli::Member;
 
 /// Where a host has its files.
 #[derive(Clone, Debug, Args)]
@@ -49,6 +51,32 @@ impl Place {
             _ => String::from("tepui start"),
         }
     }
+}
+
+/// If `work_dir` is that of a host's master, makes `master` the host's only one, and returns the
+/// command that starts the host.
+pub(super) fn keep_only(master: &Member, work_dir: &Path) -> Result<Option<String>, Failure> {
+    let work_dir = std::path::absolute(work_dir).unwrap_or_default();
+    let folder = work_dir
+        .parent()
+        .filter(|_| work_dir.ends_with(Role::Master.name()));
+    let Some(host) = folder.and_then(|folder| Host::open(folder).ok()) else {
+        return Ok(None);
+    };
+    let Some((id, address)) = host.id.zip(host.config.advertised(Role::Master)) else {
+        return Ok(None);
+    };
+    let shown = host.folder.display();
+    if (id, &address) != (master.id, &master.address) {
+        return Err(Failure::usage(format!(
+            "{shown} runs master {id} at {address}: use --master={id}={address}"
+        )));
+    }
+    // The agent would write the former list again.
+    let _lock = WorkDirLock::take(&host.folder)?;
+    replaced::write(&host.masters_file(), format!("{id}={address}\n").as_bytes())
+        .map_err(|error| Failure::run(error.to_string()))?;
+    Ok(Some(format!("tepui start --work_dir={shown}")))
 }
 
 /// Flags of `tepui start`.

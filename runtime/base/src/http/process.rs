@@ -2,11 +2,13 @@
 
 use super::reply::empty;
 use super::version::info;
+use crate::cli::security;
 use crate::verbosity::Verbosity;
 use axum::http::StatusCode;
 use axum::response::Response;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::access::Mode;
 use tepui_mesos::v1::master::call::SetLoggingLevel;
 use tepui_mesos::v1::master::response::{
     GetFlags, GetHealth, GetLoggingLevel, GetMetrics, GetVersion,
@@ -21,12 +23,24 @@ pub fn health() -> GetHealth {
     }
 }
 
+/// The flags as they are shown now. A cluster can become secure while the process runs.
+#[must_use]
+pub fn shown_flags(flags: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut flags = flags.clone();
+    for (name, value) in &mut flags {
+        if name.starts_with("authenticate_") && security::mode() == Mode::Secure {
+            *value = String::from("true");
+        }
+    }
+    flags
+}
+
 /// `GET_FLAGS`
 #[must_use]
 pub fn flags(flags: &BTreeMap<String, String>) -> GetFlags {
-    let flags = flags.iter().map(|(name, value)| Flag {
-        name: Some(name.clone()),
-        value: Some(value.clone()),
+    let flags = shown_flags(flags).into_iter().map(|(name, value)| Flag {
+        name: Some(name),
+        value: Some(value),
     });
     GetFlags {
         flags: flags.collect(),

@@ -25,6 +25,9 @@ pub(crate) struct Credential {
     pub(crate) token: String,
     /// A context with one of these masters never falls back to plain HTTP.
     pub(crate) masters: String,
+    /// On the host of `tepui init`, the file in which the agent keeps the list of masters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) masters_file: Option<String>,
 }
 
 impl Credential {
@@ -53,6 +56,25 @@ impl Stored {
         })
     }
 
+    /// A context's `masters`, and then those that have joined its cluster since.
+    pub(crate) fn with_later_masters(&self, masters: &str) -> String {
+        let own = self.clusters.values().find(|one| one.is_for(masters));
+        // The file is missing until the agent has registered, and after the host was removed.
+        let listed = own.and_then(|own| fs::read_to_string(own.masters_file.as_ref()?).ok());
+        let listed = listed.unwrap_or_default();
+        let mut all: Vec<&str> = masters.split(',').collect();
+        for (_, address) in listed
+            .trim()
+            .split(',')
+            .filter_map(|one| one.split_once('='))
+        {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
+        all.join(",")
+    }
+
     pub(crate) fn write(&self, folder: &Path) -> Result<(), Failure> {
         let path = folder.join(FILE);
         let text = toml::to_string(self).expect("a map of texts is valid TOML");
@@ -65,7 +87,8 @@ fn wrong(path: &Path, error: &dyn Display) -> Failure {
     Failure::new(code::FAILED, format!("{}: {error}", path.display()))
 }
 
-/// [`super::save`] for any folder.
+/// Stores a token, with a context for `masters` that commands use from now on. Returns the
+/// context's name: `name`, or the one that these masters have already, or the first one's address.
 pub(crate) fn save_in(
     settings: Option<&Path>,
     token: &Token,
@@ -76,11 +99,13 @@ pub(crate) fn save_in(
         return Err(Failure::usage("set HOME: tokens are kept in a file there"));
     };
     let (mut stored, mut file) = (Stored::read(settings)?, Contexts::read(settings)?);
+    let former = stored.clusters.remove(&token.pin.to_string());
     // A cluster that was founded again at the same address has another pin.
     stored.clusters.retain(|_, old| !old.is_for(masters));
     let credential = Credential {
         token: token.reveal(),
         masters: masters.to_owned(),
+        masters_file: former.and_then(|former| former.masters_file),
     };
     stored.clusters.insert(token.pin.to_string(), credential);
     stored.write(folder)?;

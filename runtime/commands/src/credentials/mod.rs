@@ -38,15 +38,19 @@ const SECRET_BYTES_MAX: u64 = 1024;
 /// The longest refusal that is shown, in columns.
 const REFUSAL_MAX: usize = 600;
 
-/// Stores a token in the user's `credentials.toml`, with a context for `masters` that commands use
-/// from now on. Returns the context's name. Without `context`, that is the name which these
-/// masters have already, or else the address of the first one.
+/// Stores a token in the user's `credentials.toml`, with a context for `master` that commands use
+/// from now on. They also ask the masters that an agent lists in `masters_file`.
 ///
 /// # Errors
 /// If `token` is invalid, or the files cannot be written.
-pub fn save(token: &str, masters: &str, context: Option<&str>) -> Result<String, cli::Failure> {
+pub fn save(token: &str, master: &str, masters_file: &Path) -> Result<(), cli::Failure> {
     let (folder, token) = (settings(), parse(token, "the token")?);
-    Ok(file::save_in(folder.as_deref(), &token, masters, context)?)
+    file::save_in(folder.as_deref(), &token, master, None)?;
+    let mut stored = Stored::read(folder.as_deref())?;
+    if let Some(own) = stored.clusters.get_mut(&token.pin.to_string()) {
+        own.masters_file = Some(masters_file.display().to_string());
+    }
+    Ok(folder.map_or(Ok(()), |folder| stored.write(&folder))?)
 }
 
 /// Makes all requests of this process use a token, if the user has one for `target`.

@@ -88,7 +88,7 @@ impl Task {
     }
 }
 
-/// Asks the leader for the task whose id is `wanted`, or contains it.
+/// Asks the leader for the task whose id is `wanted` or contains it, or whose app is `wanted`.
 ///
 /// # Errors
 /// When there is no such task, when it has ended, or when there are several. Says which.
@@ -126,10 +126,20 @@ fn choose<'a>(tasks: &'a [Task], wanted: &str) -> Result<&'a Task, String> {
             .filter(|task| task.id.contains(wanted))
             .collect();
     }
+    let is_app = found.is_empty() && wanted.contains('/');
+    if is_app {
+        // The tasks of `/shop/web` have ids such as `shop_web.UUID`.
+        let flat = wanted.trim_matches('/').replace('/', "_");
+        let is_of_app = |task: &&Task| task.id.rsplit_once('.').is_some_and(|(app, _)| app == flat);
+        found = tasks.iter().filter(is_of_app).collect();
+    }
     let (living, ended): (Vec<&Task>, Vec<&Task>) =
         found.into_iter().partition(|task| task.is_living());
     match (living.as_slice(), ended.as_slice()) {
         ([task], _) => Ok(task),
+        ([], []) if is_app => Err(format!(
+            "there is no task of an app {wanted}: see `tepui apps`"
+        )),
         ([], []) => Err(format!("there is no task whose id contains '{wanted}'")),
         ([], [task, ..]) => Err(format!("task '{}' has ended: {}", task.id, task.state)),
         (several, _) => {
@@ -157,6 +167,8 @@ mod tests {
             ("web.12", "F1", "TASK_RUNNING"),
             ("db.1", "F1", "TASK_RUNNING"),
             ("db.1", "F2", "TASK_KILLED"),
+            ("shop_cart.a", "F1", "TASK_RUNNING"),
+            ("shop_cart.v2.b", "F1", "TASK_RUNNING"),
             ("job", "F2", "TASK_FAILED"),
             ("job.7", "F2", "TASK_FINISHED"),
         ];
@@ -174,6 +186,8 @@ mod tests {
         assert_eq!(chosen("web.1").unwrap(), "web.1 of F1");
         assert_eq!(chosen("12").unwrap(), "web.12 of F1");
         assert_eq!(chosen("db").unwrap(), "db.1 of F1");
+        assert_eq!(chosen("/shop/cart").unwrap(), "shop_cart.a of F1");
+        assert!(chosen("/cart").unwrap_err().contains("`tepui apps`"));
     }
 
     #[test]

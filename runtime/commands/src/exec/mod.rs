@@ -59,7 +59,7 @@ const IN_DIRECTORY: &str = "cd -- \"$0\" && exec \"$@\"";
 /// Flags of `tepui exec`.
 #[derive(Clone, Debug, Args)]
 pub struct Flags {
-    /// The task's id, or a part of it that no other running task has.
+    /// The task's id, a part of it that no other running task has, or an app with one task.
     task: String,
     /// The program and its arguments.
     #[arg(required = true, trailing_var_arg = true)]

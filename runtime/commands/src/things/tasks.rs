@@ -201,6 +201,7 @@ pub fn one(
         // Ids of tasks can contain slashes, names of frameworks rarely do.
         (Found::Nothing, None) => {
             return match name.split_once('/') {
+                Some(("", _)) => Err(nothing("task of an app", "apps", name)),
                 Some((framework, task)) => one(session, task, Some(framework)),
                 None => Err(nothing(FINDER.thing, KIND.path, name)),
             };

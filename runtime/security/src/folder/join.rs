@@ -24,6 +24,9 @@ const REDIRECTS_MAX: usize = 4;
 const JOIN_PATIENCE: Duration = Duration::from_secs(30);
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 
+/// How long a host that has joined waits to learn whether the masters still accept it.
+const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
+
 /// Why the masters have not granted a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
@@ -144,12 +147,40 @@ async fn post(
     ))
 }
 
+/// Renews the identity of a host that has joined before, to find out whether it was revoked. If no
+/// master leads, `own` is returned: the host may be needed to elect one.
+pub async fn confirm(
+    folder: &Folder,
+    own: Identity,
+    masters: &[String],
+) -> Result<Identity, Refused> {
+    let key = folder.key()?;
+    let request = api::Renew {
+        public_key: public_key(&key),
+    };
+    let asked = ask::<Identity>(own.setup(&key)?, masters, (api::RENEW, &request), None);
+    match tokio::time::timeout(CONFIRM_PATIENCE, asked).await {
+        Ok(Ok(mut new)) => {
+            // A master without a leader may answer from an old state.
+            new.mode = new.mode.max(own.mode);
+            folder.replace(Some(&own), &new)?;
+            Ok(new)
+        }
+        Ok(Err(refused)) if refused.is_final => Err(format!(
+            "{} is from an earlier join, so the token is not used, and {refused}",
+            folder.path().display()
+        )
+        .into()),
+        Ok(Err(_)) | Err(_) => Ok(own),
+    }
+}
+
 /// Joins the cluster of `token`, as a master if it is a master's token. `address` is the
 /// `HOST:PORT` of that master, and `names` are the host's IP addresses and DNS names. The caller
 /// adds a new master to the members.
 ///
 /// A call after an interruption does not use the token again, and a host that has joined only
-/// reads its identity.
+/// calls [`confirm`].
 pub async fn join(
     folder: &Folder,
     masters: &[String],
@@ -158,7 +189,7 @@ pub async fn join(
     names: &[String],
 ) -> Result<Identity, Refused> {
     if let Some(identity) = folder.identity()? {
-        return Ok(identity);
+        return confirm(folder, identity, masters).await;
     }
     let key = folder.ensure_key()?;
     // The handshake proves that this host has the key. For that, any signer will do.

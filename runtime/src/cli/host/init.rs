@@ -1,7 +1,7 @@
 //! `tepui init`: founds a secure cluster, and runs its first host.
 
 use super::config::{NodeConfig, Role};
-use super::parts::Host;
+use super::parts::{Host, MASTERS};
 use super::running::{self, post};
 use super::setup::{self, SECURITY, SetupFlags};
 use crate::cli::supervisor::print;
@@ -97,8 +97,8 @@ fn found(flags: &Flags, folder: &Path) -> Result<(), Failure> {
         lifetime.unwrap_or(LIFETIME),
     );
     let token = token.map_err(Failure::usage)?;
-    if let Err(Failure { message, .. }) = tepui_commands::credentials::save(&token, &address, None)
-    {
+    let saved = tepui_commands::credentials::save(&token, &address, &folder.join(MASTERS));
+    if let Err(Failure { message, .. }) = saved {
         report(format_args!(
             "cannot save your credential: {message}. Then run 'tepui login {address} \
              --security_dir={}'",

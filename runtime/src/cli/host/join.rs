@@ -13,7 +13,7 @@ use tepui_base::http::secure::Name;
 use tepui_base::net::address;
 use tepui_security::api::{Identity, Purpose};
 use tepui_security::certificates;
-use tepui_security::folder::{self, Folder};
+use tepui_security::folder::{self, Folder, Refused};
 use tepui_security::token::{self, Token};
 
 /// Flags of `tepui join`. Address and token are read later: clap's errors would repeat a token.
@@ -91,6 +91,11 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let security = Folder::new(folder.join(SECURITY));
     if let (Some(identity), Some(token)) = (security.identity().map_err(Failure::run)?, &token) {
         fits(&identity, token, &folder).map_err(Failure::usage)?;
+        // Without a configuration, the join below does this.
+        if stored.is_some() {
+            let masters = Vec::from_iter(master.clone().into_iter().chain(identity.addresses()));
+            wait(folder::confirm(&security, identity, &masters))?;
+        }
     }
     match (stored, master, token) {
         (Some(stored), ..) => flags.setup.agree(flags.ip, &stored)?,
@@ -105,11 +110,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             let config = flags.setup.config(ip, roles)?;
             let own = config.advertised(roles[0]).unwrap_or_default();
             let (masters, names) = ([master], flags.setup.names(&config));
-            process::block_on(1, async {
-                let joined = folder::join(&security, &masters, &token, &own, &names).await;
-                joined.map_err(|why| Failure::run(format!("cannot join: {why}")))?;
-                Ok(ExitCode::SUCCESS)
-            })?;
+            wait(folder::join(&security, &masters, &token, &own, &names))?;
             config.write(&folder)?;
         }
         (None, ..) => return Err(Failure::usage(format!("this host has not joined: {USAGE}"))),
@@ -131,13 +132,22 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     )))
 }
 
+fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<ExitCode, Failure> {
+    process::block_on(1, async {
+        let joined = joining.await.map(|_| ExitCode::SUCCESS);
+        joined.map_err(|why| Failure::run(format!("cannot join: {why}")))
+    })
+}
+
 /// Checks that the host in `folder` is what `token` would make of it.
 fn fits(identity: &Identity, token: &Token, folder: &Path) -> Result<(), String> {
     // The chain has the former authorities too, which old tokens name.
     let known = certificates::from_pem(&format!("{}{}", identity.chain, identity.authorities))?;
     let is_pinned = |one: &Vec<u8>| certificates::pin(one) == Ok(token.pin);
     let what = match identity.name()? {
-        _ if !known.iter().any(is_pinned) => "a host of another cluster",
+        _ if !known.iter().any(is_pinned) => {
+            "a host of another cluster, unless the token has a typing error"
+        }
         Name::Agent { .. } if token.purpose == Purpose::Master => {
             "a host that has joined as an agent"
         }

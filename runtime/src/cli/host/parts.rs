@@ -10,6 +10,9 @@ use tepui_base::http::secure::Name;
 use tepui_master::cli::member;
 use tepui_security::folder::Folder;
 
+/// The file with the list of masters, in the work directory.
+pub(super) const MASTERS: &str = "masters";
+
 pub(super) struct Host {
     pub(super) folder: PathBuf,
     pub(super) security: Folder,
@@ -62,7 +65,7 @@ impl Host {
 
     /// The file in which the agent keeps the leader's list of masters.
     pub(super) fn masters_file(&self) -> PathBuf {
-        self.folder.join("masters")
+        self.folder.join(MASTERS)
     }
 
     fn last_seen(&self) -> Option<BTreeMap<u32, String>> {
@@ -102,10 +105,13 @@ impl Host {
     /// The flags that follow from the host's files. The configuration can replace some of them.
     fn usual(&self, role: Role) -> Settings {
         let path = |path: &Path| path.display().to_string();
-        let mut flags = vec![("security_dir", path(self.security.path()))];
         let (ip, own) = (self.config.ip.to_string(), self.folder.join(role.name()));
+        let mut flags = vec![
+            ("security_dir", path(self.security.path())),
+            ("work_dir", path(&own)),
+        ];
         match role {
-            Role::Master | Role::Agent => flags.extend([("ip", ip), ("work_dir", path(&own))]),
+            Role::Master | Role::Agent => flags.push(("ip", ip)),
             Role::Service | Role::Cron => flags.push(("http_address", ip)),
         }
         if role == Role::Master {

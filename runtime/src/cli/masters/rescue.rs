@@ -93,6 +93,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
             to.display()
         )));
     }
+    let start = crate::cli::host::keep_only(master, to)?;
     let mut rng = fresh_rng("rescue").map_err(|error| Failure::run(error.to_string()))?;
     let info = MasterInfo {
         id: MasterId(master.id),
@@ -114,6 +115,17 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
     wal.flush();
     wal.close().map_err(disk)?;
     report(to, &rescued);
+    match start {
+        Some(start) => say::line(format_args!(
+            "This is a new cluster: masters of the old one cannot join it with their old files. \
+             Start this host:\n  {start}\nThen revoke the lost masters' hosts, and join new ones."
+        )),
+        None => say_how_to_start(master, to, &rescued),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn say_how_to_start(master: &Member, to: &Path, rescued: &Rescued) {
     let (id, address) = (master.id, &master.address);
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     let ip = host.trim_start_matches('[').trim_end_matches(']');
@@ -134,7 +146,6 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
              master's former folder, or with a new one that has the saved cluster-*.key files."
         ));
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn registry_of(recovered: Recovered) -> Result<Rescued, Failure> {

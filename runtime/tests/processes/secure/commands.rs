@@ -1,10 +1,12 @@
 //! The commands of users and administrators.
 
 use crate::support::cluster::Cluster;
+use crate::support::needs::available;
 use crate::support::secure::{SecureCluster, basic};
 use crate::support::{Running, free_ports, tepui, until};
 use serde_json::{Value, json};
 use std::fs::{self, File};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use tepui_testkit::identity::Identity;
@@ -54,7 +56,7 @@ fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
     let file = cluster.path("apps.json");
     let app = json!({
         "id": "/shop/web", "cmd": "echo open; sleep 600", "cpus": 0.1, "mem": 32,
-        "portDefinitions": [{ "port": 10123 }],
+        "portDefinitions": [{ "port": free_ports(1)[0] }],
     });
     fs::write(&file, json!({ "apps": [app] }).to_string()).unwrap();
     let import = format!(
@@ -73,7 +75,12 @@ fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
             .contains("open")
             .then_some(())
     });
-    assert_eq!(says(operator(), "exec shop_web echo inside"), "inside");
+    assert_eq!(says(operator(), "exec /shop/web echo inside"), "inside");
+    assert!(
+        ends(operator(), "logs /nope/web", 3)
+            .1
+            .contains("app /nope/web: see")
+    );
     assert_eq!(says(operator(), "execute --command=uname"), "Linux");
     assert!(says(operator(), "masters list").contains("leads"));
     assert!(says(operator(), "complete zsh -- tepui kill shop").starts_with("shop_web"));
@@ -98,6 +105,72 @@ fn client_commands_work_with_a_token_and_name_the_cure_without_one() {
     let refusals = says(operator(), "audit --refused --principal=viewer --since=1h");
     assert!(refusals.contains("update_apps"), "{refusals}");
     discovery_works(&cluster, &viewer);
+    dns_and_haproxy_follow_the_scheduler(&cluster, &viewer);
+}
+
+#[test]
+fn single_commands_run_for_root_and_for_a_team_without_more_flags() {
+    let cluster = SecureCluster::start(&[]);
+    assert_ne!(says(cluster.command(), "execute --command=whoami"), "root");
+    let team = |line| holder(&cluster, &says(cluster.command(), line));
+    let shop = team("principal add shop --may=run --jobs=backup,shop-% --users=%");
+    assert!(says(shop, "run -- printenv CHRONOS_JOB_NAME").starts_with("shop-run-"));
+    let web = team("principal add web --may=run --apps=/web/%");
+    assert!(ends(web, "run -- true", 5).1.contains("set web --jobs"));
+}
+
+fn dns_and_haproxy_follow_the_scheduler(cluster: &SecureCluster, viewer: &str) {
+    // Debian installs HAProxy outside of the `PATH` of ordinary users.
+    let has_haproxy = fs::exists("/usr/sbin/haproxy").unwrap() || available(&["haproxy"]);
+    if !has_haproxy || !available(&["dig"]) {
+        return;
+    }
+    let (ports, service) = (free_ports(4), cluster.service());
+    let start = |line: String, log: &str| {
+        let mut command = holder(cluster, viewer);
+        command.args(line.split(' ')).arg("--ip=127.0.0.1");
+        Running::start(&mut command, &cluster.path(log))
+    };
+    let (events, file) = (format!("--marathon={service}"), cluster.path("haproxy.cfg"));
+    let (health, output) = (ports[2], file.display());
+    let _running = [
+        start(format!("dns --port={} {events}", ports[0]), "events.log"),
+        start(
+            format!("dns --port={} --master={}", ports[1], cluster.master()),
+            "masters.log",
+        ),
+        start(
+            format!("haproxy {events} --health_port={health} --output={output}"),
+            "haproxy.log",
+        ),
+    ];
+    until("HAProxy is registered", || {
+        let all = cluster.operator().get(service, "/v2/balancers").json();
+        all["balancers"][0].is_object().then_some(())
+    });
+    let app = json!({ "cmd": "sleep 600", "cpus": 0.1, "mem": 32,
+                      "portDefinitions": [{ "port": ports[3] }] });
+    cluster
+        .operator()
+        .call(service, "PUT", "/v2/apps/late", &app)
+        .expect(201);
+    for port in &ports[..2] {
+        until("DNS names the new task's host", || {
+            let mut dig = Command::new("dig");
+            dig.args([
+                "@127.0.0.1",
+                "+short",
+                "-p",
+                &port.to_string(),
+                "late.marathon.mesos",
+            ]);
+            let found = String::from_utf8(dig.output().unwrap().stdout).unwrap();
+            (found.trim() == cluster.hosts[1].ip).then_some(())
+        });
+    }
+    until("HAProxy listens for the new app", || {
+        TcpStream::connect(("127.0.0.1", ports[3])).ok()
+    });
 }
 
 fn discovery_works(cluster: &SecureCluster, viewer: &str) {

@@ -7,6 +7,7 @@ use std::fs;
 use tepui_check::skip;
 use tepui_testkit::identity::saved_token;
 use tepui_testkit::network::Network;
+use tepui_testkit::node::Node;
 
 /// The words after `tepui` of the line that `tepui init` has printed for more hosts.
 fn join_line(cluster: &SecureCluster) -> Vec<String> {
@@ -122,10 +123,12 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
             .log_text()
             .contains("has two masters")
     );
-    until("the agent has the list of all masters", || {
-        let list = fs::read_to_string(cluster.hosts[agent].path("masters")).ok()?;
-        list.contains("3=").then_some(())
-    });
+    for host in [0, agent, second] {
+        until("the agent has the list of all masters", || {
+            let list = fs::read_to_string(cluster.hosts[host].path("masters")).ok()?;
+            list.contains("3=").then_some(())
+        });
+    }
     until("the new majority is shown", || {
         cluster
             .says(&["masters"])
@@ -151,6 +154,65 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
         (200..300).contains(&put.status).then_some(())
     });
     tasks(&cluster, second, "/web", 3);
+    // The context of `tepui init` names only the first master.
+    contains(&cluster.says(&["apps"]), "/web");
+    rescue(&mut cluster, second, third);
+}
+
+/// Follows the guide after the loss of two masters.
+fn rescue(cluster: &mut SecureCluster, left: usize, lost: usize) {
+    for host in [lost, left] {
+        cluster.hosts[host].stop();
+    }
+    let [old, new] = ["old", "master"].map(|name| cluster.hosts[left].path(name));
+    fs::rename(&new, &old).unwrap();
+    let rescue = |id: u32| {
+        let mut command = cluster.command();
+        command.args(["masters", "rescue", "--from"]).arg(&old);
+        command.arg(format!("--master={id}={}", cluster.hosts[left].master));
+        command.arg("--work_dir").arg(&new).output().unwrap()
+    };
+    contains(
+        &String::from_utf8_lossy(&rescue(1).stderr),
+        "use --master=2=",
+    );
+    contains(&String::from_utf8_lossy(&rescue(2).stdout), "tepui start");
+    cluster.start_host(left);
+    tasks(cluster, left, "/web", 3);
+}
+
+#[test]
+fn an_agent_and_a_master_that_are_started_with_flags_join_with_a_token() {
+    let mut cluster = SecureCluster::start(&[]);
+    let first = cluster.master().to_owned();
+    for part in ["agent", "master"] {
+        let token = cluster.new_token(&json!({ "purpose": part, "uses": 1 }));
+        let (index, mut command) = (cluster.add_host(), cluster.command());
+        let host = &mut cluster.hosts[index];
+        command.args([part, "--join_token", &token]);
+        let address = if part == "agent" {
+            command.args(["--master", &first]);
+            &host.agent
+        } else {
+            command.args(["--id=2", &format!("--masters=1={first},2={}", host.master)]);
+            &host.master
+        };
+        host.node = Node::daemon(command, address, &host.node.work_dir);
+        host.node.start();
+    }
+    let (operator, second) = (cluster.operator(), cluster.hosts[2].master.clone());
+    for address in [&cluster.hosts[1].agent, &second] {
+        until("it shows that it authenticates", || {
+            let flags = operator.get(address, "/flags").json();
+            (flags["flags"]["authenticate_http_readwrite"] == "true").then_some(())
+        });
+    }
+    cluster.says(&["masters", "add", &format!("2={second}")]);
+    until("both have joined", || {
+        let metrics = operator.get(&cluster.leader(), "/metrics/snapshot").json();
+        (metrics["master/slaves_active"] == 2.0).then_some(())
+    });
+    contains(&cluster.says(&["hosts"]), "master 2");
 }
 
 #[test]
@@ -171,6 +233,22 @@ fn a_host_starts_again_without_arguments_and_keeps_its_tasks() {
         let echoed = cluster.says(&["exec", id.as_str().unwrap(), "--", "echo", "alive"]);
         assert_eq!(echoed, "alive\n");
     }
+    let log = fs::File::options()
+        .write(true)
+        .open(cluster.hosts[0].path("logs/cron.log"))
+        .unwrap();
+    log.set_len(16 << 20).unwrap();
+    until("the log is rotated", || {
+        (log.metadata().unwrap().len() < 1 << 20).then_some(())
+    });
+    assert!(
+        cluster.hosts[0]
+            .path("logs/cron.log.1")
+            .metadata()
+            .unwrap()
+            .len()
+            >= 16 << 20
+    );
     // A service manager runs each part alone.
     cluster.hosts[0].stop();
     cluster.launch(0, &["start", "master"]);
@@ -203,6 +281,11 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     );
     contains(&refusal(&cluster, new, &wrong), "cannot join");
 
+    let (kind, rest) = token.split_at("tepui_agent_".len());
+    let foreign = format!("{kind}{:032}{}", 0, &rest[32..]);
+    let mistyped = join(&cluster, &foreign);
+    contains(&refusal(&cluster, new, &mistyped), "typing error");
+
     // A join that was interrupted before its last step needs no second use of its token.
     let once = join(
         &cluster,
@@ -225,10 +308,9 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let of_master = cluster.new_token(&json!({ "purpose": "master" }));
     let promoted = refusal(&cluster, new, &["join", &master, &of_master]);
     contains(&promoted, "has joined as an agent");
-    let (kind, rest) = token.split_at("tepui_agent_".len());
-    let foreign = format!("{kind}{:032}{}", 0, &rest[32..]);
     let strange = refusal(&cluster, new, &["join", &master, &foreign]);
     contains(&strange, "a host of another cluster");
+    a_revoked_host_is_refused(&cluster, new, token);
     fs::write(
         &file,
         fs::read_to_string(&file).unwrap() + "atributes = 'rack:1'\n",
@@ -244,4 +326,15 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
         &refusal(&cluster, new, &once),
         "has other files, such as meta",
     );
+}
+
+fn a_revoked_host_is_refused(cluster: &SecureCluster, host: usize, token: &str) {
+    cluster.says(&["hosts", "revoke", &cluster.hosts[host].ip, "--yes"]);
+    let why = refusal(
+        cluster,
+        host,
+        &["join", cluster.master(), token, "--no_start"],
+    );
+    contains(&why, "was revoked");
+    contains(&why, "an empty work directory");
 }

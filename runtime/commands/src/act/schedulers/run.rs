@@ -10,7 +10,10 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use tepui_core::access::covers;
+use tepui_http::secure;
 use tepui_page::schedulers::{Change, Done};
+use tepui_security::api::{self, Whoami};
 
 /// The most bytes of a definition. Masters accept no longer requests.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -104,6 +107,29 @@ fn read(file: &Path) -> Result<Change, Failure> {
     }
 }
 
+/// The name of a command's job. It begins as the jobs of the caller must.
+fn new_name(session: &mut Session<'_, '_>) -> Result<String, Failure> {
+    let job = format!("run-{}-{}", session.now().0, std::process::id());
+    if !secure::is_on() {
+        return Ok(job);
+    }
+    let Whoami { name, rights, .. } = session.call(api::WHOAMI, None::<&()>)?;
+    if rights.is_admin() || rights.jobs.iter().any(|pattern| covers(pattern, &job)) {
+        return Ok(job);
+    }
+    let start = rights
+        .jobs
+        .iter()
+        .find_map(|pattern| pattern.strip_suffix('%'));
+    start.map(|start| format!("{start}{job}")).ok_or_else(|| {
+        let text = format!(
+            "{name} may not create a job with a new name, which this command needs. An \
+             administrator can add '{name}-%' to the list in `tepui principal set {name} --jobs`"
+        );
+        Failure::new(code::REFUSED, session.shown(&text))
+    })
+}
+
 /// Runs a command as a job of its own, and removes that job afterwards.
 fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
@@ -112,7 +138,7 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
         [line] => line.clone(),
         words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
     };
-    let job = format!("run-{}-{}", session.now().0, std::process::id());
+    let job = new_name(session)?;
     let definition = json!({
         "name": job, "command": command, "manual": true, "retries": 0,
         "cpus": flags.cpus, "mem": flags.mem, "description": "Started by tepui run",

@@ -21,6 +21,7 @@ use serde_json::json as value;
 use std::sync::Arc;
 use tepui_base::access::Caller;
 use tepui_base::http::metrics::system_page;
+use tepui_base::http::process::shown_flags;
 use tepui_base::http::reply::{Parameters, empty, json, method_not_allowed, text, written};
 use tepui_base::http::{ending, version};
 use tepui_core::access::{Action, Object};
@@ -125,7 +126,10 @@ async fn leader_page(
 }
 
 async fn flags(State(master): State<MasterHttp>, asked: Parameters) -> Response {
-    json(&value!({ "flags": master.about.flags }), asked.jsonp())
+    json(
+        &value!({ "flags": shown_flags(&master.about.flags) }),
+        asked.jsonp(),
+    )
 }
 
 /// Refuses a message of a scheduler that is built on libmesos. The scheduler does not read the

@@ -9,6 +9,7 @@ use crate::http::roles::{self, RoleSums};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use tepui_base::http::amounts::Counted;
+use tepui_base::http::process::shown_flags;
 use tepui_base::http::reply::Parameters;
 use tepui_base::http::version;
 use tepui_core::resources;
@@ -79,7 +80,7 @@ impl Serialize for State<'_> {
         if let Some(log_dir) = about.flags.get("log_dir") {
             map.serialize_entry("log_dir", log_dir)?;
         }
-        map.serialize_entry("flags", &about.flags)?;
+        map.serialize_entry("flags", &shown_flags(&about.flags))?;
         slaves_entries(cluster, None, Detail::State, &mut map)?;
         frameworks_entries(cluster, None, &mut map)?;
         map.serialize_entry("orphan_tasks", &NONE)?;
