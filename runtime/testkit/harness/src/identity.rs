@@ -37,8 +37,10 @@ impl Identity {
         roots.add_parsable_certificates(certificates(authorities)?);
         // Deprecated for its lack of post-quantum algorithms, which the servers lack too.
         #[allow(deprecated)]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider);
+        let mut provider = rustls::crypto::ring::default_provider();
+        // As curl and browsers choose.
+        provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider));
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder
             .map_err(io::Error::other)?
