@@ -22,6 +22,8 @@ const KEPT_MAX: usize = 4_096;
 const QUESTIONS_MAX: usize = 8;
 /// How long one master may take.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the last one may take: a late answer is better than none.
+const LAST_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The body of a request to [`WHOIS`]. A master answers 200 with a `Result<Known, Denied>`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -85,7 +87,12 @@ impl Remote {
         let body = serde_json::to_vec(whois).expect("plain data");
         let addresses = self.masters.addresses();
         let (first, mut failure) = (self.latest.load(Ordering::Relaxed), String::new());
-        for index in (0..addresses.len()).map(|step| (first + step) % addresses.len()) {
+        for step in 0..addresses.len() {
+            let (index, is_last) = (
+                (first + step) % addresses.len(),
+                step + 1 == addresses.len(),
+            );
+            let patience = if is_last { LAST_PATIENCE } else { PATIENCE };
             let target = self.masters.target(addresses[index].clone());
             let asking = async {
                 let address = target.find().await.map_err(|error| error.to_string())?;
@@ -93,7 +100,7 @@ impl Remote {
                 let read = serde_json::from_slice::<Result<Known, Denied>>(&answer.body);
                 read.map_err(|_| answer.excerpt())
             };
-            failure = match timeout(PATIENCE, asking).await {
+            failure = match timeout(patience, asking).await {
                 Err(_) => format!("{target} does not answer"),
                 Ok(Err(why) | Ok(Err(Denied::Unavailable(why)))) => why,
                 Ok(Ok(decided)) => {
