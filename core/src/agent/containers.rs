@@ -271,7 +271,7 @@ impl AgentNode {
                     | Reason::ContainerUpdateFailed
                     | Reason::ContainerPreempted,
                 ) => TaskState::Gone.visible_to(self.is_partition_aware(framework_id)),
-                (false, _) => TaskState::Failed,
+                (false, _) => why.state(),
             };
             self.end_task_as(framework_id, &task_id, (state, why), cx);
         }

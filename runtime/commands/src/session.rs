@@ -124,7 +124,14 @@ impl Session<'_, '_> {
         body: Option<&impl Serialize>,
     ) -> Result<T, Failure> {
         let json = body.map(|body| serde_json::to_string(body).expect("keys are texts"));
-        let answer = self.read(path, json.as_deref())?;
+        let answer = match self.read(path, json.as_deref()) {
+            // A route that exists names what is missing.
+            Err(failure) if failure.message.ends_with("404 Not Found.") => {
+                let why = format!("the leader has no route {path}: upgrade all masters first");
+                return Err(Failure::new(code::FAILED, why));
+            }
+            answer => answer?,
+        };
         self.parsed(if answer.is_empty() { b"null" } else { &answer })
     }
 

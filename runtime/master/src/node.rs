@@ -344,6 +344,9 @@ impl MasterPeers {
                 return;
             }
             Kind::Agent => {
+                if stream.version() < tepui_core::wire::VERSION {
+                    self.guard.connections.note_former_agent(peer);
+                }
                 let requests = self.agents.open(peer);
                 let to_input = |message| {
                     let message = admitted.stamped(message);

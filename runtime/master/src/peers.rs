@@ -4,10 +4,10 @@
 
 use axum::http::StatusCode;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tepui_base::access::{Caller, Credential, Denied, Gate, How, Known};
 use tepui_base::cli::security;
 use tepui_base::driver::Handle;
@@ -26,6 +26,13 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many refusals of the core may wait for the audit log. Further ones are only logged.
 const DENIALS_MAX: usize = 1_024;
 
+/// A refused node tries again every second, which would displace all other refusals in the audit
+/// log. So each cause of each peer is audited once in this time.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How many causes are remembered in that time. Further ones are audited at each attempt.
+const REFUSALS_MAX: usize = 4_096;
+
 const NO_NAME: &str = "The cluster is secure now, and this connection has proved no name.";
 
 /// The open connections of masters, agents and schedulers.
@@ -38,6 +45,8 @@ struct Shared {
     /// Who was refused by the core, the action, and why.
     denials: Mutex<Vec<[String; 3]>>,
     has_denials: Notify,
+    /// When the present [`REFUSAL_INTERVAL`] began, and the causes that were audited in it.
+    refusals: Mutex<Option<(Instant, BTreeSet<String>)>>,
 }
 
 #[derive(Debug)]
@@ -47,6 +56,7 @@ struct Entry {
     certificate: Option<secure::Peer>,
     caller: Caller,
     cut: Arc<Notify>,
+    is_former_agent: bool,
 }
 
 impl Entry {
@@ -80,6 +90,33 @@ impl Connections {
         plain
             .map(|entry| format!("{} at {}", name(entry.kind), entry.from))
             .collect()
+    }
+
+    fn is_new_refusal(&self, caller: &Caller, why: &str) -> bool {
+        // Times in the text differ between two attempts.
+        let why = why.replace(|c: char| c.is_ascii_digit(), "");
+        let cause = format!("{} {} {why}", caller.address(), caller.known().name);
+        let mut refusals = self.0.refusals.lock();
+        refusals.take_if(|(since, _)| since.elapsed() >= REFUSAL_INTERVAL);
+        let (_, causes) = refusals.get_or_insert_with(|| (Instant::now(), BTreeSet::new()));
+        match causes.len() < REFUSALS_MAX {
+            true => causes.insert(cause),
+            false => !causes.contains(&cause),
+        }
+    }
+
+    /// Notes that `peer` is an agent of a former release.
+    pub(crate) fn note_former_agent(&self, peer: Peer) {
+        if let Some(entry) = self.0.open.lock().get_mut(&peer) {
+            entry.is_former_agent = true;
+        }
+    }
+
+    /// The address of one connected agent of a former release.
+    pub(crate) fn former_agent(&self) -> Option<IpAddr> {
+        let open = self.0.open.lock();
+        let former = open.values().find(|entry| entry.is_former_agent);
+        former.map(|entry| entry.from.ip())
     }
 
     /// Queues a refusal for the audit log, so that the node's loop does not wait for a disk.
@@ -177,7 +214,9 @@ impl PeerGuard {
         arrival: &Arrival,
     ) -> Result<Admitted, String> {
         let refuse = |caller: &Caller, why: String| {
-            self.audit(caller, hello.kind, Some(&why));
+            if self.connections.is_new_refusal(caller, &why) {
+                self.audit(caller, hello.kind, Some(&why));
+            }
             why
         };
         let nameless = |why: Denied| refuse(&self.gate.anonymous(arrival), why.to_string());
@@ -232,6 +271,7 @@ impl PeerGuard {
             certificate: proof.0.peer.clone(),
             caller: caller.clone(),
             cut: Arc::clone(&cut),
+            is_former_agent: false,
         };
         let mut open = self.connections.0.open.lock();
         // `run` may have handled a change since the caller was identified.
@@ -393,5 +433,53 @@ pub(crate) fn call(
             subscriber,
             message,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::IpAddr;
+    use tepui_base::access::{Audit, Directory, Identifying};
+
+    /// A master of `tepui init` is secure from its start, whatever its registry has yet.
+    #[derive(Debug)]
+    struct Founder;
+
+    impl Directory for Founder {
+        fn mode(&self) -> Mode {
+            Mode::Secure
+        }
+
+        fn identify<'a>(&'a self, _: &'a Credential, _: Option<IpAddr>) -> Identifying<'a> {
+            Box::pin(async { Ok(Known::host(HostId(1), true)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_scheduler_is_admitted_only_after_the_founding_is_stored() {
+        let (registry, access) = watch::channel(Access::default());
+        let guard = PeerGuard {
+            gate: Gate::new(Arc::new(Founder), Audit::new(None)),
+            access,
+            connections: Connections::default(),
+        };
+        let hello = Hello {
+            credential: "Bearer token".into(),
+            ..Kind::Scheduler.into()
+        };
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let arrival = Arrival {
+            from: address,
+            to: address,
+            is_tls: true,
+            peer: None,
+        };
+        let admit = || guard.admit(Peer::Inbound(1), &hello, &arrival);
+        assert!(admit().await.unwrap_err().contains("has not read its log"));
+        // The scheduler is polled first, so it is waiting when the founding is stored.
+        let found = async { registry.send_modify(|access| access.mode = Mode::Secure) };
+        let (admitted, ()) = tokio::join!(biased; admit(), found);
+        admitted.unwrap();
     }
 }

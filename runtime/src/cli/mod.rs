@@ -160,10 +160,21 @@ fn arguments_given() -> Arguments {
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
+/// These flags are read only from `TEPUI_<FLAG>`. Earlier releases ignored variables such as
+/// `MARATHON_TOKEN_FILE`, which scripts may have set for other programs.
+const ONLY_OURS: [&str; 5] = [
+    "CERTIFICATE_LIFETIME",
+    "HIDDEN_PATHS",
+    "JOIN_TOKEN",
+    "SECURITY_DIR",
+    "TOKEN_FILE",
+];
+
 /// Reads a flag from `<PREFIX>_<FLAG>` if this variable is set and `TEPUI_<FLAG>` is not.
 fn with_their_variable(flag: Arg, prefix: &str) -> Arg {
     let ours = flag.get_env().and_then(OsStr::to_str);
     let name = ours.and_then(|ours| ours.strip_prefix("TEPUI_"));
+    let name = name.filter(|name| !ONLY_OURS.contains(name));
     let theirs = name.map(|name| format!("{prefix}_{name}"));
     let set = |variable: Option<&str>| variable.is_some_and(|name| var_os(name).is_some());
     match theirs {

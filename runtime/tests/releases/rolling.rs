@@ -51,6 +51,22 @@ change 0 tepui run --job step --yes
 status 200 GET service-1 /v2/apps/step-@steps@ => /app/tasksRunning=1 /app/tasks/0/id>task-@steps@
 "#;
 
+/// While a master or an agent is of the former release.
+const REFUSED: &str = "
+change 1 tepui secret set db --file steps
+change 1 tepui security enable --yes
+";
+
+/// When all nodes are upgraded.
+const ACCEPTED: &str = r#"
+status 0 tepui secret set db --file steps
+status 201 POST service-1 /v2/apps {"id": "/secret", "cpus": 0.01, "mem": 32,
+  "cmd": "echo $A | grep -q step && sleep 900", "env": {"A": {"secret": "s"}},
+  "secrets": {"s": {"source": "db"}}}
+status 200 GET service-1 /v2/apps/secret => /app/tasksRunning=1 /app/deployments=[]
+status 0 tepui security enable --yes
+"#;
+
 fn run(nodes: &mut Nodes, probes: &str) {
     probe::run(nodes, &probe::parse(probes));
 }
@@ -108,4 +124,20 @@ fn a_rolling_upgrade_and_back_loses_and_restarts_nothing() {
     assert_ne!(nodes.variables["tick"], "", "the periodic job never ran");
     assert_eq!(lines(&nodes, "starts"), ["db", "long", "web", "web"]);
     assert_eq!(lines(&nodes, "steps").len(), steps.len());
+    upgrade_for_good(&mut nodes, former, &order);
+}
+
+/// There is no way back from the first secret, so this comes last.
+fn upgrade_for_good(nodes: &mut Nodes, former: &Path, order: &[&'static str]) {
+    nodes.client = present().to_owned();
+    let is_other = former != fs::canonicalize(present()).unwrap();
+    for name in order.iter().filter(|_| is_other) {
+        if MASTERS.contains(name) || AGENTS.contains(name) {
+            run(nodes, REFUSED);
+        }
+        nodes.stop(&[name]);
+        nodes.start(&[name], present());
+        run(nodes, SETTLED);
+    }
+    run(nodes, ACCEPTED);
 }

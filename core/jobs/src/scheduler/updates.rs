@@ -45,6 +45,9 @@ impl Jobs {
                 S::Running => edit.on_alive(task_id, true, Some(status.timestamp)),
                 S::Unreachable => return edit.on_unreachable(task_id),
                 _ if edit.is_of_removed_framework(task_id) => edit.on_framework_removed(task_id),
+                S::Dropped if status.reason == Some(Reason::MasterDisconnected) => {
+                    edit.on_not_started(task_id, &message(status));
+                }
                 _ if is_undelivered(status) => edit.on_not_delivered(task_id, &message(status)),
                 _ => edit.on_task_end(task_id, end_of(status, task.is_overdue)),
             }

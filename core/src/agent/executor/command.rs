@@ -261,7 +261,7 @@ impl CommandExecutor {
         let is_requested = killed && !task.ends_with_group;
         if let Some(termination) = task.termination.as_ref().filter(|_| !is_requested) {
             let message = termination.message.clone();
-            let told = (TaskState::Failed, Some(termination.reason), message);
+            let told = (termination.state(), Some(termination.reason), message);
             self.end(task_id, told, cx);
             return;
         }

@@ -47,7 +47,7 @@ pub enum Input {
         /// Details for operators.
         message: String,
     },
-    /// A task's container exceeded a limit, and is being ended. Its exit is reported afterwards.
+    /// A task's container exceeded a limit, or its launch was interrupted. Its exit follows.
     Limited {
         /// The task.
         task_id: TaskId,

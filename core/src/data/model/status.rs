@@ -73,7 +73,7 @@ pub enum Reason {
     TaskUnauthorized,
     /// The task is unknown.
     TaskUnknown,
-    /// The scheduler was disconnected from the master when it launched the task.
+    /// The launch was interrupted by the loss of the master. The task's command has not run.
     MasterDisconnected,
     /// The container exceeded a resource limit.
     ContainerLimitation,
@@ -141,6 +141,15 @@ impl Termination {
             reason,
             message: message.into(),
             details: Arc::default(),
+        }
+    }
+
+    /// The state of the container's tasks. An interrupted launch is no failure of theirs.
+    #[must_use]
+    pub const fn state(&self) -> TaskState {
+        match self.reason {
+            Reason::MasterDisconnected => TaskState::Dropped,
+            _ => TaskState::Failed,
         }
     }
 }

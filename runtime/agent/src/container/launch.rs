@@ -1,5 +1,6 @@
 //! The containers of the agent's executors: starts, watches and kills them.
 
+use super::cluster_secrets::interruption;
 use super::disk::usage::DiskUsage;
 use super::end::{Ended, Watched, kill, remove_for_certain};
 use super::environment::token_of;
@@ -357,7 +358,8 @@ impl Containers {
     /// Reports that a container could not be started.
     pub async fn failed(&self, id: &ContainerId, why: &str) {
         let message = format!("Failed to launch container: {why}");
-        self.over(id, None, &message).await;
+        let (status, limit) = (None, interruption(why));
+        self.over(id, Some(Ended { status, limit }), &message).await;
     }
 
     /// Removes a container that has no processes any more, and reports its end.

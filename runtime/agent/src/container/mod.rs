@@ -17,7 +17,7 @@
 //!   is gone.
 
 pub mod claims;
-mod cluster_secrets;
+pub(crate) mod cluster_secrets;
 pub mod common;
 pub mod describe;
 pub mod devices;

@@ -6,6 +6,7 @@
 pub mod checks;
 
 use crate::container::Ended as ContainerEnd;
+use crate::container::cluster_secrets::interruption;
 use crate::container::launch::Containers;
 use crate::container::nested::Name;
 use crate::container::own::{TaskContainer, is_for_groups, name_of};
@@ -304,18 +305,10 @@ impl OwnExecutor {
     /// Reports the start and the end of a task's container, which has run for `age` already.
     async fn follow(&self, task: &TaskInfo, started: Result<Running, String>, age: Duration) {
         let task_id = task.task_id.clone();
-        let (status, message) = match started {
-            Err(message) => (None, message),
+        let (status, limit, message) = match started {
+            Err(message) => (None, interruption(&message), message),
             Ok(running) => {
                 let ended = self.until_end(task, running, age).await;
-                if let Some(termination) = ended.limit {
-                    let task_id = task_id.clone();
-                    let limited = Input::Limited {
-                        task_id,
-                        termination,
-                    };
-                    self.node.input(limited).await;
-                }
                 // A supervisor that is killed stores no status, and only its parent receives one.
                 let is_forced = self
                     .tasks
@@ -323,9 +316,17 @@ impl OwnExecutor {
                     .get(&task_id)
                     .is_some_and(|own| own.is_forced);
                 let status = ended.status.or(is_forced.then_some(KILLED));
-                (status, describe(status))
+                (status, ended.limit, describe(status))
             }
         };
+        if let Some(termination) = limit {
+            let task_id = task_id.clone();
+            let limited = Input::Limited {
+                task_id,
+                termination,
+            };
+            self.node.input(limited).await;
+        }
         self.tasks.lock().remove(&task_id);
         let exited = Input::ProcessExited {
             task_id,

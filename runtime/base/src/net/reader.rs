@@ -74,6 +74,7 @@ pub struct FrameReader<R> {
     timeout: Duration,
     /// Whether a message was ignored, which is logged only once.
     ignored: bool,
+    version: u16,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -93,12 +94,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             room,
             timeout,
             ignored: false,
+            version: 0,
         }
     }
 
     /// Where bytes come from.
     pub fn stream(&self) -> &R {
         &self.stream
+    }
+
+    /// The version of the wire format in which the peer has sent its hello. Zero before that.
+    pub fn version(&self) -> u16 {
+        self.version
     }
 
     /// Reads the preface and the hello.
@@ -116,8 +123,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Err(FrameError::Preface);
             }
             self.start += PREFACE.len();
-            let hello = self.envelope(HELLO_BYTES_MAX).await?;
-            decode_hello(hello.ok_or(FrameError::Cut)?)
+            let envelope = self.envelope(HELLO_BYTES_MAX).await?;
+            let envelope = envelope.ok_or(FrameError::Cut)?;
+            let hello = decode_hello(envelope);
+            self.version = envelope
+                .first_chunk()
+                .map_or(0, |bytes| u16::from_le_bytes(*bytes));
+            hello
         };
         tokio::time::timeout(HELLO_TIMEOUT, opening)
             .await
@@ -289,6 +301,7 @@ impl FrameReader<Wire> {
             room: self.room,
             timeout: self.timeout,
             ignored: self.ignored,
+            version: self.version,
         };
         super::connection::Stream { reader, writer }
     }

@@ -55,6 +55,7 @@ impl Flags {
             leader: ports.leader.clone(),
             requests: ports.requests.clone(),
             replica: ports.access.clone(),
+            connections: ports.connections.clone(),
             folder: folder.clone(),
             audit: Audit::new(Some(&self.work_dir)),
             me: MasterInfo {

@@ -160,6 +160,15 @@ impl Keeper {
     ) -> Result<(), Refusal> {
         let mut next = self.keyring.next.lock().await;
         self.check_releases().await?;
+        // The first key precedes the first secret and the authority. Such an agent can use neither.
+        if former.is_none()
+            && let Some(ip) = self.parts.connections.former_agent()
+        {
+            return Err(Refusal::Conflict(format!(
+                "An agent at {ip} runs a former release, which cannot use this. Upgrade all agents \
+                 first: `tepui agents` shows their versions."
+            )));
+        }
         if self.access().key != former {
             let why = "The cluster key has changed meanwhile. Try again.";
             return Err(Refusal::Busy(why.into()));

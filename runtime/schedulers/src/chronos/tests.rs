@@ -352,9 +352,9 @@ async fn a_setting_without_its_effect_gets_a_hint() {
 }
 
 #[tokio::test]
-async fn secrets_are_shown_as_posted_and_must_be_defined() {
+async fn secrets_are_shown_as_posted_or_ignored_with_a_hint() {
     let client = Client::new();
-    let mut job = json!({
+    let job = json!({
         "name": "a", "command": "x", "manual": true, "secrets": { "s": { "source": "db" } },
         "environmentVariables": [{ "name": "B", "value": "b" }, { "name": "A", "secret": "s" }],
         "container": {
@@ -373,11 +373,19 @@ async fn secrets_are_shown_as_posted_and_must_be_defined() {
     ] {
         assert_eq!(shown.pointer(path), job.pointer(path));
     }
-    job["secrets"] = json!({});
-    let (status, text) = client
-        .send("POST /scheduler/iso8601", &job.to_string())
-        .await;
-    assert!(status == 400 && text.contains("undefined secret"), "{text}");
+    for (path, value) in [
+        ("/container/type", json!("DOCKER")),
+        ("/secrets/s/source", json!("vault:db")),
+        ("/secrets/s", json!("db")),
+        ("/secrets", json!({})),
+    ] {
+        let mut job = job.clone();
+        *job.pointer_mut(path).unwrap() = value;
+        client.post(&job).await;
+        assert_eq!(client.get("job/a").await.get("secrets"), None);
+        let (_, hints) = client.send("POST /scheduler/check", &job.to_string()).await;
+        assert!(hints.contains("without its secrets"), "{hints}");
+    }
 }
 
 #[tokio::test]

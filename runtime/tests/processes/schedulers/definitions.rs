@@ -91,9 +91,22 @@ fn run_reads_a_file_from_windows_and_prints_the_hints() {
 fn settings_that_the_former_release_drops_are_refused_until_the_upgrade_is_over() {
     for (flags, is_upgraded) in [(&["--wire_version=5"][..], false), (&[], true)] {
         let site = Cluster::with_masters(1, flags);
-        let _service = site.service(&[]);
-        let api = &site.masters[0].api;
-        api.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+        let _schedulers = [site.service(&[]), site.cron(&[])];
+        find_schedulers(&site);
+        let secrets = json!({ "s": { "source": "db" } });
+        let app = json!({ "id": "/a", "cmd": "true", "instances": 0, "secrets": secrets });
+        let job = json!({
+            "name": "a", "command": "true", "schedule": "R/2999-01-01T00:00:00Z/P1D",
+            "secrets": secrets, "environmentVariables": [{ "name": "A", "secret": "s" }],
+        });
+        for one in [app, job] {
+            let (status, _, errors) = run(&site, &["run", &file(&site, &one)]);
+            let is_refused = errors.contains("cannot have secrets until");
+            assert!(
+                (status == 0, is_refused) == (is_upgraded, !is_upgraded),
+                "{errors}"
+            );
+        }
         let post = |id: &str, tty: bool| {
             let app = json!({ "id": id, "cmd": "true", "instances": 0, "tty": tty });
             run(&site, &["run", &file(&site, &app)])

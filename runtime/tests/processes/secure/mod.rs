@@ -6,9 +6,27 @@ mod init;
 mod peers;
 
 mod authority;
+mod clients;
 mod commands;
+mod former;
 mod gate;
 mod rotation;
 mod secrets;
 mod trust;
 mod views;
+
+/// A file's content. Journals and backups mask their records, which would hide a value from a
+/// search but not from a thief, so the mask is removed.
+fn unmasked(path: &std::path::Path) -> Vec<u8> {
+    let (mut bytes, mut start) = (std::fs::read(path).unwrap_or_default(), 0);
+    while bytes.get(start + 4..start + 8) == Some(b"TPJ1") {
+        let number = u64::from_le_bytes(bytes[start + 8..start + 16].try_into().unwrap());
+        // Masking a second time restores the payload.
+        start = tepui_core::journal::seal(&mut bytes, start, 0, number, 0);
+    }
+    // A journal is followed by megabytes of zeros.
+    if bytes[start..] == vec![0; bytes.len() - start] {
+        bytes.truncate(start);
+    }
+    bytes
+}

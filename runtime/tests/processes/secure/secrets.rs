@@ -7,6 +7,8 @@ use crate::support::secure::SecureCluster;
 use crate::support::{Running, tepui, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;
@@ -120,6 +122,8 @@ fn apps_and_jobs_wait_for_a_secret_and_follow_it_and_nothing_reveals_it() {
     assert_eq!(serving(&cluster, VALUE)["id"], task["id"]);
 
     cluster.says(&["masters", "save", cluster.path("backup").to_str().unwrap()]);
+    let backup = super::unmasked(&cluster.path("backup"));
+    assert!(String::from_utf8_lossy(&backup).contains("shop/db"));
     save_all_answers(&cluster, &task);
     assert!(search(cluster.folder()) > 20);
     for process in fs::read_dir("/proc").unwrap().flatten() {
@@ -261,9 +265,8 @@ fn search(folder: &Path) -> usize {
         let (kind, path) = (entry.file_type().unwrap(), entry.path());
         if kind.is_dir() {
             count += search(&path);
-        } else if kind.is_file()
-            && let Ok(bytes) = fs::read(&path)
-        {
+        } else if kind.is_file() {
+            let bytes = super::unmasked(&path);
             let text = String::from_utf8_lossy(&bytes);
             assert!(!forms.iter().any(|form| text.contains(form)), "{path:?}");
             count += 1;
@@ -299,6 +302,8 @@ fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
         .operator()
         .post(cluster.service(), "/v2/apps", &app())
         .expect(201);
+    serving(&cluster, "one");
+    launch_while_the_leader_changes(&cluster);
     let task = serving(&cluster, "one");
     let other = cluster.join("agent", &[]);
     let wanted = |name: &str| {
@@ -321,6 +326,38 @@ fn only_the_host_of_a_task_gets_its_secrets_and_rights_cover_names() {
         .as_host(other)
         .get(&master, "/security/secrets")
         .expect(403);
+}
+
+/// Neither the app, which is restarted, nor a job without retries counts a failure.
+fn launch_while_the_leader_changes(cluster: &SecureCluster) {
+    let (host, operator) = (&cluster.hosts[0], cluster.operator());
+    let count = |state: &str| {
+        let all = operator.get(&cluster.leader(), "/tasks").json();
+        let tasks = all["tasks"].as_array().into_iter().flatten();
+        tasks.filter(|task| task["state"] == state).count()
+    };
+    let mut job = job();
+    job["retries"] = json!(0);
+    (operator.post(cluster.cron(), "/scheduler/iso8601", &job)).expect(204);
+    // The launches wait in the agent's socket.
+    let agent = Pid::from_raw(host.pid("agent").unwrap().cast_signed());
+    kill(agent, Signal::SIGSTOP).unwrap();
+    (operator.call(cluster.cron(), "PUT", "/scheduler/job/once", &json!({}))).expect(204);
+    (operator.post(cluster.service(), "/v2/apps/web/restart", &json!({}))).expect(200);
+    until("both are launched", || {
+        (count("TASK_STAGING") == 2).then_some(())
+    });
+    host.restart_part("master");
+    kill(agent, Signal::SIGCONT).unwrap();
+    let job = until("the run has ended", || {
+        let job = operator.get(cluster.cron(), "/scheduler/job/once").json();
+        (job["successCount"] == 1 || job["errorCount"] == 1).then_some(job)
+    });
+    assert_eq!(job["errorCount"], 0);
+    serving(cluster, "one");
+    let app = operator.get(cluster.service(), "/v2/apps/web").json();
+    assert_eq!(app["app"]["lastTaskFailure"], Value::Null);
+    assert!(host.log("agent").contains("TASK_DROPPED"));
 }
 
 #[test]

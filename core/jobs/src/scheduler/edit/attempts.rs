@@ -141,6 +141,14 @@ impl Edit<'_> {
         self.metrics.dropped_launches += 1;
     }
 
+    /// The agent has given up the launch before the command ran, so it counts as a lost launch.
+    pub(in crate::scheduler) fn on_not_started(&mut self, task_id: &TaskId, message: &str) {
+        if let Some(run) = self.run_of(task_id) {
+            run.reached_agent = false;
+        }
+        self.on_not_delivered(task_id, message);
+    }
+
     /// Whether the task was launched by a framework that has been removed since.
     pub(in crate::scheduler) fn is_of_removed_framework(&mut self, task_id: &TaskId) -> bool {
         let current = self.around.framework_id;

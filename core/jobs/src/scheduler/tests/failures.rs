@@ -1,7 +1,7 @@
 //! Retries, lost launches, unreachable agents and time limits.
 
 use super::*;
-use TaskState::{Failed, Finished, Gone, Killed, Running, Unknown, Unreachable};
+use TaskState::{Dropped, Failed, Finished, Gone, Killed, Running, Starting, Unknown, Unreachable};
 
 fn once(change: impl FnOnce(&mut Job)) -> Bench {
     let mut job = scheduled("a", "R1//PT24H");
@@ -53,8 +53,22 @@ fn a_launch_that_was_lost_is_repeated_under_a_new_id() {
 }
 
 #[test]
+fn a_launch_that_its_agent_has_dropped_is_no_attempt() {
+    let mut bench = once(|job| job.retries = 0);
+    let dropped = bench.offer().remove(0);
+    bench.update(&dropped, Starting);
+    let status = Arc::new(TaskStatus {
+        reason: Some(Reason::MasterDisconnected),
+        ..bench.task_status(&dropped, Dropped)
+    });
+    bench.event(&Event::Update { status });
+    assert_eq!(bench.complete(Finished), id(0, 1, "a"));
+    assert_eq!(endings(&bench), [(Ending::Succeeded, Some(0))]);
+}
+
+#[test]
 fn a_task_that_may_have_run_counts_as_an_attempt() {
-    for states in [&[Running, Gone][..], &[Unknown]] {
+    for states in [&[Running, Gone][..], &[Starting, Dropped], &[Unknown]] {
         let mut bench = once(|job| job.retries = 0);
         let task_id = bench.offer().remove(0);
         states.iter().for_each(|one| bench.update(&task_id, *one));

@@ -170,7 +170,13 @@ impl Leading {
         if !state.is_terminal() && (unconfirmed || is_back) {
             return out.probe(Probe::ReconcileSilent);
         }
-        let reason = Reason::Reconciliation;
+        // This answer may arrive before the update, and only that reason proves that nothing ran.
+        let last = record.history.statuses().last();
+        let own = last
+            .filter(|last| last.state == state)
+            .and_then(|last| last.reason);
+        let own = own.filter(|own| *own == Reason::MasterDisconnected);
+        let reason = own.unwrap_or(Reason::Reconciliation);
         let status = self.status_of(
             out.now,
             task,

@@ -297,6 +297,23 @@ fn a_kill_of_an_unknown_task_is_answered_as_a_question() {
 }
 
 #[test]
+fn an_answer_keeps_the_reason_of_an_interrupted_launch() {
+    use crate::model::Reason::{MasterDisconnected, Reconciliation, TaskInvalid};
+    for (own, answered) in [
+        (MasterDisconnected, MasterDisconnected),
+        (TaskInvalid, Reconciliation),
+    ] {
+        let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
+        let mut dropped = status("t", &agent, TaskState::Dropped, Some(2));
+        dropped.reason = Some(own);
+        harness.update(1, &framework, dropped);
+        harness.take();
+        harness.call(2, Call::Reconcile { tasks: [].into() });
+        assert_eq!(told(&harness.take())[0].reason, Some(answered));
+    }
+}
+
+#[test]
 fn an_answer_repeats_what_was_said_of_the_container_and_the_record_keeps_all() {
     let (mut harness, agent, framework) = Harness::with_running_task(&Config::default());
     let mut healthy = status("t", &agent, TaskState::Running, Some(2));

@@ -1,13 +1,12 @@
 //! Reads the container of a job.
 
 use super::Fields;
-use super::secrets::{alias_of, are_declared};
 use crate::chronos::write::{KINDS, MODES};
 use std::collections::BTreeMap;
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Volume, VolumeSource};
 
 /// Reads the field `container` of `job`.
-pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
+pub fn read(job: Fields, has_secret_files: bool) -> Result<(Option<Container>, Network), String> {
     let Some(value) = job.get("container") else {
         return Ok((None, Network::Host));
     };
@@ -21,8 +20,7 @@ pub fn read(job: Fields) -> Result<(Option<Container>, Network), String> {
         volumes: Vec::from_iter(fields.objects("volumes", volume)?.into_iter().flatten()),
     };
     // Without an image, only the agent's own containers can have such files.
-    let secrets = fields.objects("volumes", |volume| Ok(alias_of(volume)))?;
-    if container.image.is_none() && are_declared(job) && secrets.iter().any(Option::is_some) {
+    if container.image.is_none() && has_secret_files {
         container.kind = ContainerKind::Mesos;
     }
     let kind = container.kind;

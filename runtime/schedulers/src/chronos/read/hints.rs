@@ -1,5 +1,6 @@
 //! What is accepted in a job, as in Chronos, but has no effect or cannot work.
 
+use super::{Fields, secrets};
 use crate::hints::Hints;
 use serde_json::Value;
 use tepui_jobs::{Job, Trigger};
@@ -28,6 +29,11 @@ pub fn add_hints(posted: &Value, job: &Job, hints: &Hints) {
             .any(|file| file.output_file.iter().any(leaves)),
         "its tasks cannot start: output_file must be a relative path within the sandbox",
     );
+    if job.secrets.is_empty()
+        && let Err(why) = Fields::of(posted, "it").and_then(|posted| secrets::add(posted, job))
+    {
+        say(true, &format!("it runs without its secrets: {why}"));
+    }
     let given = &posted["container"];
     let Some(container) = &job.container else {
         return say(

@@ -42,18 +42,18 @@ pub fn post(value: &Value, defaults: &Defaults, now: Wall) -> Result<Post, Strin
     let fields = Fields::of(value, "a job")?;
     let name = JobName::new(&fields.required_text("name")?).map_err(|error| error.to_string())?;
     let in_job = |why: String| format!("job '{name}': {why}");
+    let plain = job(name.clone(), fields, defaults, now).map_err(in_job)?;
+    // Invalid references get a hint.
+    let with_secrets = secrets::add(fields, &plain).ok().flatten();
     Ok(Post {
-        job: Arc::new(job(name.clone(), fields, defaults, now).map_err(in_job)?),
+        job: Arc::new(with_secrets.unwrap_or(plain)),
         counters: counters(fields).map_err(in_job)?,
     })
 }
 
 fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<Job, String> {
     let (container, network) =
-        container::read(fields).map_err(|why| format!("container: {why}"))?;
-    let secrets = secrets::read(fields)?;
-    let mut environment = fields.pairs("environmentVariables", "name")?;
-    environment.retain(|(name, _)| !secrets.variables.contains_key(name));
+        container::read(fields, false).map_err(|why| format!("container: {why}"))?;
     Ok(Job {
         name,
         trigger: trigger(fields, now)?,
@@ -61,7 +61,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         command: fields.text("command")?,
         shell: fields.flag("shell", true)?,
         arguments: fields.texts("arguments")?,
-        environment,
+        environment: fields.pairs("environmentVariables", "name")?,
         user: fields.optional_text("runAsUser")?,
         uris: fields.texts("uris")?,
         fetch: fields.objects("fetch", fetch)?,
@@ -91,7 +91,7 @@ fn job(name: JobName, fields: Fields, defaults: &Defaults, now: Wall) -> Result<
         description: fields.text("description")?,
         epsilon_text: iso_text(fields, "epsilon"),
         retry_delay_text: iso_text(fields, "retryDelay"),
-        secrets,
+        secrets: tepui_workload::Secrets::default(),
     })
 }
 

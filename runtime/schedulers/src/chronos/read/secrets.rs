@@ -1,18 +1,31 @@
 //! Reads the secrets of a job. Chronos has none, so the fields follow those of Marathon.
 //!
 //! Chronos ignores unknown keys, and some clients use these names for other things. So they count
-//! only where they have the form of a reference.
+//! only if all of them are valid, and are never a reason to refuse a job.
 
-use super::Fields;
+use super::{Fields, container};
 use serde_json::Value;
+use tepui_jobs::Job;
 use tepui_workload::Secrets;
 
-/// Reads `secrets`, and the references in variables and in the container.
-pub fn read(job: Fields) -> Result<Secrets, String> {
-    let mut secrets = Secrets::default();
-    if !are_declared(job) {
-        return Ok(secrets);
+/// `plain` with the secrets of `posted`, from which it was read. `None` if it refers to no secret.
+/// The error is the reason to ignore the references.
+pub fn add(posted: Fields, plain: &Job) -> Result<Option<Job>, String> {
+    let secrets = read(posted)?;
+    if secrets.is_empty() {
+        return Ok(None);
     }
+    let mut job = plain.clone();
+    (job.container, job.network) = container::read(posted, !secrets.files.is_empty())?;
+    (job.environment).retain(|(name, _)| !secrets.variables.contains_key(name));
+    job.secrets = secrets;
+    job.validate().map_err(|error| error.to_string())?;
+    Ok(Some(job))
+}
+
+/// Reads `secrets`, and the references in variables and in the container.
+fn read(job: Fields) -> Result<Secrets, String> {
+    let mut secrets = Secrets::default();
     secrets
         .variables
         .extend(references(job, "environmentVariables", "name")?);
@@ -36,13 +49,8 @@ pub fn read(job: Fields) -> Result<Secrets, String> {
     Ok(secrets)
 }
 
-/// Whether the job has `secrets`. Without them, a key `secret` is ignored, as it is by Chronos.
-pub fn are_declared(job: Fields) -> bool {
-    job.get("secrets").is_some_and(Value::is_object)
-}
-
 /// The secret that a variable or a volume refers to, if it has no other source.
-pub fn alias_of(entry: Fields<'_>) -> Option<&str> {
+fn alias_of(entry: Fields<'_>) -> Option<&str> {
     let other = entry.get("value").or(entry.get("hostPath"));
     entry.get("secret").filter(|_| other.is_none())?.as_str()
 }
