@@ -211,7 +211,7 @@ impl Node {
     /// ignored.
     pub(super) fn should_handle(&self, from: MasterId, message: &Message) -> bool {
         let membership = &self.replica.membership;
-        // A master that is configured to be alone takes its vote without asking anybody. That vote
+        // A master that is configured to be alone takes its vote without asking others. That vote
         // is only good for a cluster of its own, so it first founds one. Otherwise it would vote
         // among masters that knew it before it lost its disk.
         let is_founder = membership.count() == 1 && membership.epoch() == 0;
