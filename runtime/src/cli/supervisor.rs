@@ -41,6 +41,9 @@ const TAIL_BYTES: u64 = 64 << 10;
 /// If the disk has no room for this many bytes, it counts as full. A journal needs more.
 const ROOM_LEAST: usize = 1 << 20;
 
+/// A log of this size is moved to `NAME.log.1`.
+const LOG_BYTES_MAX: u64 = 16 << 20;
+
 /// What to run.
 #[derive(Default)]
 pub(super) struct Part {
@@ -193,6 +196,17 @@ impl Supervisor {
             |one: &&mut Supervised| one.child.is_none() && one.started_at.elapsed() > pause;
         let mut due = self.parts.iter_mut().filter(is_due);
         due.try_for_each(Supervised::start)
+    }
+
+    /// Empties each log that has grown too long, and keeps one copy.
+    pub(super) fn rotate_logs(&self) {
+        let is_long = |log: &&PathBuf| log.metadata().is_ok_and(|file| file.len() >= LOG_BYTES_MAX);
+        for log in self.parts.iter().map(|one| &one.log).filter(is_long) {
+            // The part keeps the file open, so renaming would not help. On a full disk the copy
+            // fails, and the log is emptied all the same.
+            let _ = fs::copy(log, log.with_extension("log.1"));
+            let _ = OpenOptions::new().write(true).truncate(true).open(log);
+        }
     }
 
     /// Calls `live`, which starts and watches the parts, until it fails or a signal arrives. Then

@@ -75,6 +75,10 @@ pub struct InstanceFlags {
     #[arg(long, env = "TEPUI_FAILOVER_TIMEOUT", default_value_t = 604_800,
           value_parser = clap::value_parser!(u32).range(10..))]
     pub(super) failover_timeout: u32,
+    /// A folder for the audit log of a secure cluster. Without it, the latest lines are kept in
+    /// memory. The scheduler's state is stored by the masters.
+    #[arg(long, value_name = "DIR")]
+    pub(super) work_dir: Option<std::path::PathBuf>,
     /// Serve the API on the listening socket that is standard input.
     #[arg(long, hide = true)]
     pub(super) listen_on_stdin: bool,
@@ -151,7 +155,7 @@ impl InstanceFlags {
     pub(super) fn applicant(&self, kind: Kind) -> Applicant {
         Applicant {
             part: Part::Scheduler(self.stored_name(kind)),
-            work_dir: None,
+            work_dir: self.work_dir.clone(),
             masters: self.master.clone(),
             address: self.advertised(self.port(kind)),
             names: vec![self.host()],

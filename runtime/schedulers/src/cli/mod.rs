@@ -59,6 +59,14 @@ fn run<L: Hosted>(
 ) -> Result<ExitCode, Failure> {
     logging::start(&flags.logging, kind.command)?;
     let failed = |error: std::io::Error| Failure::run(format!("cannot serve the API: {error}"));
+    if let Some(folder) = &flags.work_dir {
+        std::fs::create_dir_all(folder).map_err(|error| {
+            Failure::run(format!(
+                "cannot create --work_dir={}: {error}",
+                folder.display()
+            ))
+        })?;
+    }
     let security = flags.security.start(&flags.applicant(kind))?;
     let listener = api::listen(flags, kind)?;
     let address = flags.advertised(listener.local_addr().map_err(failed)?.port());

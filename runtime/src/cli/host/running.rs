@@ -89,6 +89,7 @@ async fn watch(
             }
         }
         supervisor.retry(RETRY_PAUSE)?;
+        supervisor.rotate_logs();
         tokio::time::sleep(WATCH_PAUSE).await;
     }
 }
