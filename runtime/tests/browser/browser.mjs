@@ -93,9 +93,9 @@ export async function ask(what, master) {
 }
 
 /** Runs a script with a browser. */
-export async function run(script, patienceMs = 300_000) {
+export async function run(script, patienceMs = 300_000, flags = []) {
   // Chromium refuses to run as root with its sandbox.
-  const args = process.getuid() === 0 ? ["--no-sandbox"] : [];
+  const args = process.getuid() === 0 ? ["--no-sandbox", ...flags] : flags;
   setTimeout(() => {
     console.log("the script did not end in time");
     process.exit(1);

@@ -22,6 +22,23 @@ async function act([master, role]) {
   await fetch(`${master}/tepui/v1/act`, { ...sent, body: json }).catch(() => {});
 }
 
+/** The ways in which a page gets something from the master. `/version` needs no session. */
+async function read(master) {
+  const loads = (tag, path) => new Promise((done) => {
+    const handlers = { onload: () => done(true), onerror: () => done(false) };
+    document.body.append(Object.assign(document.createElement(tag), handlers, { src: master + path }));
+  });
+  const fetches = (path, mode) =>
+    fetch(master + path, { mode, credentials: "include" }).then(() => true, () => false);
+  const ways = {
+    fetch: await fetches("/state", "cors"),
+    embed: await fetches("/version", "no-cors"),
+    // The policy of the master's own page lets no script be added.
+    script: await loads("script", "/state?jsonp=Object").catch(() => false),
+  };
+  return Object.keys(ways).filter((way) => ways[way]).join();
+}
+
 /** A task's own page on the master's host is the same site, so the browser may send the cookie. */
 async function anotherOrigin(page) {
   const link = `<a href="${master}/ui/roles">Roles</a>
@@ -37,12 +54,20 @@ async function anotherOrigin(page) {
   const sameSite = `https://${new URL(master).hostname}:1/`;
   await page.route(sameSite, (route) => route.fulfill({ contentType: "text/html", body: "Hi" }));
   await page.goto(sameSite);
+  const foreign = await page.evaluate(read, master);
+  check(foreign === "", `another origin reads by ${foreign}`);
+  // A site has let its own name resolve to the master's address.
+  const rebound = await page.goto(`https://rebound.test:${new URL(master).port}/version`);
+  check(rebound.status() === 421, `a foreign name gets ${rebound.status()}`);
+  await page.goto(sameSite);
   await page.evaluate(act, [master, "foreign"]);
   // A link on another site needs no second login.
   await page.goto(elsewhere);
   await page.click("a");
   await page.waitForURL(`${master}/ui/roles`);
   await page.evaluate(act, [master, "own"]);
+  const own = await page.evaluate(read, master);
+  check(own === "fetch,embed", `the master's own page reads by ${own}`);
   const roles = await page.evaluate(async () => (await fetch("/tepui/v1/roles")).text());
   check(roles.includes('"own"'), `the master's own page cannot act: ${roles}`);
   check(!roles.includes("foreign"), "another origin changed a weight");
@@ -86,4 +111,4 @@ await run(async (browser) => {
   // The authority is the test's own.
   await byLink(await open(browser, { ignoreHTTPSErrors: true }));
   await byToken(await open(browser, { ignoreHTTPSErrors: true }));
-});
+}, undefined, ["--no-proxy-server", "--host-resolver-rules=MAP rebound.test 127.0.0.1"]);

@@ -303,6 +303,22 @@ impl SecureCluster {
         self.new_token(&json!({ "purpose": "principal", "principal": name }))
     }
 
+    /// Calls `attempt` with a token of `principal` that expires in two seconds. On a loaded host
+    /// it may expire too soon: then `attempt` returns `None`, and gets one that lasts longer.
+    pub fn with_short_token<T>(
+        &self,
+        principal: &str,
+        attempt: impl Fn(&Identity) -> Option<T>,
+    ) -> T {
+        let mut seconds = 1;
+        until("a token is used before it expires", || {
+            seconds *= 2;
+            let request =
+                json!({ "purpose": "principal", "principal": principal, "ttl_seconds": seconds });
+            attempt(&self.bearer(&self.new_token(&request)))
+        })
+    }
+
     /// The binary, with the operator's saved credential and context.
     pub fn command(&self) -> Command {
         let mut command = tepui();

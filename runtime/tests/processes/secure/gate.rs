@@ -5,7 +5,7 @@ use crate::support::secure::{SecureCluster, basic};
 use crate::support::until;
 use serde_json::{Value, json};
 use tepui_base::access::PLACES_MAX;
-use tepui_testkit::http::{Connection, IN_JSON, Response};
+use tepui_testkit::http::{Connection, IN_JSON, Response, read_record};
 use tepui_testkit::identity::Identity;
 
 /// These tell only that a server runs, which one leads, or where the login is.
@@ -178,6 +178,61 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
     cluster.post("/security/principals/delete", &json!({ "id": "shop" }));
     until("the stream is closed", || streams_are(" 0"));
     shop.get(service, "/v2/apps").expect(401);
+
+    cluster.hosts[0].restart_part("service");
+    until("the line has outlasted the scheduler", || {
+        let lines = cluster.run(&["audit", "--principal=shop"]).stdout;
+        String::from_utf8_lossy(&lines)
+            .contains("app /shop/web")
+            .then_some(())
+    });
+    a_stream_ends_when_its_token_expires(&cluster);
+}
+
+fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
+    cluster.principal("viewer", &json!({ "may": ["view"], "roles": ["%"] }));
+    let mut stream = cluster.with_short_token("viewer", |viewer| {
+        let mut stream = Connection::open_as(viewer, cluster.master(), PATIENCE).unwrap();
+        stream.send("POST", "/api/v1", IN_JSON, br#"{"type":"SUBSCRIBE"}"#);
+        (Response::read_head(&mut stream.reader).ok()?.status == 200).then_some(stream)
+    });
+    // Heartbeats would keep a plain read waiting for ever.
+    let end = until("the stream is cut", || {
+        read_record(&mut stream.reader).err()
+    });
+    assert_ne!(end.kind(), std::io::ErrorKind::WouldBlock);
+}
+
+/// Begins requests without sending their bodies, until a further one is refused.
+fn flood(who: &Identity, master: &str, path: &str) -> Vec<Connection> {
+    const THREADS: usize = 16;
+    // A body has a time limit, so the slow handshakes are done before the first request begins.
+    let open = |_| {
+        let mut connection = Connection::open_as(who, master, PATIENCE).unwrap();
+        connection.ask("GET", "/health", &[], b"").unwrap();
+        connection
+    };
+    let some = || Vec::from_iter((0..PLACES_MAX / THREADS).map(open));
+    let mut held: Vec<Connection> = std::thread::scope(|scope| {
+        let threads = [(); THREADS].map(|()| scope.spawn(some));
+        threads
+            .into_iter()
+            .flat_map(|one| one.join().unwrap())
+            .collect()
+    });
+    let begin = |connection: &mut Connection| {
+        let head = connection.head("POST", path, IN_JSON, Some(9));
+        connection.write_all(head.as_bytes()).unwrap();
+    };
+    held.iter_mut().for_each(begin);
+    until("the flood is refused", || {
+        // The last probe may have taken the place of a request.
+        let mut one_more = open(0);
+        begin(&mut one_more);
+        held.push(one_more);
+        (who.get(master, "/state").status == 429).then_some(())
+    });
+    held
 }
 
 #[test]
@@ -194,20 +249,12 @@ fn a_flood_of_one_principal_leaves_room_for_others() {
         "/security/plain_networks",
         &json!({ "networks": ["127.0.0.0/8"] }),
     );
-    let unfinished = || {
-        let mut connection = Connection::open_as(&eager, master, PATIENCE).unwrap();
-        let head = connection.head("POST", "/api/v1", IN_JSON, Some(9));
-        connection.write_all(head.as_bytes()).unwrap();
-        connection
-    };
-    let mut held: Vec<Connection> = (1..PLACES_MAX).map(|_| unfinished()).collect();
-    until("the flood is refused", || {
-        held.push(unfinished());
-        (eager.get(master, "/state").status == 429).then_some(())
-    });
+    let held = flood(&eager, master, "/api/v1");
     other.get(master, "/state").expect(200);
     drop(held);
     until("its places are free", || {
         (eager.get(master, "/state").status == 200).then_some(())
     });
+    // Callers without a name are counted by their address.
+    flood(&cluster.anonymous(), master, "/security/join");
 }

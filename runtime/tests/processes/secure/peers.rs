@@ -206,12 +206,29 @@ fn a_stolen_host_can_be_only_its_own_agent_until_it_is_revoked() {
     cluster.post("/security/hosts/revoke", &json!({ "id": id_of(1) }));
     until("the connection is cut", || own.next::<ToAgent>().err());
     until_audited(&cluster, "Its host was revoked");
-    let again = Native::open(&cluster, stolen, Kind::Agent.into(), &register).next::<ToAgent>();
-    assert!(again.unwrap_err().contains("revoked"));
+    retries_are_refused_and_audited_once(&cluster, stolen, &register);
+}
+
+fn retries_are_refused_and_audited_once(
+    cluster: &SecureCluster,
+    host: Option<usize>,
+    register: &agent::ToMaster,
+) {
+    for _ in 0..5 {
+        let again = Native::open(cluster, host, Kind::Agent.into(), register).next::<ToAgent>();
+        assert!(again.unwrap_err().contains("revoked"));
+    }
+    // The attempts may span the end of one interval.
+    let audit = cluster.says(&["audit", "--json", "connection as agent"]);
+    let is_attempt = |line: &&str| line.contains("revoked") && !line.contains("Its host");
+    assert!(
+        matches!(audit.lines().filter(is_attempt).count(), 1 | 2),
+        "{audit}"
+    );
 }
 
 #[test]
-fn an_instance_needs_the_right_to_its_name_for_as_long_as_it_runs() {
+fn a_scheduler_needs_its_right_and_its_token_for_as_long_as_it_runs() {
     let cluster = SecureCluster::start(&[]);
     let token = cluster.principal("ci", &json!({ "may": ["run"], "schedulers": ["own"] }));
     let mut other = Native::open(
@@ -241,6 +258,12 @@ fn an_instance_needs_the_right_to_its_name_for_as_long_as_it_runs() {
     until_sent("Lead");
     cluster.principal("ci", &json!({ "may": ["run"] }));
     until_sent("lost the right");
+
+    cluster.principal("ci", &rights());
+    let events = cluster.with_short_token("ci", |ci| {
+        Some(refusal(ci, &cluster, &info(&json!({})))).filter(|all| all.contains("SUBSCRIBED"))
+    });
+    assert!(events.contains("has expired"), "{events}");
 }
 
 /// The first event of a subscription that is refused, or the status if there is no stream.

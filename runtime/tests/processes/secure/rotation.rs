@@ -4,7 +4,9 @@ use crate::support::secure::SecureCluster;
 use crate::support::until;
 use serde_json::json;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use tepui_security::api;
+use tepui_security::bytes::{hex, unhex};
 use tepui_security::certificates::{self, Authority};
 use tepui_security::secrets::{self, Set, Value};
 
@@ -46,10 +48,67 @@ fn the_operators_own_authority_and_a_new_key_replace_the_former_ones_at_once() {
     let again = operator.post(cluster.master(), api::ROTATE, &request);
     assert!(again.expect(409).text().contains("use a new key"));
 
+    no_key_or_credential_is_stored_in_clear(&cluster, &own);
+
     cluster.hosts[0].stop();
     fs::remove_file(former_key.unwrap()).unwrap();
     cluster.start_host(0);
     assert_eq!(version(&cluster), Some(first_version));
     // The saved token has the pin of the former authority.
     assert!(cluster.says(&["whoami"]).contains("operator"));
+}
+
+/// Searches a backup and the master's work directory.
+fn no_key_or_credential_is_stored_in_clear(cluster: &SecureCluster, authority: &Authority) {
+    let (host, password) = (&cluster.hosts[0], "a-password-that-nobody-may-see");
+    let file = cluster.path("password");
+    fs::write(&file, password).unwrap();
+    cluster.says(&[
+        "principal",
+        "add",
+        "a-principal",
+        "--may=view",
+        "--password_file",
+        file.to_str().unwrap(),
+    ]);
+    cluster.says(&[
+        "masters",
+        "save",
+        host.path("master/backup").to_str().unwrap(),
+    ]);
+    let mut in_hex = vec![
+        cluster.token.rsplit('_').next().unwrap().to_owned(),
+        hex(&authority.key().to_der()),
+    ];
+    for file in fs::read_dir(host.path("security")).unwrap().flatten() {
+        if file.file_name().to_str().unwrap().starts_with("cluster-") {
+            assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+            in_hex.push(fs::read_to_string(file.path()).unwrap().trim().into());
+        }
+    }
+    assert_eq!(in_hex.len(), 4, "a rotation leaves two cluster keys");
+    let mut hidden: Vec<Vec<u8>> = in_hex.iter().map(|text| unhex(text).unwrap()).collect();
+    hidden.extend(in_hex.into_iter().map(String::into_bytes));
+    hidden.extend([password.into(), b"PRIVATE KEY".into()]);
+    let text = |bytes: &[u8]| String::from_iter(bytes.iter().copied().map(char::from));
+    let (mut paths, mut with_name) = (vec![host.path("master")], 0);
+    while let Some(path) = paths.pop() {
+        paths.extend(
+            fs::read_dir(&path)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|one| one.path()),
+        );
+        let stored = text(&super::unmasked(&path));
+        assert!(
+            !hidden.iter().any(|bytes| stored.contains(&text(bytes))),
+            "{path:?}"
+        );
+        with_name += usize::from(stored.contains("a-principal"));
+    }
+    assert!(
+        with_name >= 4,
+        "the journal, the backup, the timeline and the audit log have the name"
+    );
 }

@@ -268,6 +268,33 @@ fn a_reported_task_ends_no_other_and_has_no_right_to_secrets() {
     assert!(!harness.said.iter().any(kills));
 }
 
+/// A new leader has no record of where tasks were launched. The guide has this limit and cure.
+#[test]
+fn a_claimed_task_is_its_own_agents_again_once_the_claimant_is_gone() {
+    let (harness, honest, stolen, framework) = cluster();
+    let mut harness = harness.fail_over();
+    harness.subscribe(3, framework_info(Some(framework.as_str())));
+    let report = |host, agent| report_of(Some(host), agent, running(&framework, agent));
+    let is_passed_on = |harness: &mut Harness, from, agent| {
+        harness.take();
+        harness.update(
+            from,
+            &framework,
+            status("t", agent, TaskState::Running, None),
+        );
+        !told(&harness.take()).is_empty()
+    };
+    assert!(returns(&mut harness, 2, report(2, &stolen)));
+    assert!(returns(&mut harness, 1, report(1, &honest)));
+    assert!(alloc::format!("{:?}", harness.notices).contains("has reported task t too"));
+    assert!(is_passed_on(&mut harness, 2, &stolen) && !is_passed_on(&mut harness, 1, &honest));
+    let agent_id = stolen.clone();
+    harness.operator(Request::MarkAgentGone { agent_id });
+    assert!(!is_passed_on(&mut harness, 1, &honest));
+    assert!(returns(&mut harness, 5, report(1, &honest)));
+    assert!(is_passed_on(&mut harness, 5, &honest));
+}
+
 #[test]
 fn an_invented_description_neither_locks_a_scheduler_out_nor_ends_its_framework() {
     let (harness, honest, stolen, framework) = cluster();
