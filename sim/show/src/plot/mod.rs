@@ -2,6 +2,7 @@
 
 mod bars;
 mod curves;
+mod dashes;
 mod heat;
 mod log;
 mod sheet;

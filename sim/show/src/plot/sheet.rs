@@ -1,10 +1,10 @@
 //! The layout of a plot: marks and their positions, in units of two pixels.
 
+use super::dashes::dashes;
 use super::{Drawn, FONT, Plot};
 use crate::html::escape;
 use crate::table::Cell;
 use plotters::coord::Shift;
-use plotters::element::DashedPathElement;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 use plotters::style::{FontStyle, register_font};
@@ -296,12 +296,14 @@ impl Sheet {
                     width,
                     dashed,
                 } => {
-                    let points = points.iter().map(|point| at(*point));
+                    let points: Vec<_> = points.iter().map(|point| at(*point)).collect();
                     let style = color.stroke_width(px(*width) as u32);
-                    if *dashed {
-                        area.draw(&DashedPathElement::new(points, 14, 7, style))?;
+                    for path in if *dashed {
+                        dashes(&points)
                     } else {
-                        area.draw(&PathElement::new(points.collect::<Vec<_>>(), style))?;
+                        vec![points]
+                    } {
+                        area.draw(&PathElement::new(path, style))?;
                     }
                 }
                 Mark::Area { corners, color } => {
