@@ -1,0 +1,49 @@
+# `release` has staged the files and written the scripts. Nothing may change them here.
+%global __os_install_post %{nil}
+%global debug_package %{nil}
+%global _build_id_links none
+# Only hosts in clouds run the one script in Python.
+%global __requires_exclude python|/usr/bin/env
+%global _buildhost localhost
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+
+Name: tepui
+Version: @VERSION@
+Release: 1
+Summary: Cluster manager for services, jobs and Mesos frameworks
+License: Apache-2.0
+Packager: @MAINTAINER@
+Requires: systemd
+Requires(post,preun,postun): systemd
+Recommends: ca-certificates containernetworking-plugins iptables bzip2 curl gzip tar unzip xz zstd
+Suggests: haproxy
+
+%description
+Tepui runs services and scheduled jobs in containers on a cluster of Linux
+hosts. The package starts nothing: "tepui init" sets up the first host, and
+"tepui join" each further one.
+
+%package mesos
+Summary: Commands, units and configuration files of Mesos for Tepui
+BuildArch: noarch
+Requires: tepui >= %{version} bash hostname util-linux
+Requires(post,preun,postun): systemd
+Conflicts: chronos marathon mesos
+
+%description mesos
+With this package, Tepui runs under the names of Mesos, Marathon and Chronos,
+and reads their files in /etc.
+
+%install
+cp -al %{_topdir}/root/. %{buildroot}
+
+%post -f %{_topdir}/tepui.post
+%preun -f %{_topdir}/tepui.preun
+%postun -f %{_topdir}/tepui.postun
+%files -f %{_topdir}/tepui.files
+
+%post mesos -f %{_topdir}/tepui-mesos.post
+%preun mesos -f %{_topdir}/tepui-mesos.preun
+%postun mesos -f %{_topdir}/tepui-mesos.postun
+%files mesos -f %{_topdir}/tepui-mesos.files
