@@ -1,4 +1,5 @@
 use super::Subscriber;
+use super::leading::Whitelist;
 use crate::durable::WriteSequence;
 use crate::ids::{MasterId, Peer};
 use crate::log;
@@ -101,4 +102,6 @@ pub enum Input {
         /// The principal and its new rights.
         subscriber: Arc<Subscriber>,
     },
+    /// From now on, this master offers only agents on these hosts whenever it leads.
+    Whitelist(Whitelist),
 }

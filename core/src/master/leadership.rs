@@ -76,6 +76,7 @@ impl MasterNode {
         let registry = &self.registry;
         let mut leading = Leading::new(&self.config.leading, &rng, ballot, me, registry, out.now);
         leading.launch_reader = self.launch_reader;
+        leading.whitelist.clone_from(&self.whitelist);
         out.notice(Notice::Leading {
             ballot,
             version: registry.version(),

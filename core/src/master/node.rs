@@ -7,7 +7,7 @@ use super::effect::Effect;
 use super::handover::Handover;
 use super::input::Input;
 use super::invariants::INVARIANTS;
-use super::leading::{self, Leading};
+use super::leading::{self, Leading, Whitelist};
 use super::out::Out;
 use super::state::MasterState;
 use super::subscriber::{LaunchReader, Subscriber};
@@ -49,6 +49,8 @@ pub struct MasterNode {
     pub(super) addresses: Addresses,
     pub(super) handover: Handover,
     pub(super) launch_reader: Option<LaunchReader>,
+    /// Each leadership begins with it.
+    pub(super) whitelist: Option<Whitelist>,
     pub(super) log_fx: Outbox<log::Effect>,
     pub(super) registrar_fx: Outbox<registry::Effect>,
     pub(super) leading_fx: Outbox<leading::Effect>,
@@ -89,6 +91,7 @@ impl MasterNode {
             addresses: Addresses::new(&config.log.bootstrap),
             handover: Handover::default(),
             launch_reader: None,
+            whitelist: None,
             log,
             registry: Registry::default(),
             applied: Position::ZERO,
@@ -299,6 +302,14 @@ impl MasterNode {
         }
     }
 
+    fn on_whitelist(&mut self, now: Now, hosts: Whitelist) {
+        self.whitelist = Some(Arc::clone(&hosts));
+        if let MasterState::Leading(serving) = &mut self.state {
+            let input = leading::Input::Whitelist(hosts);
+            serving.handle_now(now, input, &self.registry, &mut self.leading_fx);
+        }
+    }
+
     fn on_operator(
         &mut self,
         id: operator::RequestId,
@@ -405,6 +416,7 @@ impl Machine for MasterNode {
             Input::RightsChanged { peer, subscriber } => {
                 self.on_rights_changed(now, peer, subscriber);
             }
+            Input::Whitelist(hosts) => self.on_whitelist(now, hosts),
             Input::Disconnected { peer } => self.on_disconnected(now, peer),
             Input::Operator { id, request } => self.on_operator(id, request, out),
             Input::SnapshotEncoded { through, state } => {

@@ -213,6 +213,7 @@ impl Observer {
                 ("master.agent-marked", Some(marked(*mark)), true)
             }
             ClusterNotice::AgentRoom { .. } => ("master.agent-room", None, true),
+            ClusterNotice::AgentListed { .. } => ("master.agent-listed", None, true),
             ClusterNotice::AgentRefused { .. } => ("master.agent-refused", None, true),
             ClusterNotice::FrameworkSubscribed { .. } => (
                 "master.framework-subscribed",

@@ -1,3 +1,4 @@
+use super::Whitelist;
 use crate::ids::Peer;
 use crate::master::Subscriber;
 use crate::message::{agent, operator, scheduler};
@@ -68,6 +69,8 @@ pub enum Input {
         /// The principal and its new rights.
         subscriber: Arc<Subscriber>,
     },
+    /// From now on, only agents on these hosts are offered.
+    Whitelist(Whitelist),
 }
 
 impl Input {

@@ -122,8 +122,8 @@ pub const INVARIANTS: &[Invariant<Leading>] = &[
     },
     Invariant {
         id: "master.set-aside-agents-are-not-offered",
-        why: "Resources are not offered if the agent is full, drained or deactivated, or if its \
-              machine is down.",
+        why: "Resources are not offered if the agent is full, drained, deactivated or not on the \
+              whitelist, or if its machine is down.",
         cost: Cost::Linear,
         holds: set_aside_agents_are_not_offered,
     },
@@ -294,7 +294,8 @@ fn presence_is_a_recount(leading: &Leading) -> Result<(), String> {
 fn set_aside_agents_are_not_offered(leading: &Leading) -> Result<(), String> {
     for (index, agent) in leading.agents.iter() {
         let offers = leading.offers.of_agent(index).len();
-        let aside = agent.full || leading.operator.is_deactivated(&agent.id);
+        let aside =
+            agent.full || leading.operator.is_deactivated(&agent.id) || leading.is_unlisted(index);
         require(offers == 0 || !aside, || {
             format!("{offers} offers of {} stand", agent.id)
         })?;

@@ -16,7 +16,7 @@
 //! - `tasks`: how tasks change; status updates, kills and reconciliation.
 //! - `operations`: reservations and volumes.
 //! - `maintenance`: machines on the schedule, and inverse offers.
-//! - `operator`: operators' requests, quotas and weights.
+//! - `operator`: operators' requests, quotas, weights and the whitelist.
 //!
 //! `allocation` wraps the allocator. `read` contains the views of the state for operators and
 //! tools.
@@ -46,6 +46,7 @@ pub use input::Input;
 pub use invariants::INVARIANTS;
 pub use notice::{Notice, Probe};
 pub use offers::{OfferMemory, OfferOutcome, PAST_OFFERS_MAX, PastOffer};
+pub use operator::Whitelist;
 pub use read::{
     AgentPart, EndedPart, EndedTaskPart, FrameworkFigures, FrameworkPart, KnownTask, LostPart,
     MaintenanceStatus, RoleView, Snapshot, Summary, TaskPart, Waiting,
@@ -134,6 +135,8 @@ pub struct Leading {
     /// As in the registry.
     access: Access,
     pub(super) launch_reader: Option<LaunchReader>,
+    /// Without one, all agents are offered.
+    pub(super) whitelist: Option<Whitelist>,
 }
 
 /// The beginning of all ids that this leader creates. No other leader creates such ids, in this
@@ -203,6 +206,7 @@ impl Leading {
             given_up: (now.mono, 0),
             access: registry.access().clone(),
             launch_reader: None,
+            whitelist: None,
         }
     }
 
@@ -262,6 +266,7 @@ impl Machine for Leading {
             Input::RightsChanged { peer, subscriber } => {
                 self.on_rights_changed(peer, &subscriber.rights, out);
             }
+            Input::Whitelist(hosts) => self.on_whitelist(hosts, out),
             Input::Disconnected { peer } => self.on_disconnected(peer, out),
             Input::Operator { id, request } => self.on_request(id, request, out),
             Input::Stored { operation, result } => match result {

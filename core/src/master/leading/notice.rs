@@ -184,6 +184,13 @@ pub enum Notice {
         /// What was refused.
         why: String,
     },
+    /// A new whitelist has added or removed an agent's host.
+    AgentListed {
+        /// The agent.
+        agent_id: AgentId,
+        /// Whether its host is on the whitelist now.
+        listed: bool,
+    },
 }
 
 /// Rare paths that the simulations must cover.
@@ -425,6 +432,10 @@ impl Notice {
                     Some(Some(DrainState::Drained)) => "drained",
                 };
                 write!(f, "agent {agent_id} is {now}")
+            }
+            Notice::AgentListed { agent_id, listed } => {
+                let is = if *listed { "is" } else { "is not" };
+                write!(f, "agent {agent_id} {is} on the whitelist")
             }
             Notice::AgentRoom { agent_id, left } => {
                 let has = if *left { "has" } else { "has no" };

@@ -213,7 +213,11 @@ fn report(
     has_begun: bool,
 ) -> Result<(), Failure> {
     let host = short(&now.hostname);
-    if matches!(now.state, AgentState::InUse | AgentState::DiskFull) && has_begun {
+    if matches!(
+        now.state,
+        AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted
+    ) && has_begun
+    {
         let text = format!("{host} is in use again: its drain was ended");
         return Err(Failure::new(code::FAILED, text));
     }

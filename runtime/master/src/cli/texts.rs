@@ -92,6 +92,9 @@ fn given(flags: &Flags) -> BTreeMap<String, String> {
     if let Some(folder) = &flags.logging.log_dir {
         set("log_dir", folder.display().to_string());
     }
+    if let Some(file) = &flags.whitelist {
+        set("whitelist", file.display().to_string());
+    }
     if let Some(folder) = &flags.webui_dir {
         set("webui_dir", folder.display().to_string());
     }

@@ -52,7 +52,7 @@ pub(super) const ALL: &[Condition] = &[
     Condition {
         id: "no_agent_in_use",
         severity: Severity::Critical,
-        meaning: "No task can start, because the agents are drained, deactivated or down.",
+        meaning: "No task can start: the agents are drained, deactivated, down or unlisted.",
         find: no_agent_in_use,
     },
     Condition {
@@ -196,15 +196,23 @@ fn agents_away(cluster: &Cluster, _: Moment, found: &mut Finder) {
 }
 
 fn no_agent_in_use(cluster: &Cluster, _: Moment, found: &mut Finder) {
-    use AgentState::{Deactivated, Down, Drained, Draining, InUse};
+    use AgentState::{Deactivated, Down, Drained, Draining, InUse, Unlisted};
     // Agents that are away have their own condition, and a new cluster has none at all.
     let aside =
         cluster.count_agents(|state| matches!(state, Deactivated | Down | Drained | Draining));
-    if aside > 0 && cluster.count_agents(|state| state == InUse) == 0 {
-        let agents = counted(aside as usize, "agent");
-        let text = format!("No task can start: {agents} drained, deactivated or down, none in use");
+    let unlisted = cluster.count_agents(|state| state == Unlisted);
+    if aside + unlisted > 0 && cluster.count_agents(|state| state == InUse) == 0 {
+        let mut text = String::from("No task can start: ");
+        for (count, why) in [
+            (aside, "drained, deactivated or down"),
+            (unlisted, "not on the whitelist"),
+        ] {
+            if count > 0 {
+                text += &format!("{} {why}, ", counted(count as usize, "agent"));
+            }
+        }
         let at = (path(link::to(&["agents"])), &["agents"] as &[&str]);
-        found.add(aside as usize, None, text, at);
+        found.add((aside + unlisted) as usize, None, text + "none in use", at);
     }
 }
 

@@ -70,7 +70,10 @@ impl AgentState {
         match self {
             AgentState::InUse => Family::Running,
             AgentState::DiskFull | AgentState::Draining => Family::Ending,
-            AgentState::Drained | AgentState::Deactivated | AgentState::Down => Family::Over,
+            AgentState::Unlisted
+            | AgentState::Drained
+            | AgentState::Deactivated
+            | AgentState::Down => Family::Over,
             _ => Family::Unseen,
         }
     }
@@ -103,6 +106,7 @@ impl Signed for AgentState {
         let shape = match self {
             AgentState::InUse => "disc",
             AgentState::DiskFull => "mark",
+            AgentState::Unlisted => "square",
             AgentState::Draining => "half-disc",
             AgentState::Drained => "tick",
             AgentState::Deactivated => "barred-ring",

@@ -15,6 +15,8 @@ pub enum AgentState {
     InUse,
     /// The disk of its work directory is nearly full, so it receives no new tasks.
     DiskFull,
+    /// Its host is not on the leader's whitelist, so it receives no new tasks.
+    Unlisted,
     /// An operator drains it; tasks still run there.
     Draining,
     /// Drained: nothing runs there, and it receives no tasks.
@@ -33,9 +35,10 @@ pub enum AgentState {
 }
 
 impl AgentState {
-    pub const ALL: [AgentState; 10] = [
+    pub const ALL: [AgentState; 11] = [
         AgentState::InUse,
         AgentState::DiskFull,
+        AgentState::Unlisted,
         AgentState::Draining,
         AgentState::Drained,
         AgentState::Deactivated,
@@ -52,6 +55,7 @@ impl AgentState {
         match self {
             AgentState::InUse => "In use",
             AgentState::DiskFull => "Disk full",
+            AgentState::Unlisted => "Not on the whitelist",
             AgentState::Draining => "Draining",
             AgentState::Drained => "Drained",
             AgentState::Deactivated => "Deactivated",
@@ -69,6 +73,7 @@ impl AgentState {
         match self {
             AgentState::InUse => &["in-use", "up"],
             AgentState::DiskFull => &["disk-full", "up", "aside"],
+            AgentState::Unlisted => &["unlisted", "up", "aside"],
             AgentState::Draining => &["draining", "up", "aside"],
             AgentState::Drained => &["drained", "up", "aside"],
             AgentState::Deactivated => &["deactivated", "up", "aside"],

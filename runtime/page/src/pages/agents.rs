@@ -69,7 +69,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
     let button =
         |label, verb, act| context.button(label, (verb, &object), &[("do", act), ("agent", id)]);
     let mut buttons = match view.row.state {
-        AgentState::InUse | AgentState::DiskFull => vec![
+        AgentState::InUse | AgentState::DiskFull | AgentState::Unlisted => vec![
             button("Drain…", Verb::DrainAgents, "drain"),
             button("Deactivate…", Verb::DeactivateAgents, "deactivate"),
         ],

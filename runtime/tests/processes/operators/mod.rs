@@ -4,6 +4,7 @@ mod advice;
 mod finding;
 mod trouble;
 mod watching;
+mod whitelist;
 
 use crate::support::client::Exchange;
 use crate::support::cluster::Cluster;

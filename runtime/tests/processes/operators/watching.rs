@@ -1,8 +1,10 @@
 //! The programs that people watch clusters with: Prometheus, Grafana and Nagios.
 
 use super::subscribe;
+use crate::support::cluster::Cluster;
 use crate::support::framework::{little, task};
 use crate::support::needs::available;
+use crate::support::secure::SecureCluster;
 use crate::support::{Running, http_get, until};
 use std::collections::BTreeSet;
 use std::fs;
@@ -104,15 +106,14 @@ fn alerts_come_when_they_should() {
     assert!(output.status.success(), "{said}{shown}");
 }
 
-/// What Nagios shall check. `PLUGIN` and `PORT` are replaced.
-const CHECKS: &str = "
+/// The definitions of the package.
+const SHIPPED: &str = include_str!("../../../deploy/nagios/tepui.cfg");
+
+/// The contacts that every Nagios has.
+const CONTACTS: &str = "
 define timeperiod {
   timeperiod_name always
   alias always
-}
-define command {
-  command_name tepui
-  command_line PLUGIN check --master $HOSTADDRESS$:PORT
 }
 define contact {
   contact_name operator
@@ -120,23 +121,24 @@ define contact {
   service_notifications_enabled 0
   host_notification_period always
   service_notification_period always
-  host_notification_commands tepui
-  service_notification_commands tepui
+  host_notification_commands check_tepui
+  service_notification_commands check_tepui
 }
-define host {
-  host_name cluster
-  address 127.0.0.1
-  max_check_attempts 1
-  contacts operator
+define contactgroup {
+  contactgroup_name admins
+  members operator
 }
-define service {
-  host_name cluster
-  service_description Tepui
-  check_command tepui
-  check_interval 1
-  max_check_attempts 1
-  contacts operator
-}";
+";
+
+/// The example in the comment of [`SHIPPED`], with another name and other flags.
+fn nagios_host(name: &str, flags: &str) -> String {
+    let lines = SHIPPED.lines().filter_map(|line| line.strip_prefix("#   "));
+    let lines = lines.map(|line| match line.split_once("--master") {
+        Some((variable, _)) => format!("{variable}{flags}\n"),
+        None => line.replace("production", name) + "\n",
+    });
+    lines.collect()
+}
 
 /// Nagios' settings. `DIR` is replaced.
 const SETTINGS: &str = "
@@ -154,6 +156,7 @@ temp_path=DIR
 check_external_commands=0
 check_for_updates=0
 interval_length=1
+host_inter_check_delay_method=n
 service_inter_check_delay_method=n
 ";
 
@@ -162,8 +165,13 @@ fn nagios_runs_the_check() {
     if !available(&["nagios4"]) {
         return;
     }
-    let cluster = super::start();
-    let (_, port) = cluster.leading().rsplit_once(':').unwrap();
+    let (open, secure) = (Cluster::start(1, 1), SecureCluster::start(&[]));
+    let token = secure.path("nagios.token");
+    fs::write(
+        &token,
+        secure.says(&["principal", "add", "nagios", "--may", "view"]),
+    )
+    .unwrap();
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().to_str().unwrap();
     let owner = fs::metadata(folder.path()).unwrap();
@@ -174,15 +182,32 @@ fn nagios_runs_the_check() {
     );
     let settings = folder.path().join("nagios.cfg");
     fs::write(&settings, SETTINGS.replace("DIR", place) + &owner).unwrap();
-    let checks = CHECKS.replace("PLUGIN", env!("CARGO_BIN_EXE_tepui"));
-    let checks = checks.replace("PORT", port);
-    fs::write(folder.path().join("objects.cfg"), checks).unwrap();
+    let with_token = format!(
+        "--master={} --token_file={}",
+        secure.master(),
+        token.display()
+    );
+    let objects = [
+        SHIPPED.replace("/usr/bin/tepui", env!("CARGO_BIN_EXE_tepui")),
+        CONTACTS.to_owned(),
+        nagios_host("open", &format!("--master={}", open.master())),
+        nagios_host("secure", &with_token),
+    ];
+    // The file's intervals are minutes, and the test's are seconds.
+    let objects = objects.concat().replace("interval        1", "interval 5");
+    fs::write(folder.path().join("objects.cfg"), objects).unwrap();
     let mut nagios = Command::new("nagios4");
     nagios.arg(&settings).stdout(std::process::Stdio::null());
     let _running = Running::start(&mut nagios, &folder.path().join("errors"));
-    until("Nagios shows that all is well", || {
-        let status = fs::read_to_string(folder.path().join("status")).ok()?;
-        let is_shown = status.contains("plugin_output=TEPUI OK");
-        (is_shown && status.contains("performance_data=no_leader=0")).then_some(())
-    });
+    let until_shown = |text: &str, times: usize| {
+        until(&format!("Nagios shows {text} {times} times"), || {
+            let status = fs::read_to_string(folder.path().join("status")).ok()?;
+            (status.matches(text).count() == times).then_some(())
+        });
+    };
+    // Each cluster is a host with three services.
+    until_shown("\tplugin_output=TEPUI OK", 8);
+    until_shown("performance_data=no_leader=0", 4);
+    open.says(0, &["deactivate", &open.agent_id(), "--yes"]);
+    until_shown("\tplugin_output=TEPUI CRITICAL - No task can start", 1);
 }

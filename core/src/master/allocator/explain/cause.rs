@@ -141,6 +141,8 @@ pub enum Cause {
         full: usize,
         /// How many are down for maintenance.
         down: usize,
+        /// How many are not on the whitelist.
+        unlisted: usize,
     },
     /// The framework's scheduler is not subscribed.
     Disconnected {

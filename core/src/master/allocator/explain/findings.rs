@@ -93,6 +93,7 @@ impl Allocator {
                     disconnected: 0,
                     full: 0,
                     down: 0,
+                    unlisted: 0,
                 };
                 (cause, Vec::from([Remedy::Reactivate { agents }]))
             }

@@ -35,20 +35,13 @@ impl Explanation {
                 between(now, *until)
             ),
             Cause::NoAgents => "The cluster has no agents.".into(),
-            Cause::SetAside {
+            &Cause::SetAside {
                 disconnected,
                 full,
                 down,
+                unlisted,
             } => {
-                let others = finding.agents.saturating_sub(disconnected + full + down);
-                let parts = [
-                    (*disconnected, "disconnected"),
-                    (*full, "short of disk space"),
-                    (*down, "down for maintenance"),
-                    (others, "drained or deactivated"),
-                ];
-                let parts = parts.iter().filter(|(count, _)| *count > 0);
-                let parts = joined(parts.map(|(count, what)| format!("{count} {what}")));
+                let parts = set_aside(finding.agents, [disconnected, full, down, unlisted]);
                 format!("{agents} {} no offers: {parts}.", form("makes", "make"))
             }
             Cause::Guaranteed { free, roles } => {
@@ -98,6 +91,20 @@ impl Explanation {
             (found, all) => format!("{found} of {}", counted(&all, "agent")),
         }
     }
+}
+
+/// Why `all` agents are excluded from offers.
+fn set_aside(all: usize, [disconnected, full, down, unlisted]: [usize; 4]) -> String {
+    let others = all.saturating_sub(disconnected + full + down + unlisted);
+    let parts = [
+        (disconnected, "disconnected"),
+        (full, "short of disk space"),
+        (down, "down for maintenance"),
+        (unlisted, "not on the whitelist"),
+        (others, "drained or deactivated"),
+    ];
+    let parts = parts.iter().filter(|(count, _)| *count > 0);
+    joined(parts.map(|(count, what)| format!("{count} {what}")))
 }
 
 /// Causes that concern the framework and its role.

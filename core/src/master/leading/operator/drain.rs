@@ -164,11 +164,14 @@ impl Leading {
         }
     }
 
-    /// Whether the agent is excluded from offers: because it is full, or because an operator
-    /// deactivated it or took its machine down.
+    /// Whether the agent is excluded from offers: because it is full or not on the whitelist, or
+    /// because an operator deactivated it or took its machine down.
     pub(in super::super) fn is_set_aside(&self, index: AgentIndex) -> bool {
         let agent = &self.agents[index];
-        agent.full || self.operator.is_deactivated(&agent.id) || self.is_down(&agent.info)
+        agent.full
+            || self.operator.is_deactivated(&agent.id)
+            || self.is_down(&agent.info)
+            || self.is_unlisted(index)
     }
 
     /// Excludes the agent from offers and rescinds those that exist.

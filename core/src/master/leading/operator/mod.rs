@@ -7,6 +7,8 @@ mod records;
 mod requests;
 mod steer;
 mod weights;
+mod whitelist;
 
 pub(super) use records::Operator;
 pub(super) use requests::failure;
+pub use whitelist::Whitelist;

@@ -79,14 +79,17 @@ impl Leading {
                 disconnected,
                 full,
                 down,
+                unlisted,
             } => {
-                for (_, agent) in self.agents.iter() {
+                for (index, agent) in self.agents.iter() {
                     if agent.peer.is_none() {
                         *disconnected += 1;
                     } else if agent.full {
                         *full += 1;
                     } else if self.is_down(&agent.info) {
                         *down += 1;
+                    } else if self.is_unlisted(index) {
+                        *unlisted += 1;
                     }
                 }
             }

@@ -76,6 +76,8 @@ pub struct AgentPart {
     pub drain_started_at: Option<Wall>,
     /// Whether the agent has no room for new tasks.
     pub full: bool,
+    /// Whether there is a whitelist that lacks the agent's host.
+    pub unlisted: bool,
     /// The agent's executors, without those that the agent creates for command tasks.
     pub executors: Vec<Arc<ExecutorInfo>>,
 }
@@ -291,6 +293,7 @@ impl Leading {
             free: self.allocation.free(index).cloned().unwrap_or_default(),
             drain_started_at: agent.drain_started_at,
             full: agent.full,
+            unlisted: self.is_unlisted(index),
             executors: agent.executors.values().map(|e| e.info.clone()).collect(),
         }
     }

@@ -27,3 +27,4 @@ mod steps;
 mod stolen;
 mod tasks;
 mod wants;
+mod whitelist;

@@ -161,8 +161,10 @@ fn in_order(
         });
         let is_of_disks = matches!(found.cause, CoreCause::SetAside { full: 1.., .. });
         let disks = is_of_disks.then(|| remedies::for_disks(cluster)).flatten();
+        let is_of_list = matches!(found.cause, CoreCause::SetAside { unlisted: 1.., .. });
+        let list = is_of_list.then(remedies::for_whitelist);
         Cause {
-            remedies: disks.into_iter().chain(all).collect(),
+            remedies: disks.into_iter().chain(list).chain(all).collect(),
             ..cause(explanation, found, has_shape, now)
         }
     });

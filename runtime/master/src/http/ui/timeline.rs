@@ -269,6 +269,10 @@ fn of_agent(notice: &Of) -> Option<(&str, String)> {
             };
             (agent_id, text.to_owned())
         }
+        Of::AgentListed { agent_id, listed } => {
+            let is = if *listed { "is" } else { "is not" };
+            (agent_id, format!("{is} on the whitelist"))
+        }
         Of::AgentRoom { agent_id, left } => {
             let text = match left {
                 true => "has disk space again",

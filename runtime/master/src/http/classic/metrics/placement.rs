@@ -45,7 +45,10 @@ pub(super) fn tell(seen: &Seen, add: &mut impl FnMut(&str, f64)) {
 /// The idle resources of each active agent: those that no task uses, whether they are offered or
 /// not.
 fn idle(seen: &Seen) -> Vec<Free> {
-    let active = seen.agents.iter().filter(|known| known.is_active);
+    let active = seen
+        .agents
+        .iter()
+        .filter(|known| known.is_active && !known.agent.unlisted);
     let idle = active.map(|known| {
         let offered = known
             .offers

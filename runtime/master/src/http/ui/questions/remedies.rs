@@ -84,6 +84,14 @@ pub fn for_disks(cluster: &Cluster) -> Option<view::Remedy> {
     })
 }
 
+/// The core only counts the agents that are not on the whitelist.
+pub fn for_whitelist() -> view::Remedy {
+    view::Remedy {
+        text: "Add their host names to the file of --whitelist on each master.".to_owned(),
+        command: ["agents", "--state", "unlisted"].map(str::to_owned).into(),
+    }
+}
+
 fn listed<'a>(amounts: impl Iterator<Item = (&'a str, f64)>) -> String {
     let each = amounts.map(|(name, amount)| format!("{name}={amount}"));
     each.collect::<Vec<_>>().join(",")

@@ -23,6 +23,7 @@ pub fn agent(
         _ if is_down => AgentState::Down,
         _ if !part.connected => AgentState::Disconnected,
         None if part.full => AgentState::DiskFull,
+        None if part.unlisted => AgentState::Unlisted,
         None => AgentState::InUse,
         Some(AgentMark { drain: None }) => AgentState::Deactivated,
         Some(AgentMark { drain: Some(drain) }) => match drain.state {

@@ -1,0 +1,42 @@
+//! The hosts whose agents may be offered.
+
+use super::super::out::Out;
+use super::super::{Leading, Notice};
+use crate::master::arena::AgentIndex;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// Host names, which must equal those that agents register with. As in Mesos, each master has its
+/// own list: it is not in the registry.
+pub type Whitelist = Arc<BTreeSet<String>>;
+
+impl Leading {
+    /// Whether there is a whitelist that lacks the agent's host.
+    pub(in super::super) fn is_unlisted(&self, index: AgentIndex) -> bool {
+        let hostname = &self.agents[index].info.hostname;
+        let whitelist = self.whitelist.as_ref();
+        whitelist.is_some_and(|hosts| !hosts.contains(hostname))
+    }
+
+    /// Replaces the whitelist. Visits every agent once.
+    pub(in super::super) fn on_whitelist(&mut self, hosts: Whitelist, out: &mut Out<'_>) {
+        let changed = self.agents.iter().filter_map(|(index, agent)| {
+            let listed = hosts.contains(&agent.info.hostname);
+            (listed == self.is_unlisted(index)).then_some((index, listed))
+        });
+        let changed: Vec<_> = changed.collect();
+        self.whitelist = Some(hosts);
+        for (index, listed) in changed {
+            let active = self.agents[index].peer.is_some() && !self.is_set_aside(index);
+            self.allocation.set_agent_active(index, active);
+            if !listed {
+                // Inverse offers stay: maintenance still concerns the tasks that run there.
+                self.rescind_agent(index, out);
+            }
+            let agent_id = self.agents[index].id.clone();
+            out.notice(Notice::AgentListed { agent_id, listed });
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `tepui master --whitelist`.
+
+use super::subscribe;
+use crate::support::cluster::Cluster;
+use crate::support::framework::{little, task};
+use crate::support::until;
+use std::fs;
+
+#[track_caller]
+fn until_said(cluster: &Cluster, master: usize, arguments: &[&str], text: &str) {
+    until(&format!("{arguments:?} shows {text}"), || {
+        let output = cluster.run(master, arguments).stdout;
+        String::from_utf8_lossy(&output)
+            .contains(text)
+            .then_some(())
+    });
+}
+
+#[test]
+fn the_whitelist_is_read_again_and_outlasts_the_leader() {
+    let mut cluster = Cluster::new(3, None);
+    let file = cluster.path("whitelist");
+    let flag = format!("--whitelist=file://{}", file.display());
+    // A busy host must not cause an election.
+    cluster.start_masters(&[
+        &flag,
+        "--log_lease_timeout=5secs",
+        "--log_election_timeout=6secs",
+    ]);
+    cluster.add_agent(&["--hostname=localhost"]);
+    // The file is missing, so all agents are offered.
+    let mut shop = subscribe(&cluster);
+    shop.launch(&[task("cart", "sleep 1000", &little())]);
+    shop.until("cart", "TASK_RUNNING");
+
+    fs::write(&file, "").unwrap();
+    let why = ["why", "--shape", "cpus=1"];
+    until_said(&cluster, 0, &why, "1 not on the whitelist");
+    until_said(&cluster, 0, &why, "tepui agents --state unlisted");
+    until_said(&cluster, 0, &["agents", "--state", "unlisted"], "localhost");
+    until_said(&cluster, 0, &["status"], "1 agent not on the whitelist");
+
+    // Without the file, the last list applies. So the next leader must have kept its own.
+    until("all masters have read the file", || {
+        (cluster.logs().matches("is empty, so no agent").count() == 3).then_some(())
+    });
+    fs::remove_file(&file).unwrap();
+    let leader = cluster.leader();
+    cluster.masters[leader].kill();
+    let other = (leader + 1) % 3;
+    until_said(&cluster, other, &why, "1 not on the whitelist");
+    until_said(&cluster, other, &["tasks"], "running  cart");
+
+    fs::write(&file, "other\r\nlocalhost\r\n").unwrap();
+    until_said(
+        &cluster,
+        other,
+        &["agents", "--state", "in-use"],
+        "localhost",
+    );
+    subscribe(&cluster).offer();
+}
+
+#[test]
+fn no_value_of_the_variable_stops_a_master() {
+    let mut cluster = Cluster::with_masters(1, &[]);
+    for value in ["", "*", "/", "zk://nowhere/list"] {
+        cluster.masters[0].kill();
+        cluster.masters[0].command.env("MESOS_WHITELIST", value);
+        cluster.masters[0].start();
+        until("the master shows the flag", || {
+            (cluster.get(0, "/flags")?["flags"]["whitelist"] == value).then_some(())
+        });
+    }
+}
