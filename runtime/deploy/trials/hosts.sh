@@ -37,6 +37,7 @@ on() (
   exec "$enter" "$@"
 )
 
+# shellcheck disable=SC2094 # `stat` only reads.
 put() { on "$1" install -D -m "$(stat -L -c %a "$2")" /dev/stdin "$3" <"$2"; }
 
 until_ok() {
@@ -76,6 +77,7 @@ hosts_layer() {
   hosts_layers=$hosts_new:$hosts_layers
 }
 
+# shellcheck disable=SC2120 # The trials pass arguments.
 hosts_root() {
   [ "$(id -u)" = 0 ] || fail 'test hosts need root'
   if [ -z "$hosts_layers" ]; then

@@ -1,0 +1,38 @@
+# A host with a key continues an interrupted join.
+- name: Refuse a host that has lost its disk
+  ansible.builtin.assert:
+    that: "'key' in tepui_found.stdout_lines or not tepui_known | selectattr('names', 'contains', tepui_ip) | list"
+    fail_msg: >-
+      The cluster has a host at {{ tepui_ip }}, but {{ tepui_folder }} is empty. Mount its disk. If
+      that is lost, run once with this host in tepui_removed, and then without.
+    quiet: true
+
+- name: Create a token for this host
+  ansible.builtin.command: >-
+    tepui token create --join={{ 'master' if tepui_is_master else 'agent' }} --uses=1
+    --ttl={{ tepui_token_ttl | quote }} --note={{ ('Ansible: ' ~ inventory_hostname) | quote }} --json
+  environment: "{{ tepui_environment }}"
+  delegate_to: "{{ tepui_helper }}"
+  register: tepui_token
+  changed_when: true
+  failed_when: false
+  no_log: true
+
+- name: Join
+  ansible.builtin.command:
+    cmd: tepui join {{ (tepui_token.stdout | from_json).join.split()[2] }} --token_file=/dev/stdin {{ tepui_setup_flags }}
+    stdin: "{{ (tepui_token.stdout | from_json).token }}"
+    creates: "{{ tepui_folder }}/node.toml"
+  register: tepui_joining
+  failed_when: false
+  no_log: true
+  when: tepui_token.rc == 0
+
+# no_log hides errors too. Those of tepui contain no token.
+- name: Report why the join failed
+  ansible.builtin.fail:
+    msg: "{{ tepui_token.stderr }} {{ tepui_joining.stderr | default('') }}"
+  when: tepui_joining.rc | default(1) != 0
+
+- name: Start the new host
+  ansible.builtin.import_tasks: start.yml

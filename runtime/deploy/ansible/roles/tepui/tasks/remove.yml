@@ -1,0 +1,60 @@
+- name: Refuse an address that another host has taken over
+  ansible.builtin.assert:
+    that: tepui_ip not in (tepui_hosts | map('extract', hostvars, 'tepui_ip') | select('defined') | list
+      + tepui_hosts | map('extract', hostvars, 'ansible_host') | select('defined') | list + tepui_hosts)
+    fail_msg: Another host has {{ tepui_ip }} too. Take that one out of the inventory for this run.
+    quiet: true
+
+- name: Find the cluster
+  ansible.builtin.import_tasks: find.yml
+
+- name: Ask whether the host's agent runs
+  ansible.builtin.command: systemctl is-active tepui-agent  # noqa: command-instead-of-module
+  register: tepui_running
+  ignore_unreachable: true
+  changed_when: false
+  failed_when: false
+
+# The revocation comes last, so an interrupted removal is repeated. Exit code 3 is for a host
+# without an agent, and 2 for a master that never became a member.
+- name: Drain the host, remove its master and revoke it
+  ansible.builtin.shell: |
+    set -e
+    {% if tepui_running.rc | default(1) == 0 %}
+    tepui drain {{ tepui_ip | quote }} --yes --wait --timeout={{ tepui_timeout }}s || [ $? = 3 ]
+    {% endif %}
+    {{ 'tepui masters remove %d || [ $? = 2 ]' % item.master if item.master else '' }}
+    tepui hosts revoke {{ item.id | quote }} --yes
+  environment: "{{ tepui_environment }}"
+  delegate_to: "{{ tepui_helper }}"
+  loop: "{{ tepui_known | selectattr('names', 'contains', tepui_ip) | list }}"
+  register: tepui_removal
+  changed_when: true
+
+# Before the revocation, the agent would restart and register with a new id.
+- name: Mark its agent gone
+  ansible.builtin.command: tepui mark-gone {{ tepui_ip | quote }} --yes
+  environment: "{{ tepui_environment }}"
+  delegate_to: "{{ tepui_helper }}"
+  register: tepui_gone
+  changed_when: tepui_gone.rc == 0
+  failed_when: tepui_gone.rc not in [0, 3]
+
+# The data is kept. Under its old name, the host could not join again.
+- name: Stop the host and set its data aside
+  ansible.builtin.shell:
+    cmd: systemctl disable --now tepui.target && systemctl stop tepui-master tepui-agent tepui-service tepui-cron
+      && mv {{ tepui_folder }} {{ tepui_folder }}.removed-$(date +%Y%m%d-%H%M%S)  # noqa: command-instead-of-module
+    removes: "{{ tepui_folder }}/node.toml"
+  when: tepui_running is not unreachable
+
+- name: Wait until the apps are healthy again
+  ansible.builtin.command: tepui check app_short
+  environment: "{{ tepui_environment }}"
+  delegate_to: "{{ tepui_helper }}"
+  register: tepui_apps
+  until: tepui_apps.rc == 0
+  retries: "{{ tepui_timeout | int // 2 }}"
+  delay: 2
+  changed_when: false
+  when: tepui_removal is changed and tepui_wait_for_apps | bool

@@ -1,0 +1,24 @@
+- name: Write node.toml  # noqa: risky-file-permissions (the units set them)
+  ansible.builtin.template:
+    src: node.toml.j2
+    dest: "{{ tepui_folder }}/node.toml"
+    # On a host that has the file, `join --no_start` only reads it.
+    validate: >-
+      sh -c 'trap "rm -r $0.d" EXIT; mkdir $0.d && cp $0 $0.d/node.toml && tepui join --no_start --work_dir=$0.d' %s
+  diff: false
+
+# A handler would be lost when a run is interrupted. The file ansible.done is written last.
+- name: Restart with the new settings
+  ansible.builtin.systemd: {name: tepui.target, state: restarted, enabled: true}
+  when: not tepui_is_active or tepui_config_sum not in tepui_found.stdout_lines
+
+- name: Wait until the host is in the cluster
+  ansible.builtin.shell: |
+    set -e
+    tepui join
+    {{ tepui_login if tepui_is_master else '' }}
+    cd {{ tepui_folder }}
+    echo {{ tepui_package_sha256 }} >ansible.package
+    sha256sum node.toml >ansible.done
+  environment: "{{ tepui_environment }}"
+  changed_when: true

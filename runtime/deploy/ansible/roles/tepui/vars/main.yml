@@ -1,0 +1,32 @@
+tepui_folder: /var/lib/tepui/node
+tepui_file: /var/cache/tepui-ansible.{{ 'deb' if ansible_facts.pkg_mgr == 'apt' else 'rpm' }}
+tepui_is_master: "{{ 'tepui_masters' in group_names }}"
+tepui_leaving: "{{ groups.tepui_removed | default([]) }}"
+tepui_master_hosts: "{{ groups.tepui_masters | reject('in', tepui_leaving) | list }}"
+tepui_hosts: "{{ (groups.tepui_masters + groups.tepui_agents | default([])) | unique | reject('in', tepui_leaving) | list }}"
+
+# Other hosts' variables lack the role's defaults.
+tepui_addresses: >-
+  {% for host in tepui_master_hosts | map('extract', hostvars) -%}
+  {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\\1]') -}}
+  :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
+
+# The schedulers get the same defaults as from `tepui init`.
+tepui_tables:
+  master: "{{ tepui_master }}"
+  agent: "{{ tepui_agent }}"
+  service: "{{ {'mesos_role': 'services', 'mesos_user': 'nobody'} | combine(tepui_service) }}"
+  cron: "{{ {'mesos_user': 'nobody'} | combine(tepui_cron) }}"
+tepui_parts: "{{ ['master', 'service', 'cron'] * (tepui_is_master | int) + ['agent'] * ('tepui_agents' in group_names) | int }}"
+tepui_config_sum: "{{ lookup('ansible.builtin.template', 'node.toml.j2') | hash('sha256') }}"
+
+# Only flags that shape the host's identity go on a command line, since others can be passwords.
+tepui_setup_flags: >-
+  --no_start --ip={{ tepui_ip | quote }}
+  {% for part in tepui_parts %}{% for key, value in tepui_tables[part].items()
+  if key in ['port', 'http_port', 'advertise_ip', 'advertise_port', 'hostname', 'certificate_lifetime'] %}
+  --set={{ (part ~ '.' ~ key ~ '=' ~ value) | quote }} {% endfor %}{% endfor %}
+
+tepui_login: tepui whoami >/dev/null 2>&1 || tepui login "$TEPUI_MASTER" --security_dir {{ tepui_folder }}/security >&2
+tepui_environment: {HOME: /root, TEPUI_MASTER: "{{ tepui_addresses }}"}
+tepui_own_address: '\[?{{ tepui_master.advertise_ip | default(tepui_ip) | regex_escape }}\]?:\d+$'
