@@ -26,6 +26,14 @@ static CREATOR_WRITES: [Acl; 2] = [
     Acl::new_const(Permission::ALL, "auth", ""),
 ];
 
+/// The permissions of new nodes. Without a login, ZooKeeper has no creator to give them to.
+pub(crate) fn acls(address: &Address) -> Acls<'static> {
+    match address.has_login() {
+        true => Acls::new(&CREATOR_WRITES),
+        false => Acls::anyone_all(),
+    }
+}
+
 /// The bridge of one master.
 #[derive(Clone, Debug)]
 pub struct Bridge {
@@ -89,20 +97,12 @@ impl Bridge {
         }
     }
 
-    /// The permissions of new nodes. Without a login, ZooKeeper has no creator to give them to.
-    fn acls(&self) -> Acls<'static> {
-        match self.address.has_login() {
-            true => Acls::new(&CREATOR_WRITES),
-            false => Acls::anyone_all(),
-        }
-    }
-
     /// Creates the path of the nodes, unless it exists.
     async fn make_folder(&self, client: &Client) -> Result<(), Error> {
         let path = &self.address.path;
         // Look first: creating a node that exists fails too if its parent is read-only.
         if client.check_stat(path).await?.is_none() {
-            let persistent = CreateMode::Persistent.with_acls(self.acls());
+            let persistent = CreateMode::Persistent.with_acls(acls(&self.address));
             return client.mkdir(path, &persistent).await;
         }
         let is_open = |acl: &Acl| {
@@ -143,7 +143,7 @@ impl Bridge {
         if mine.is_none() {
             let node = self.address.child(PREFIX);
             let data = node_json(&self.me);
-            let ephemeral = CreateMode::EphemeralSequential.with_acls(self.acls());
+            let ephemeral = CreateMode::EphemeralSequential.with_acls(acls(&self.address));
             let (_, sequence) = client.create(&node, data.as_bytes(), &ephemeral).await?;
             let name = format!("{PREFIX}{sequence}");
             tracing::info!(node = %name, "ZooKeeper names this master as the leader");

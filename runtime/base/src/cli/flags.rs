@@ -133,7 +133,9 @@ impl Logging {
     #[must_use]
     pub fn log_file(&self, name: &str) -> Option<PathBuf> {
         let folder = self.log_dir.as_ref()?;
-        Some(folder.join(format!("{name}.log")))
+        // The units of Mesos' names have their own names for these files.
+        let given = std::env::var_os("TEPUI_LOG_FILE");
+        Some(folder.join(given.unwrap_or_else(|| format!("{name}.log").into())))
     }
 }
 

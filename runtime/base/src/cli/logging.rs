@@ -4,8 +4,9 @@ use super::Failure;
 use super::flags::Logging;
 use super::log_lines::LogLines;
 use crate::verbosity;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, filter_fn};
@@ -23,6 +24,48 @@ pub fn flush() {
     }
 }
 
+/// The file in `--log_dir`, with two settings from the variables of Mesos' logging library.
+struct LogFile {
+    file: File,
+    path: PathBuf,
+    bytes_max: Option<u64>,
+    also_stderr: bool,
+}
+
+impl LogFile {
+    fn new(file: File, path: PathBuf) -> LogFile {
+        let number = |name| std::env::var(name).ok()?.parse::<u32>().ok();
+        let megabytes = number("GLOG_max_log_size").filter(|size| *size > 0);
+        LogFile {
+            file,
+            path,
+            bytes_max: megabytes.map(|size| u64::from(size) << 20),
+            also_stderr: number("GLOG_alsologtostderr") == Some(1),
+        }
+    }
+}
+
+impl Write for LogFile {
+    fn write(&mut self, lines: &[u8]) -> std::io::Result<usize> {
+        if self.also_stderr {
+            let _ = std::io::stderr().write_all(lines);
+        }
+        if let Some(bytes_max) = self.bytes_max
+            && self.file.metadata()?.len() >= bytes_max
+        {
+            // Copy, because renaming needs the right to write the folder. If the disk is too full
+            // for the copy, the old lines are lost.
+            let _ = std::fs::copy(&self.path, format!("{}.1", self.path.display()));
+            self.file.set_len(0)?;
+        }
+        self.file.write_all(lines).map(|()| lines.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Sets up logging for the whole process; `name` is the log file's name.
 ///
 /// # Errors
@@ -35,10 +78,9 @@ pub fn start(flags: &Logging, name: &str) -> Result<(), Failure> {
         _ => LevelFilter::ERROR,
     };
     let mut colours = std::io::stderr().is_terminal();
-    let target: Box<dyn Write + Send> = match &flags.log_dir {
+    let target: Box<dyn Write + Send> = match flags.log_dir.as_ref().zip(flags.log_file(name)) {
         None => Box::new(std::io::stderr()),
-        Some(folder) => {
-            let path = folder.join(format!("{name}.log"));
+        Some((folder, path)) => {
             let file = std::fs::create_dir_all(folder)
                 .and_then(|()| OpenOptions::new().create(true).append(true).open(&path))
                 .map_err(|error| {
@@ -48,7 +90,7 @@ pub fn start(flags: &Logging, name: &str) -> Result<(), Failure> {
                     ))
                 })?;
             colours = false;
-            Box::new(file)
+            Box::new(LogFile::new(file, path))
         }
     };
     let writer = LogLines::start(target).map_err(|error| Failure::run(error.to_string()))?;

@@ -7,10 +7,13 @@ mod members;
 mod mesos_access;
 mod numbers;
 pub mod owner;
+#[cfg(feature = "zookeeper")]
+mod roster;
 mod secure;
 mod serve;
 mod texts;
 mod tuning;
+mod whitelist;
 
 use crate::http;
 use crate::node::MasterPorts;
@@ -66,7 +69,8 @@ pub struct Flags {
     #[arg(skip)]
     pub(crate) masters: Vec<Member>,
     /// How many masters are a majority. Tepui computes it from --masters, and does not start with
-    /// another value.
+    /// another value. With --zk and without --masters, 2 * QUORUM - 1 new masters find each other
+    /// in ZooKeeper.
     #[arg(long, env = "TEPUI_QUORUM")]
     pub(crate) quorum: Option<usize>,
     /// The folder for the replicated log.
@@ -117,6 +121,11 @@ pub struct Flags {
     /// gpupacking, fgd, fgdx or fgdq40 [default: random].
     #[arg(long = "agent_order", env = "TEPUI_AGENT_ORDER")]
     pub(crate) agent_order: Option<AgentOrder>,
+    /// A file with one host name on each line, read again every second. Agents on other hosts keep
+    /// their tasks, but are not offered. Give all masters the same list [default: *, all hosts].
+    // Not a `PathBuf`, which would reject an empty variable.
+    #[arg(long, env = "TEPUI_WHITELIST", value_name = "FILE")]
+    pub(crate) whitelist: Option<std::ffi::OsString>,
     /// How long a framework may hold an offer before the offer is rescinded [default: for ever].
     #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
     pub(crate) offer_timeout: Option<Duration>,
@@ -197,6 +206,13 @@ impl Flags {
     }
 }
 
+#[cfg(not(feature = "zookeeper"))]
+impl Flags {
+    fn has_roster(&self) -> bool {
+        false
+    }
+}
+
 pub use disk::JOURNAL_BYTES;
 
 /// Runs one master until a signal stops it.
@@ -206,9 +222,15 @@ pub use disk::JOURNAL_BYTES;
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     flags.wire.apply();
     let flags = &flags.numbered()?;
-    let config = flags.config()?;
+    // Report wrong flags at once, also if the other masters are still to be found.
+    let quorum = flags.quorum.filter(|_| !flags.has_roster());
+    Flags {
+        quorum,
+        ..flags.clone()
+    }
+    .config()?;
     logging::start(&flags.logging, &flags.name())?;
-    process::block_on_apart(2, |serving| serve::serve(flags, config, serving))
+    process::block_on_apart(2, |serving| serve::start(flags, serving))
 }
 
 impl Flags {
@@ -310,7 +332,11 @@ impl Flags {
     }
 
     fn name(&self) -> String {
-        format!("master-{}", self.id)
+        match self.has_roster() {
+            // The log file is opened before the number is known.
+            true => String::from("master"),
+            false => format!("master-{}", self.id),
+        }
     }
 
     fn about(&self, config: &Config) -> http::master::About {

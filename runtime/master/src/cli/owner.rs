@@ -9,6 +9,12 @@ use tepui_base::cli::Failure;
 /// The file that contains the number of the master to which the directory belongs.
 const OWNER: &str = "master-id";
 
+/// Whether a master has used this work directory.
+#[must_use]
+pub fn is_known(work_dir: &Path) -> bool {
+    work_dir.join(OWNER).exists()
+}
+
 /// Checks that a work directory is new, or belongs to this master.
 pub fn check(work_dir: &Path, id: u32) -> Result<(), Failure> {
     let path = work_dir.join(OWNER);

@@ -34,17 +34,30 @@ use tokio::sync::{Notify, mpsc};
 /// How many broken connections may wait until the node is informed about them.
 const BROKEN_MAX: usize = 64;
 
+/// Finds the other masters if they are not listed, and then runs this one.
+pub(super) async fn start(flags: &Flags, serving: Runtime) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::listen(&flags.parent)?;
+    let _lock = WorkDirLock::take(&flags.work_dir)?;
+    #[cfg(feature = "zookeeper")]
+    if flags.has_roster() {
+        let flags = tokio::select! {
+            flags = flags.with_roster() => flags?,
+            _ = signals.next() => return Ok(ExitCode::SUCCESS),
+        };
+        return serve(&flags, &mut signals, serving).await;
+    }
+    serve(flags, &mut signals, serving).await
+}
+
 /// Runs a master until it ends. Requests of clients are handled by the runtime `serving`. The node,
 /// its disk and its connections to other masters use the runtime of this function, so that clients
 /// can never delay an election.
-pub(super) async fn serve(
+async fn serve(
     flags: &Flags,
-    config: Config,
+    signals: &mut Signals,
     serving: Runtime,
 ) -> Result<ExitCode, Failure> {
-    let clock = Clock::start();
-    let mut signals = Signals::listen(&flags.parent)?;
-    let _lock = WorkDirLock::take(&flags.work_dir)?;
+    let (clock, config) = (Clock::start(), flags.config()?);
     owner::check(&flags.work_dir, flags.id)?;
     let security = flags.start_security()?;
     let mesos_files = flags.mesos_access.read()?;
@@ -53,8 +66,9 @@ pub(super) async fn serve(
     let rng = fresh_rng("master").map_err(|error| Failure::run(error.to_string()))?;
     let (disk, saved) = flags.open_disk(&rng, &progress)?;
     let (node, inputs) = Handle::queue();
+    super::whitelist::watch(flags.whitelist.as_deref(), &node).await?;
     let (broken, was_broken) = mpsc::channel(BROKEN_MAX);
-    let wakers = Wakers::default();
+    let (wakers, names) = (Wakers::default(), InboundNames::default());
     let (recovered, lanes) = (disk.recovered, (disk.journal, disk.snapshot));
     let myself = flags.myself()?;
     let cluster = myself.cluster.clone();
@@ -66,11 +80,8 @@ pub(super) async fn serve(
     serving.spawn(store(mesos_files, keeper.clone(), ports.leader.clone()));
     let peers = peers(flags, &ports, &keeper)?;
     serving.spawn(peers.guard.clone().run());
-    let names = InboundNames::default();
     #[cfg(feature = "zookeeper")]
-    if let Some(bridge) = flags.bridge()? {
-        serving.spawn(bridge.run(ports.leader.clone()));
-    }
+    publish(flags, &ports, &serving)?;
     let served = served(flags, &config, (&ports, &keeper, clock), &names, &serving)?;
     flags.keep_timeline(&ports, &serving);
     let mut node_loop = NodeLoop::built(ports, |fx| {
@@ -85,6 +96,7 @@ pub(super) async fn serve(
     let frames = flags.limits.frames();
     let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
     tracing::info!(id = flags.id, ip = %flags.listen.ip, port = flags.port, "master serves");
+    tepui_base::cli::notify::ready();
     let mut running = Box::pin(node_loop.run(clock, inputs, progress));
     let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
     let ended = tokio::select! {
@@ -106,6 +118,18 @@ pub(super) async fn serve(
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// Starts the tasks that write to ZooKeeper.
+#[cfg(feature = "zookeeper")]
+fn publish(flags: &Flags, ports: &MasterPorts, serving: &Runtime) -> Result<(), Failure> {
+    if let Some(bridge) = flags.bridge()? {
+        serving.spawn(bridge.run(ports.leader.clone()));
+    }
+    if flags.has_roster() {
+        serving.spawn(flags.clone().keep_roster(ports.node.clone()));
+    }
+    Ok(())
 }
 
 /// What serves the native connections.

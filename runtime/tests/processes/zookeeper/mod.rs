@@ -6,6 +6,8 @@
 //! the acceptance tests (`TEPUI_ACCEPT_VENV`). If one is missing, the test is skipped.
 #![cfg(feature = "zookeeper")]
 
+mod roster;
+
 use crate::support::cluster::Cluster;
 use crate::support::needs::{available, python_with};
 use crate::support::{Running, free_ports, tepui, until};
@@ -28,7 +30,10 @@ struct ZooKeeper {
 
 impl ZooKeeper {
     fn start(folder: &Path, jars: &str) -> ZooKeeper {
-        let port = free_ports(1)[0];
+        ZooKeeper::start_at(free_ports(1)[0], folder, jars)
+    }
+
+    fn start_at(port: u16, folder: &Path, jars: &str) -> ZooKeeper {
         let data = folder.join("zookeeper");
         fs::create_dir_all(&data).unwrap();
         let settings = folder.join("zoo.cfg");

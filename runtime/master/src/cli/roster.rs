@@ -1,0 +1,357 @@
+//! Masters that have `--zk` and `--quorum`, but no `--masters`, agree on that list in ZooKeeper.
+//!
+//! The list, the *roster*, is one persistent node. Until it exists, each new master keeps an
+//! ephemeral node as a candidate. These rules prevent a second cluster:
+//!
+//! - Only one candidate can create the roster, and only the masters in it start.
+//! - The log begins only when all masters of the roster have an empty disk. So a master that lost
+//!   its disk gets its old number, and joins the others.
+//! - Members store the roster in their work directory. They start without ZooKeeper, and write the
+//!   roster again if ZooKeeper has lost it. Candidates leave them a session timeout for that.
+//! - No roster is created while a leader is published, or by a master that has a log.
+
+use super::{Flags, Member, owner};
+use crate::zookeeper::acls;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+use tepui_base::cli::Failure;
+use tepui_base::disk::replaced;
+use tepui_base::driver::Handle;
+use tepui_base::zookeeper::{Address, PREFIX};
+use tepui_core::master::MasterNode;
+use tokio::time::{sleep, timeout};
+use zookeeper_client::{Client, CreateMode, Error};
+
+/// The roster's node below the path of `--zk`, and the folder of the candidates' nodes.
+const ROSTER: &str = "tepui_masters";
+const CANDIDATES: &str = "tepui_candidates";
+
+/// A cluster has at most 32 masters.
+const QUORUM_MAX: usize = 16;
+
+/// The pause between two rounds of requests, and how long a round may take.
+const PAUSE: Duration = Duration::from_millis(500);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Stored as JSON, in ZooKeeper and on disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Roster {
+    /// This and `epoch` are those of the log's membership, and zero before it has one.
+    cluster: u64,
+    epoch: u64,
+    masters: BTreeMap<u32, String>,
+}
+
+impl Roster {
+    fn new(addresses: impl IntoIterator<Item = (u32, String)>) -> Roster {
+        Roster {
+            masters: addresses.into_iter().collect(),
+            ..Roster::default()
+        }
+    }
+
+    fn of(node: &MasterNode) -> Roster {
+        let masters = node.masters();
+        Roster {
+            cluster: node.log().membership().cluster_id(),
+            epoch: node.log().membership().epoch(),
+            ..Roster::new(masters.iter().map(|one| (one.id.0, one.address.clone())))
+        }
+    }
+
+    /// In the format of `--masters`.
+    fn list(&self) -> String {
+        let each = self.masters.iter().map(|(id, at)| format!("{id}={at}"));
+        each.collect::<Vec<_>>().join(",")
+    }
+}
+
+/// This master's requests to ZooKeeper.
+struct Registrar {
+    flags: Flags,
+    zk: Address,
+    /// This master's `host:port`.
+    me: String,
+    client: Option<Client>,
+    logged: String,
+    /// The candidates for the roster, and since when they are the same.
+    candidates: (Vec<String>, Instant),
+}
+
+impl Flags {
+    /// Whether the list of masters comes from ZooKeeper. A member stays one without `--quorum`.
+    pub(super) fn has_roster(&self) -> bool {
+        let is_several = (2..=QUORUM_MAX).contains(&self.quorum.unwrap_or(1));
+        let has_list = !self.listed.is_empty() || self.given_id.is_some();
+        self.zk.is_some() && !has_list && (is_several || self.roster_file().exists())
+    }
+
+    fn roster_file(&self) -> PathBuf {
+        self.work_dir.join("roster")
+    }
+
+    /// This master's number, and the roster as its own log last had it.
+    fn stored_roster(&self) -> Result<Option<(u32, Roster)>, Failure> {
+        let path = self.roster_file();
+        let read = match std::fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        read.map(Some).map_err(|error| {
+            Failure::usage(format!(
+                "cannot read {}: {error}. Start this master with the --masters that 'tepui \
+                 masters list' prints, and its --id",
+                path.display()
+            ))
+        })
+    }
+
+    fn store_roster(&self, id: u32, roster: &Roster) -> Result<(), Failure> {
+        let bytes = serde_json::to_vec(&(id, roster)).expect("strings and numbers make JSON");
+        replaced::write(&self.roster_file(), &bytes).map_err(|why| Failure::run(why.to_string()))
+    }
+
+    /// These flags, with the masters of the roster. Waits for the roster at the first start.
+    pub(super) async fn with_roster(&self) -> Result<Flags, Failure> {
+        let mut registrar = Registrar::new(self.clone());
+        let (id, mut roster) = match self.stored_roster()? {
+            Some((id, roster)) if roster.epoch > 0 => (id, roster),
+            None if owner::is_known(&self.work_dir) => return Err(registrar.has_log()),
+            // The others may have begun without this master, if ZooKeeper has lost the roster.
+            stored => registrar.find(stored.map(|(_, roster)| roster)).await?,
+        };
+        // The address may have changed since the last start.
+        roster.masters.insert(id, registrar.me);
+        let (list, majority) = (roster.list(), roster.masters.len() / 2 + 1);
+        tracing::info!("this is master {id} of {list}");
+        if self.quorum.is_some_and(|quorum| quorum != majority) {
+            tracing::warn!("set --quorum={majority}: only 'tepui masters' changes the masters");
+        }
+        let masters = roster.masters.into_iter();
+        Ok(Flags {
+            id,
+            masters: masters
+                .map(|(id, address)| Member { id, address })
+                .collect(),
+            quorum: None,
+            ..self.clone()
+        })
+    }
+
+    /// Keeps the roster up to date, on disk and in ZooKeeper, until the node ends.
+    pub(super) async fn keep_roster(self, node: Handle<MasterNode>) {
+        let (mut registrar, mut stored) = (Registrar::new(self), None);
+        while let Some(own) = node.inspect(Roster::of).await {
+            // While a master replays the log, its membership may be one from before it was added.
+            if own.masters.contains_key(&registrar.flags.id) {
+                if stored.as_ref() != Some(&own) {
+                    match registrar.flags.store_roster(registrar.flags.id, &own) {
+                        Ok(()) => stored = Some(own.clone()),
+                        Err(failure) => registrar.warn(failure.message),
+                    }
+                }
+                let round = timeout(ROUND_TIMEOUT, registrar.publish(&own)).await;
+                registrar.check(round.unwrap_or(Err(Error::Timeout)));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+impl Registrar {
+    fn new(flags: Flags) -> Registrar {
+        let port = flags.listen.advertise_port.unwrap_or(flags.port);
+        Registrar {
+            zk: flags.zk.clone().expect("a roster needs --zk"),
+            me: format!("{}:{port}", flags.listen.advertised_host()),
+            flags,
+            client: None,
+            logged: String::new(),
+            candidates: (Vec::new(), Instant::now()),
+        }
+    }
+
+    fn has_log(&self) -> Failure {
+        Failure::usage(format!(
+            "--work_dir={} has the log of a master that ran alone or with --masters. To discard \
+             its state, stop it and empty that folder. To keep it, start all masters with \
+             --masters={},HOST:PORT,HOST:PORT, and add new ones with 'tepui masters add'",
+            self.flags.work_dir.display(),
+            self.me
+        ))
+    }
+
+    fn is_spare(&self, roster: &Roster) -> Failure {
+        let (me, list) = (&self.me, roster.list());
+        Failure::usage(format!(
+            "the cluster at {} has the masters {list}, and {me} is not among them. To add it, \
+             choose a number N that no master had, start it with --id=N --masters={list},N={me} \
+             and without --quorum, and run 'tepui masters add N={me}'. If that cluster is gone for \
+             good, stop its masters, empty their --work_dir, and run `delete {}` in zkCli.sh",
+            self.zk,
+            self.zk.child(ROSTER)
+        ))
+    }
+
+    /// Logs the text, unless it was also the last one.
+    fn warn(&mut self, text: String) {
+        if text != self.logged {
+            tracing::warn!("{text}");
+            self.logged = text;
+        }
+    }
+
+    fn check<T>(&mut self, round: Result<T, Error>) -> Option<T> {
+        // The other two errors mean that another master was faster.
+        if let Err(error) = &round
+            && !matches!(error, Error::NodeExists | Error::BadVersion)
+        {
+            // A ZooKeeper that has lost its data never resumes an old session.
+            self.client = None;
+            self.candidates.0.clear();
+            let node = self.zk.child(ROSTER);
+            self.warn(format!(
+                "cannot use {node} at {}, trying again: {error}",
+                self.zk
+            ));
+        }
+        round.ok()
+    }
+
+    async fn client(&mut self) -> Result<Client, Error> {
+        if let Some(client) = &self.client {
+            return Ok(client.clone());
+        }
+        let connector = Client::connector().with_session_timeout(self.flags.zk_session_timeout);
+        let client = self.zk.sign_in(connector).connect(&self.zk.servers).await?;
+        let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
+        client
+            .mkdir(&self.zk.child(CANDIDATES), &persistent)
+            .await?;
+        Ok(self.client.insert(client).clone())
+    }
+
+    /// The roster in ZooKeeper, and the version of its node.
+    async fn read(&mut self) -> Result<Option<(Roster, i32)>, Error> {
+        match self.client().await?.get_data(&self.zk.child(ROSTER)).await {
+            Ok((data, stat)) => match serde_json::from_slice(&data) {
+                Ok(roster) => Ok(Some((roster, stat.version))),
+                Err(error) => Err(Error::UnexpectedError(format!("delete it: {error}"))),
+            },
+            Err(Error::NoNode) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Fails unless the node still has this version; `None` stands for a missing node.
+    async fn write(&mut self, roster: &Roster, version: Option<i32>) -> Result<(), Error> {
+        let (client, node) = (self.client().await?, self.zk.child(ROSTER));
+        let data = serde_json::to_vec(roster).expect("strings and numbers make JSON");
+        let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
+        match version {
+            Some(_) => client.set_data(&node, &data, version).await.map(drop),
+            None => client.create(&node, &data, &persistent).await.map(drop),
+        }
+    }
+
+    /// Waits until the roster exists, and stores it. `stored` is that of an interrupted start.
+    async fn find(&mut self, stored: Option<Roster>) -> Result<(u32, Roster), Failure> {
+        let roster = loop {
+            let round = timeout(ROUND_TIMEOUT, self.apply(stored.as_ref())).await;
+            if let Some(Some(roster)) = self.check(round.unwrap_or(Err(Error::Timeout))) {
+                break roster;
+            }
+            // An operator starts the next master only after `systemctl start` has returned here.
+            tepui_base::cli::notify::ready();
+            sleep(PAUSE).await;
+        };
+        let own = roster.masters.iter().find(|(_, at)| **at == self.me);
+        let id = *own.ok_or_else(|| self.is_spare(&roster))?.0;
+        // This master's own log has no membership yet.
+        let roster = Roster::new(roster.masters);
+        self.flags.store_roster(id, &roster)?;
+        Ok((id, roster))
+    }
+
+    /// One round of a candidate. Returns the roster if it exists.
+    async fn apply(&mut self, stored: Option<&Roster>) -> Result<Option<Roster>, Error> {
+        if let Some((roster, _)) = self.read().await? {
+            return Ok(Some(roster));
+        }
+        if let Some(stored) = stored {
+            return self.write(stored, None).await.map(|()| None);
+        }
+        let (client, folder) = (self.client().await?, self.zk.child(CANDIDATES));
+        let quorum = self
+            .flags
+            .quorum
+            .expect("without a stored roster, it is given");
+        let (prefix, needed) = (format!("quorum{quorum}_"), 2 * quorum - 1);
+        let ephemeral = CreateMode::Ephemeral.with_acls(acls(&self.zk));
+        let node = format!("{folder}/{prefix}{}", self.me);
+        match client.create(&node, &[], &ephemeral).await {
+            // The node of an earlier process serves as well, until its session expires.
+            Ok(_) | Err(Error::NodeExists) => {}
+            Err(error) => return Err(error),
+        }
+        let names = client.list_children(&folder).await?;
+        let all = names.iter().filter_map(|name| name.strip_prefix(&prefix));
+        let mut all: Vec<String> = all.map(String::from).collect();
+        all.sort();
+        all.truncate(needed);
+        let leaders = client.list_children(&self.zk.path).await?;
+        if leaders.iter().any(|name| name.starts_with(PREFIX)) {
+            all.clear();
+            self.warn(format!(
+                "waiting, because a cluster leads at {}: stop its masters, use another path in \
+                 --zk, or join it with --masters and 'tepui masters add'",
+                self.zk
+            ));
+        } else if all.len() < needed {
+            self.warn(format!(
+                "waiting: a new cluster needs {needed} masters with --quorum={quorum} at {}, each \
+                 with an address of its own, and has only {}",
+                self.zk,
+                all.join(", ")
+            ));
+        }
+        if all != self.candidates.0 {
+            self.candidates = (all, Instant::now());
+        } else if all.len() == needed && self.candidates.1.elapsed() > self.flags.zk_session_timeout
+        {
+            // By now, the nodes of candidates that had died have expired.
+            self.write(&Roster::new((1..).zip(all)), None).await?;
+        }
+        Ok(None)
+    }
+
+    /// One round of a member: writes its `own` roster, if that in ZooKeeper is missing or older.
+    async fn publish(&mut self, own: &Roster) -> Result<(), Error> {
+        let Some((mut theirs, version)) = self.read().await? else {
+            return self.write(own, None).await;
+        };
+        let id = self.flags.id;
+        let is_same_cluster = own.epoch > 0 && theirs.cluster == own.cluster;
+        let is_listed = theirs.masters.get(&id) == Some(&self.me);
+        if is_same_cluster && theirs.epoch >= own.epoch {
+            // Each master corrects only its own address, so that two never undo each other's write.
+            match theirs.masters.get_mut(&id) {
+                Some(address) if !is_listed => address.clone_from(&self.me),
+                _ => return Ok(()),
+            }
+            return self.write(&theirs, Some(version)).await;
+        }
+        if !is_same_cluster && !is_listed {
+            let (zk, list) = (&self.zk, theirs.list());
+            self.warn(format!(
+                "{zk} lists another cluster, {list}: give each its own path"
+            ));
+        } else if own.epoch > 0 {
+            // With another id, it is from before the log began, or before all disks were emptied.
+            self.write(own, Some(version)).await?;
+        }
+        Ok(())
+    }
+}
