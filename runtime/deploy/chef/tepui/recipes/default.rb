@@ -1,0 +1,53 @@
+require 'shellwords'
+
+tepui = node['tepui']
+raise 'set the attributes tepui.package and tepui.sha256' unless tepui['package'] && tepui['sha256']
+raise 'tepui supports the families debian and rhel' unless platform_family?('debian', 'rhel')
+
+debian = platform_family?('debian')
+cached = "#{Chef::Config[:file_cache_path]}/tepui.#{debian ? 'deb' : 'rpm'}"
+
+# dpkg and rpm do not fetch what a package recommends.
+package %w(ca-certificates containernetworking-plugins iptables)
+
+remote_file cached do
+  source tepui['package'].sub(%r{\A/}, 'file:///')
+  checksum tepui['sha256']
+  backup false
+end
+
+# With :install, dpkg_package keeps any version that is installed.
+declare_resource(debian ? :dpkg_package : :rpm_package, 'tepui') do
+  source cached
+  action :upgrade
+end
+
+unless ::File.exist?('/var/lib/tepui/node/node.toml')
+  raise 'this host is not set up: set tepui.join, or on one host tepui.first' unless tepui['first'] || tepui['join']
+
+  token_file = '/run/tepui-join-token'
+  arguments = tepui['first'] ? ['init'] : ['join', tepui['join'], "--token_file=#{token_file}"]
+  arguments << "--ip=#{tepui['ip']}" if tepui['ip']
+  arguments += tepui['settings'].map { |flag, value| "--set=#{flag}=#{value}" }
+
+  # The token is no attribute, since the server stores those. A sensitive `execute` hides errors.
+  file token_file do
+    content lazy { data_bag_item(*tepui['token_item'])['token'] }
+    mode '0600'
+    sensitive true
+    backup false
+    not_if { tepui['first'] }
+    # Delayed notifications also run after a failure.
+    notifies :delete, "file[#{token_file}]", :delayed
+  end
+
+  # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
+  execute 'set up tepui' do
+    command "tepui #{arguments.shelljoin} --no_start && tepui join"
+    environment 'HOME' => '/root'
+  end
+end
+
+systemd_unit 'tepui.target' do
+  action [:enable, :start]
+end

@@ -1,0 +1,79 @@
+# shellcheck shell=sh
+# The checks that the trials of Puppet, Salt and Vagrant share. Each of them defines:
+#
+#   converge N    applies the recipe to a host, with the output of `parameters`, and logs verbosely
+#   unchanged     succeeds if the output of that run, in the file $output, shows no change
+. "$(dirname "$0")/hosts.sh"
+[ $# = 2 ] || fail "usage: $0 PACKAGE.deb NEWER.deb"
+older=$(realpath "$1") newer=$(realpath "$2") token=''
+
+# The parameters of host $1 as JSON, with the prefix $2 before each key.
+parameters() {
+  if [ "$1" = 1 ]; then role="\"$2first\": true"; else role="\"$2join\": \"10.77.0.1\""; fi
+  cat <<JSON
+{"$2package": "$package", "$2sha256": "$sha256", $role, ${token:+\"$2token\": \"$token\",}
+ "$2ip": "10.77.0.$1", "$2settings": {"agent.attributes": "rack:r$1;room:a b", "agent.port": 5061}}
+JSON
+}
+
+run() {
+  output=$(mktemp -p "$HOSTS_DIR" output.XXXXXX)
+  converge "$1" >"$output" 2>&1
+}
+must() { fail "$1: $(tail -n 60 "$output")"; }
+choose() { package=$1 sha256=$(sha256sum <"$2" | cut -d ' ' -f 1); }
+new_token() { on 1 tepui token create --join agent --ttl "$1" | grep -o 'tepui_agent_[^ ]*'; }
+tasks() { for n in 1 2; do on $n pgrep -f '^sleep 7777' || return; done; }
+
+# $1 lists the folders in which the tool keeps its logs and state.
+check_recipe() {
+  mkdir "$HOSTS_DIR/web" && cp "$older" "$HOSTS_DIR/web/a.deb" && cp "$newer" "$HOSTS_DIR/web/b.deb"
+  python3 -m http.server -b 10.77.0.254 -d "$HOSTS_DIR/web" 80 >/dev/null 2>&1 &
+  for n in 1 2; do put $n "$older" /srv/a.deb; done
+  until_ok 30 curl -fsI http://10.77.0.254/a.deb
+
+  for place in /srv http://10.77.0.254; do
+    choose $place/a.deb "$newer"
+    if run 1 || on 1 test -e /usr/bin/tepui; then must 'a wrong checksum was accepted'; fi
+    grep -qiE 'not match|mismatch|checksum.*failed' "$output" || must 'the error has another reason'
+  done
+  checked 'a file or URL with another checksum is not installed'
+  choose /srv/a.deb "$older"
+  run 1 || must 'the first host failed'
+  until_ok 60 on 1 tepui status
+  checked 'the first host begins a cluster'
+
+  expired=$(new_token 1s) && token=$expired && expiry=$(($(date +%s) + 2))
+  until_ok 10 sh -c "[ \$(date +%s) -ge $expiry ]"
+  if run 2 || ! grep -q 'cannot join' "$output"; then must 'an expired token gave no error'; fi
+  token=$(new_token 10m)
+  run 2 || must 'the second join failed'
+  checked 'a join fails with an expired token, and then succeeds with a new one'
+
+  on 1 'tepui run /dev/stdin' >/dev/null <<'JSON'
+{"id": "/app", "cmd": "exec sleep 7777", "instances": 2, "cpus": 0.1, "mem": 32,
+ "constraints": [["rack", "UNIQUE"], ["room", "IS", "a b"]]}
+JSON
+  until_ok 60 tasks && before=$(tasks)
+  checked 'an app runs on both hosts, placed by their settings'
+
+  token=$expired
+  for n in 1 2; do { run $n && unchanged; } || must "the second run changed host $n"; done
+  checked 'a second run changes nothing, with an expired token'
+
+  token='' && choose http://10.77.0.254/b.deb "$newer"
+  for n in 1 2; do
+    run $n || must "the upgrade of host $n failed"
+    [ "$(on $n dpkg-query -W tepui)" = "$(dpkg-deb -W "$newer")" ] || must 'the old version stays'
+    on $n systemctl is-enabled --quiet tepui.target
+  done
+  until_ok 60 on 1 tepui status
+  [ "$(tasks)" = "$before" ] || fail 'a task was restarted'
+  checked 'a newer package upgrades both hosts, without a token, and restarts no task'
+
+  for n in 1 2; do
+    on $n "journalctl; find /run /tmp /var/log $1 -xdev -type f -exec cat {} +" >"$HOSTS_DIR/output.$n"
+  done
+  ! grep -alE 'tepui_(agent|master|user|login)_\w{20}' "$HOSTS_DIR"/output.* || fail 'a token leaked'
+  checked 'no token is in the output, logs, reports or temporary files'
+}
