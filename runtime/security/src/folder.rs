@@ -20,7 +20,7 @@ use crate::seal::{self, ClusterKey};
 use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tepui_core::access::Mode;
@@ -45,9 +45,15 @@ impl Writer<'_> {
     fn write(&self, name: &str, text: &str) -> Result<(), String> {
         let (fresh, path) = (self.folder.0.join("new"), self.folder.0.join(name));
         let written = || {
+            // Root also writes in a folder of another user, and must not follow that user's link.
+            let _ = fs::remove_file(&fresh);
             let mut options = File::options();
-            let options = options.write(true).create(true).truncate(true).mode(0o600);
+            let options = options.write(true).create_new(true).mode(0o600);
             let mut file = options.open(&fresh)?;
+            // A master that is not root must be able to read what the agent has renewed. An error
+            // is ignored, because some file systems have no owners.
+            let folder = self.locked.metadata()?;
+            let _ = fchown(&file, Some(folder.uid()), Some(folder.gid()));
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&fresh, &path)?;

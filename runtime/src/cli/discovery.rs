@@ -108,9 +108,15 @@ fn until_signal(
         if let Some(folder) = folder {
             tokio::spawn(follow_renewals(folder));
         }
+        let stopped = async {
+            tepui_base::cli::notify::ready();
+            signals.next().await
+        };
         tokio::select! {
+            // The work checks its flags and opens its ports before it first waits.
+            biased;
             result = work => result.map_err(Failure::run)?,
-            _ = signals.next() => {}
+            _ = stopped => {}
         }
         Ok(ExitCode::SUCCESS)
     })

@@ -8,16 +8,19 @@
 //! | `master/`, `agent/`, `logs/` | the files of the parts |
 
 mod config;
+mod here;
 mod init;
 mod join;
+mod owners;
 mod parts;
 mod running;
 mod setup;
+mod units;
 
 pub use init::{Flags as InitFlags, run as init};
 pub use join::{Flags as JoinFlags, run as join};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use config::Role;
 use parts::Host;
 use std::os::unix::process::CommandExt;
@@ -73,17 +76,26 @@ pub(super) fn keep_only(master: &Member, work_dir: &Path) -> Result<Option<Strin
         )));
     }
     // The agent would write the former list again.
+    units::check_stopped(&host.folder)?;
     let _lock = WorkDirLock::take(&host.folder)?;
-    replaced::write(&host.masters_file(), format!("{id}={address}\n").as_bytes())
+    replaced::write_public(&host.masters_file(), format!("{id}={address}\n").as_bytes())
         .map_err(|error| Failure::run(error.to_string()))?;
-    Ok(Some(format!("tepui start --work_dir={shown}")))
+    Ok(Some(match units::exist_for(&host.folder) {
+        true => units::START.into(),
+        false => format!("tepui start --work_dir={shown}"),
+    }))
 }
 
 /// Flags of `tepui start`.
 #[derive(Clone, Debug, Args)]
 pub struct StartFlags {
-    /// Run only this part, with its log on standard error. This is for a service manager.
-    part: Option<Role>,
+    /// Run only this part, with its log on standard error. This is for a service manager. The
+    /// flags of dns and haproxy are read from /etc/tepui/PART.toml.
+    #[arg(value_parser = ["master", "agent", "service", "cron", "dns", "haproxy"])]
+    part: Option<String>,
+    /// Only set the owners of the part's files, and fail if the host does not run the part.
+    #[arg(long, hide = true, requires = "part")]
+    prepare: bool,
     #[command(flatten)]
     place: Place,
 }
@@ -94,11 +106,18 @@ pub struct StartFlags {
 /// When the host is in no cluster, its configuration is wrong, or a part cannot start.
 pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
     let folder = flags.place.folder()?;
-    let mut host = Host::open(&folder)?;
-    let Some(role) = flags.part else {
+    let Some(name) = &flags.part else {
+        let host = Host::open(&folder)?;
         let _lock = WorkDirLock::take(&folder)?;
         return process::block_on(1, running::run(&host, async || ()));
     };
+    let Ok(role) = Role::from_str(name, false) else {
+        return here::discovery(name);
+    };
+    if flags.prepare {
+        return Ok(owners::prepare(&folder, role));
+    }
+    let host = Host::open(&folder)?;
     host.config
         .parts
         .contains_key(&role)
@@ -111,9 +130,7 @@ pub fn start(flags: &StartFlags) -> Result<ExitCode, Failure> {
             ))
         })?;
     if role == Role::Master && !host.is_member() {
-        // This process must stay, to add the master to the others.
-        host.config.parts.retain(|other, _| *other == role);
-        return process::block_on(1, running::run(&host, async || ()));
+        return here::new_master(host);
     }
     let error = host.part(role).command().exec();
     Err(Failure::run(format!(

@@ -43,14 +43,18 @@ fn version() -> String {
 enum Command {
     /// Begin a secure cluster on this host, and run it.
     ///
-    /// It runs a master, an agent and both schedulers in the foreground, and prints the command
-    /// that adds more hosts. Ctrl-C ends it and leaves the tasks running.
+    /// It runs a master, an agent and both schedulers, and prints the command that adds more hosts.
+    /// For root with the package installed, it starts the units of systemd and returns. Otherwise
+    /// it runs in the foreground, and Ctrl-C ends it and leaves the tasks running.
     Init(Box<host::InitFlags>),
     /// Add this host to a secure cluster, and run it.
     ///
-    /// It runs in the foreground. Ctrl-C ends it and leaves the tasks running.
+    /// For root with the package installed, it starts the units of systemd and returns. Otherwise
+    /// it runs in the foreground, and Ctrl-C ends it and leaves the tasks running.
     Join(Box<host::JoinFlags>),
     /// Run this host again, as 'tepui init' or 'tepui join' has set it up.
+    ///
+    /// It runs in the foreground. With the package, use 'systemctl start tepui.target' instead.
     Start(Box<host::StartFlags>),
     /// Run one master.
     Master(Box<tepui_master::cli::Flags>),
@@ -142,7 +146,15 @@ fn arguments_given() -> Arguments {
         report(advice);
         std::process::exit(2);
     }
-    let command = Arguments::command().mut_subcommands(|role| {
+    let command = with_variables();
+    let matches = help::grouped(tepui_show::with_both_spellings(command)).get_matches();
+    // No error is expected: the matches come from this same command.
+    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+/// All commands, with the variables that their flags are read from.
+fn with_variables() -> clap::Command {
+    Arguments::command().mut_subcommands(|role| {
         let prefix = match role.get_name() {
             "service" => "MARATHON",
             "cron" => "CHRONOS",
@@ -154,10 +166,7 @@ fn arguments_given() -> Arguments {
         let with_variable = |flag| with_their_variable(flag, prefix);
         let role = role.mut_args(with_variable);
         role.mut_subcommands(|part| part.mut_args(with_variable))
-    });
-    let matches = help::grouped(tepui_show::with_both_spellings(command)).get_matches();
-    // No error is expected: the matches come from this same command.
-    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    })
 }
 
 /// These flags are read only from `TEPUI_<FLAG>`. Earlier releases ignored variables such as

@@ -39,6 +39,9 @@ pub(crate) struct IsolationFlags {
     /// agent that is not root runs all tasks as its own user.
     #[arg(long, env = "TEPUI_TASK_USERS", default_value = "ordinary")]
     pub(super) task_users: TaskUsers,
+    /// Users of this host that tasks may not run as, for example the one that runs a master.
+    #[arg(long, env = "TEPUI_DENIED_USERS", value_delimiter = ',')]
+    pub(super) denied_users: Vec<String>,
     /// Protections of containers to switch off: memory, cpu, processes, devices, pid_namespace,
     /// ipc_namespace, no_new_privileges, seccomp, disk, user_namespace, private_files. All are on
     /// where the host allows it. Without user_namespace, root in an image is root of the host, with
@@ -119,6 +122,7 @@ impl IsolationFlags {
             devices: self.allowed_devices.clone(),
             gpus: Gpus::open(&self.gpus(), run_dir.gpus_file()),
             root_tasks: self.task_users == TaskUsers::Root,
+            denied_users: self.denied_users.clone(),
             seccomp_folder: containers.seccomp_config_dir.clone(),
             images: containers.image_places(work_dir.root()),
             favordynmods: self.cgroups_favordynmods,

@@ -81,6 +81,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let served = flags.limits.serve(router, flags.guard());
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
+    tepui_base::cli::notify::ready();
     let ended = run_until_told(&mut signals, &node, node_loop.run(clock, inputs, progress)).await;
     accepting.abort();
     finish(flags, &containers, ended).await

@@ -100,6 +100,8 @@ pub struct Options {
     pub gpus: Gpus,
     /// Whether tasks may be root on the host.
     pub root_tasks: bool,
+    /// The accounts of the host that tasks may not use.
+    pub denied_users: Vec<String>,
     /// The folder with filters for system calls that tasks can name.
     pub seccomp_folder: Option<PathBuf>,
     /// Where the files of images are.
@@ -244,7 +246,7 @@ impl Isolation {
     /// The account of this name, if tasks may use it. Without a name, it is the agent's own.
     ///
     /// # Errors
-    /// When there is no such account, or when it is root and tasks may not be root.
+    /// When there is no such account, or tasks may not use it.
     pub fn user(&self, name: Option<&str>) -> Result<User, String> {
         let user = User::named(name)?;
         if user.is_root() && !self.options.root_tasks {
@@ -254,7 +256,14 @@ impl Isolation {
                  agent with --task_users=root",
             ));
         }
-        Ok(user)
+        // Ids are compared, because an account can have several names.
+        let is_same = |name: &&String| User::named(Some(name)).is_ok_and(|it| it.id() == user.id());
+        match self.options.denied_users.iter().find(is_same) {
+            Some(name) if geteuid().is_root() => Err(format!(
+                "tasks cannot run as {name} on this agent (--denied_users): name another user"
+            )),
+            _ => Ok(user),
+        }
     }
 
     /// The parts of a container that all have in common.

@@ -20,7 +20,8 @@ pub fn keep(path: PathBuf) {
             let one = |master: &MasterInfo| format!("{}={}", master.id.0, master.address);
             let text = masters.iter().map(one).collect::<Vec<_>>().join(",") + "\n";
             let path = path.clone();
-            let write = move || replaced::write(&path, text.as_bytes());
+            // The host's other parts read it, and need not be root.
+            let write = move || replaced::write_public(&path, text.as_bytes());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
                 tracing::warn!(%error, "cannot store the list of masters");
             }

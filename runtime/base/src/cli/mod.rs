@@ -7,6 +7,7 @@ pub mod limits;
 mod log_lines;
 pub mod logging;
 pub mod mesos_files;
+pub mod notify;
 pub mod process;
 pub mod security;
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -155,6 +155,24 @@ impl Replacer {
 /// # Errors
 /// When the disk refuses; then the former version is still there.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
+    write_with(path, |file| file.write_all(bytes))
+}
+
+/// Like [`write()`], for a file that all users may read.
+///
+/// # Errors
+/// When the disk refuses; then the former version is still there.
+pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
+    write_with(path, |file| {
+        file.set_permissions(PermissionsExt::from_mode(0o644))?;
+        file.write_all(bytes)
+    })
+}
+
+fn write_with(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> std::io::Result<()>,
+) -> Result<(), DiskError> {
     let fresh = path.with_extension("new");
     // These files hold the environments of apps, so only their owner may read them. A file that a
     // crash has left would keep its mode.
@@ -165,7 +183,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
         .mode(0o600)
         .open(&fresh);
     let mut file = created.map_err(tried("cannot create", &fresh))?;
-    file.write_all(bytes)
+    fill(&mut file)
         .and_then(|()| file.sync_all())
         .map_err(tried("cannot write", &fresh))?;
     fs::rename(&fresh, path).map_err(tried("cannot rename", &fresh))?;

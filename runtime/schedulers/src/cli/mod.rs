@@ -91,6 +91,7 @@ fn run<L: Hosted>(
         let (clock, masters) = (Clock::start(), flags.master.addresses().to_vec());
         let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
         let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner);
+        tepui_base::cli::notify::ready();
         until_stopped(node, signals).await
     })
 }

@@ -3,6 +3,7 @@
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, CommandFactory};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
@@ -14,8 +15,8 @@ use toml::{Spanned, Value};
 pub(super) const FILE: &str = "node.toml";
 
 const HEAD: &str = "\
-# What 'tepui start' runs on this host. Each table is a part, and each key is a flag of that part:
-# see 'tepui agent --help'. A change takes effect at the next start.
+# Each table is a part that this host runs, and each key is a flag: see 'tepui agent --help'. After
+# a change, run 'systemctl restart tepui.target', or without the package 'tepui start' again.
 ";
 
 /// Flags that follow from the host's identity.
@@ -57,9 +58,7 @@ impl Role {
 
     /// Its subcommand, which defines its flags.
     pub(super) fn command(self) -> clap::Command {
-        let program = crate::cli::Arguments::command();
-        let command = program.find_subcommand(self.name());
-        command.expect("each role is a subcommand").clone()
+        subcommand(self.name())
     }
 }
 
@@ -73,16 +72,16 @@ pub(super) struct NodeConfig {
     pub(super) parts: BTreeMap<Role, Settings>,
 }
 
-type Table = Option<BTreeMap<Spanned<String>, Value>>;
+pub(super) type Table = BTreeMap<Spanned<String>, Value>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
     ip: IpAddr,
-    master: Table,
-    agent: Table,
-    service: Table,
-    cron: Table,
+    master: Option<Table>,
+    agent: Option<Table>,
+    service: Option<Table>,
+    cron: Option<Table>,
 }
 
 impl NodeConfig {
@@ -99,33 +98,12 @@ impl NodeConfig {
 
     /// The error follows the name of the file.
     fn parse(text: &str) -> Result<NodeConfig, String> {
-        let at = |offset: usize, why: &str| {
-            let line = text
-                .bytes()
-                .take(offset)
-                .filter(|byte| *byte == b'\n')
-                .count()
-                + 1;
-            format!(":{line}: {why}")
-        };
-        let written: Written = toml::from_str(text).map_err(|error| {
-            // Only the message: the library would quote the line, which can have a password.
-            at(error.span().map_or(0, |span| span.start), error.message())
-        })?;
+        let written: Written = from_toml(text)?;
         let tables = [written.master, written.agent, written.service, written.cron];
         let mut parts = BTreeMap::new();
         for (role, table) in Role::ALL.into_iter().zip(tables) {
             let Some(table) = table else { continue };
-            let (command, mut settings) = (role.command(), Settings::new());
-            for (key, value) in table {
-                let checked = as_text(&value).and_then(|value| {
-                    check(&command, key.get_ref(), &value)?;
-                    Ok(value)
-                });
-                let value = checked.map_err(|why| at(key.span().start, &why))?;
-                settings.insert(key.into_inner(), value);
-            }
-            parts.insert(role, settings);
+            parts.insert(role, checked(text, &role.command(), table)?);
         }
         if parts.is_empty() {
             return Err(String::from(
@@ -177,6 +155,45 @@ impl NodeConfig {
     }
 }
 
+/// An error at an offset of `text`, to follow the name of the file.
+fn at(text: &str, offset: usize, why: &str) -> String {
+    let before = text.bytes().take(offset);
+    let line = before.filter(|byte| *byte == b'\n').count() + 1;
+    format!(":{line}: {why}")
+}
+
+pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        // Only the message: the library would quote the line, which can have a password.
+        at(
+            text,
+            error.span().map_or(0, |span| span.start),
+            error.message(),
+        )
+    })
+}
+
+/// The flags of `command` in a table of `text`.
+pub(super) fn checked(
+    text: &str,
+    command: &clap::Command,
+    table: Table,
+) -> Result<Settings, String> {
+    let one = |(key, value): (Spanned<String>, Value)| {
+        let wrong = |why: String| at(text, key.span().start, &why);
+        let value = as_text(&value).map_err(wrong)?;
+        check(command, key.get_ref(), &value).map_err(wrong)?;
+        Ok((key.into_inner(), value))
+    };
+    table.into_iter().map(one).collect()
+}
+
+pub(super) fn subcommand(name: &str) -> clap::Command {
+    let program = crate::cli::Arguments::command();
+    let command = program.find_subcommand(name);
+    command.expect("each part is a subcommand").clone()
+}
+
 fn as_text(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
@@ -210,7 +227,7 @@ pub(super) fn argument(command: &clap::Command, key: &str, value: &str) -> Optio
 /// Checks that `command` has this flag, and accepts this value.
 pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(), String> {
     let part = command.get_name().to_owned();
-    if AUTOMATIC.contains(&key) {
+    if AUTOMATIC.contains(&key) && Role::ALL.iter().any(|role| role.name() == part) {
         return Err(format!("'tepui start' sets {key} by itself: remove it"));
     }
     let words = [part.clone()]

@@ -31,15 +31,13 @@ pub struct Flags {
     ca_key_file: Option<PathBuf>,
 }
 
-/// Founds the cluster unless that was done before, and runs it until a signal stops it.
+/// Founds the cluster unless that was done before, and runs it until a signal stops it, or starts
+/// its units.
 ///
 /// # Errors
 /// When a flag is wrong, the folder belongs to another cluster, or a part cannot start.
 pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
-    let (folder, start) = (
-        flags.setup.place.folder()?,
-        flags.setup.place.start_command(),
-    );
+    let (folder, start) = (flags.setup.place.folder()?, flags.setup.start_command());
     let (_lock, stored) = setup::open(&folder)?;
     if stored.is_none() {
         found(flags, &folder)?;
@@ -67,7 +65,10 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         Ok(text) => print(text),
         Err(why) => report(format_args!("cannot make a token to join: {why}")),
     };
-    process::block_on(1, running::run(&host, greet))
+    match flags.setup.uses_units() {
+        true => super::units::run(&host, greet),
+        false => process::block_on(1, running::run(&host, greet)),
+    }
 }
 
 /// Each step can be repeated after an interruption.

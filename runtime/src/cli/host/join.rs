@@ -1,7 +1,9 @@
 //! `tepui join`: adds this host to a secure cluster, and runs it.
 
 use super::config::Role;
+use super::parts::Host;
 use super::setup::{self, SECURITY, SetupFlags};
+use super::units;
 use crate::cli::supervisor::{Part, print};
 use clap::Args;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -80,7 +82,8 @@ impl Flags {
     }
 }
 
-/// Joins unless that was done before, and runs the host until a signal stops it.
+/// Joins unless that was done before, and runs the host until a signal stops it, or starts its
+/// units.
 ///
 /// # Errors
 /// When a flag is wrong, the masters refuse, or the folder belongs to another cluster.
@@ -116,14 +119,22 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         (None, ..) => return Err(Failure::usage(format!("this host has not joined: {USAGE}"))),
     }
     if flags.setup.no_start {
-        let start = flags.setup.place.start_command();
+        let start = flags.setup.start_command();
         print(format_args!("This host has joined. '{start}' runs it."));
         return Ok(ExitCode::SUCCESS);
     }
+    let arguments = match flags.setup.uses_units() {
+        true if flags.token.is_none() => return units::run(&Host::open(&folder)?, async || ()),
+        true => ["join".into()]
+            .into_iter()
+            .chain(flags.ip.map(|ip| format!("--ip={ip}")))
+            .collect(),
+        false => vec!["start".into(), format!("--work_dir={}", folder.display())],
+    };
     drop(lock);
     // All users of a host can read command lines, so the one with the token must not stay.
     let start = Part {
-        arguments: vec!["start".into(), format!("--work_dir={}", folder.display())],
+        arguments,
         ..Part::default()
     };
     Err(Failure::run(format!(

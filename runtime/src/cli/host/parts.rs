@@ -2,6 +2,7 @@
 
 use super::config::{self, NodeConfig, Role, Settings};
 use super::setup::SECURITY;
+use super::units;
 use crate::cli::supervisor::Part;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -131,6 +132,13 @@ impl Host {
         flags.map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
+    /// The flags of a part that the configuration has.
+    pub(super) fn settings(&self, role: Role) -> Settings {
+        let mut settings = self.usual(role);
+        settings.extend(self.config.parts[&role].clone());
+        settings
+    }
+
     /// How to run a part that the configuration has, with the masters as they are now.
     pub(super) fn part(&self, role: Role) -> Part {
         let mut part = Part {
@@ -138,9 +146,8 @@ impl Host {
             arguments: vec![role.name().to_owned()],
             ..Part::default()
         };
-        let (command, mut settings) = (role.command(), self.usual(role));
-        settings.extend(self.config.parts[&role].clone());
-        for (key, value) in settings {
+        let command = role.command();
+        for (key, value) in self.settings(role) {
             let private = config::flag(&command, &key).filter(|it| it.is_hide_env_values_set());
             match private.and_then(|flag| flag.get_env()?.to_str()) {
                 Some(variable) => part.variables.push((variable.to_owned(), value)),
@@ -155,6 +162,10 @@ impl Host {
             let hidden = [&self.folder].into_iter().chain(&settings);
             let flags = hidden.map(|folder| format!("--hidden_paths={}", folder.display()));
             part.arguments.extend(flags);
+            if units::exist_for(&self.folder) {
+                let users = units::USERS.join(",");
+                part.arguments.push(format!("--denied_users={users}"));
+            }
         }
         part
     }

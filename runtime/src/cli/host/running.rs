@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
-use tepui_base::cli::{Failure, report};
+use tepui_base::cli::{Failure, report, security};
 use tepui_base::http::client::{self, Answer};
 use tepui_base::http::secure::Expect;
 use tepui_master::http::masters::{Masters, Progress, Reply, Wanted};
@@ -26,10 +26,16 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Runs all parts until a signal stops them. Tasks go on. Calls `greet` when the host is ready.
 pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
+    super::units::check_stopped(&host.folder)?;
     let signals = StopSignals::listen()?;
+    let log = |role: Role| {
+        let log = host.folder.join(format!("logs/{}.log", role.name()));
+        let last = supervisor::last_line(&log);
+        format!("{} ends with: {last}", log.display())
+    };
     let (was_written, is_ready) = (written(host), Cell::new(false));
     let announce = async {
-        until_ready(host, was_written).await;
+        until_ready(host, was_written, log).await;
         is_ready.set(true);
         report(format_args!("logs are in {}/logs", host.folder.display()));
         if !rustix::process::geteuid().is_root() && host.config.parts.contains_key(&Role::Agent) {
@@ -39,10 +45,7 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             );
         }
         greet().await;
-        let first = Role::ALL
-            .into_iter()
-            .find_map(|role| host.config.advertised(role));
-        print(format_args!("ready https://{}", first.unwrap_or_default()));
+        print_ready(host);
         std::future::pending().await
     };
     let live = async |supervisor: &mut Supervisor| {
@@ -59,6 +62,12 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
         );
     }
     result
+}
+
+pub(super) fn print_ready(host: &Host) {
+    let mut roles = Role::ALL.into_iter();
+    let first = roles.find_map(|role| host.config.advertised(role));
+    print(format_args!("ready https://{}", first.unwrap_or_default()));
 }
 
 /// Starts the parts, and starts them again when they end. It only returns errors.
@@ -95,27 +104,41 @@ async fn watch(
 }
 
 /// When the agent last wrote the list of masters. Each agent process does when it has registered.
-fn written(host: &Host) -> Option<SystemTime> {
+pub(super) fn written(host: &Host) -> Option<SystemTime> {
     std::fs::metadata(host.masters_file()).ok()?.modified().ok()
 }
 
-/// Waits without a limit: after a power failure, the other masters may return much later.
-async fn until_ready(host: &Host, was_written: Option<SystemTime>) {
+/// Waits without a limit: after a power failure, the other masters may return much later. `log`
+/// describes the log of a part that is late.
+pub(super) async fn until_ready(
+    host: &Host,
+    was_written: Option<SystemTime>,
+    log: impl Fn(Role) -> String,
+) {
     let (began, mut reported) = (Instant::now(), String::new());
     for role in host.config.parts.keys() {
         while let Err(why) = check(host, *role, was_written).await {
             let is_late = began.elapsed() > PATIENCE;
             if is_late && why != reported {
-                let log = host.folder.join(format!("logs/{}.log", role.name()));
-                let (name, last) = (role.name(), supervisor::last_line(&log));
-                report(format_args!(
-                    "waiting for the {name}: {why}\n  {} ends with: {last}",
-                    log.display()
-                ));
+                let (name, log) = (role.name(), log(*role));
+                report(format_args!("waiting for the {name}: {why}\n  {log}"));
                 reported = why;
             }
             tokio::time::sleep(if is_late { SLOW_PAUSE } else { READY_PAUSE }).await;
         }
+    }
+}
+
+/// Adds the master that this process runs to the cluster's masters.
+pub(super) async fn until_member(host: &Host) {
+    security::identified().await;
+    let mut reported = String::new();
+    while let Err(why) = become_member(host).await {
+        if why != reported {
+            report(format_args!("waiting to join the masters: {why}"));
+            reported = why;
+        }
+        tokio::time::sleep(SLOW_PAUSE).await;
     }
 }
 
@@ -159,8 +182,11 @@ async fn become_member(host: &Host) -> Result<(), String> {
 /// An address that leads to the leader, and its list of masters. All masters are asked at once,
 /// because one that is lost for good must not delay its replacement.
 pub(super) async fn leader(host: &Host) -> Result<(String, Masters), String> {
-    // The parts renew the certificate, for example after the host was off for long.
-    host.security.install()?;
+    // The parts renew the certificate, for example after the host was off for long. A master
+    // in this process installs it itself.
+    if security::identity().is_none() {
+        host.security.install()?;
+    }
     let mut asking = JoinSet::new();
     for address in host.masters() {
         asking.spawn(async move {

@@ -1,7 +1,7 @@
 //! What `tepui init` and `tepui join` share: their flags, and the checks before a host is set up.
 
-use super::Place;
 use super::config::{self, NodeConfig, Role, Settings};
+use super::{Place, units};
 use clap::{Args, ValueEnum};
 use std::collections::BTreeMap;
 use std::fs;
@@ -47,9 +47,13 @@ pub(super) struct SetupFlags {
     /// More DNS names and addresses for this host's certificate: name[,name..].
     #[arg(long, value_delimiter = ',')]
     names: Vec<String>,
-    /// Only set the host up. 'tepui start' runs it later.
+    /// Only set the host up. 'tepui start' runs it later, or with the package 'systemctl enable
+    /// --now tepui.target'.
     #[arg(long)]
     pub(super) no_start: bool,
+    /// Run in the foreground, although the package's units of systemd are installed.
+    #[arg(long)]
+    foreground: bool,
 }
 
 impl std::fmt::Debug for SetupFlags {
@@ -59,6 +63,20 @@ impl std::fmt::Debug for SetupFlags {
 }
 
 impl SetupFlags {
+    /// Whether systemd runs this host.
+    pub(super) fn uses_units(&self) -> bool {
+        let is_usual = !self.foreground && self.place.work_dir.is_none();
+        is_usual && self.place.folder().is_ok_and(|it| units::exist_for(&it))
+    }
+
+    /// The command that starts this host, for messages.
+    pub(super) fn start_command(&self) -> String {
+        match self.uses_units() {
+            true => units::START.into(),
+            false => self.place.start_command(),
+        }
+    }
+
     /// Each flag of a part that is given, with its last value.
     fn given(&self) -> Result<BTreeMap<(Role, String), String>, Failure> {
         let ports = [
@@ -138,10 +156,13 @@ impl SetupFlags {
             None if ip.is_some_and(|ip| ip != stored.ip) => String::from("ip"),
             None => return Ok(()),
         };
+        let start = match self.uses_units() {
+            true => units::RESTART.into(),
+            false => self.place.start_command(),
+        };
         Err(Failure::usage(format!(
-            "this host is set up already, with another {other}: change it in {}, and run '{}'",
+            "this host is set up already, with another {other}: change it in {}, and run '{start}'",
             self.place.folder()?.join(config::FILE).display(),
-            self.place.start_command()
         )))
     }
 

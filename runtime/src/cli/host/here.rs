@@ -1,0 +1,86 @@
+//! The parts that `tepui start PART` runs in its own process.
+
+use super::config::{self, Role, Settings};
+use super::parts::Host;
+use super::running;
+use crate::cli::{self, Arguments};
+use clap::FromArgMatches;
+use std::process::ExitCode;
+use tepui_base::cli::{Failure, process};
+
+/// Where HAProxy's configuration is written by default: the `StateDirectory=` of its unit.
+const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
+
+/// Runs a master that may not be a member yet, with a thread that adds it to the others.
+pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
+    let settings = host.settings(Role::Master);
+    std::thread::spawn(move || {
+        process::block_on(1, async {
+            running::until_member(&host).await;
+            Ok(ExitCode::SUCCESS)
+        })
+    });
+    run(Role::Master.name(), &settings)
+}
+
+/// Runs `dns` or `haproxy` with the flags in its file. The host need not be in the cluster.
+pub(super) fn discovery(name: &str) -> Result<ExitCode, Failure> {
+    let path = format!("/etc/tepui/{name}.toml");
+    let text = std::fs::read_to_string(&path).map_err(|error| format!(": {error}"));
+    let settings = text.and_then(|text| parse(name, &text));
+    let settings = settings.map_err(|why| Failure::usage(format!("{path}{why}")))?;
+    run(name, &settings)
+}
+
+/// The error follows the name of the file.
+fn parse(name: &str, text: &str) -> Result<Settings, String> {
+    let mut settings = config::checked(text, &config::subcommand(name), config::from_toml(text)?)?;
+    if settings.contains_key("master") == settings.contains_key("marathon") {
+        return Err(String::from(
+            ": set either master = [\"HOST:5050\"] or marathon = [\"HOST:8080\"]",
+        ));
+    }
+    if name == "haproxy" {
+        let output = settings.entry(String::from("output"));
+        output.or_insert_with(|| HAPROXY_OUTPUT.into());
+    }
+    Ok(settings)
+}
+
+fn run(name: &str, settings: &Settings) -> Result<ExitCode, Failure> {
+    let command = config::subcommand(name);
+    let flags = settings.iter();
+    let flags = flags.filter_map(|(key, value)| config::argument(&command, key, value));
+    let words = ["tepui", name].map(String::from).into_iter().chain(flags);
+    let matches = cli::with_variables().try_get_matches_from(words);
+    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
+    let arguments = arguments.map_err(|error| Failure::usage(error.to_string()))?;
+    match arguments.command {
+        cli::Command::Master(flags) => tepui_master::cli::run(&flags),
+        cli::Command::Dns(flags) => cli::discovery::dns(*flags),
+        cli::Command::Haproxy(flags) => cli::discovery::haproxy(*flags),
+        _ => unreachable!("{name} is started as a program"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_examples_of_the_package_are_valid_and_a_typing_error_has_its_line() {
+        let dns = include_str!("../../../deploy/package/units/dns.toml");
+        let haproxy = include_str!("../../../deploy/package/units/haproxy.toml");
+        for (name, text) in [("dns", dns), ("haproxy", haproxy)] {
+            assert!(parse(name, text).unwrap_err().contains("set either master"));
+            let text = text.replace("# ", "## ").replace("\n#", "\n");
+            let settings = parse(name, &text).unwrap();
+            assert_eq!(settings["token_file"], "/etc/tepui/view.token");
+            assert_eq!(settings.contains_key("output"), name == "haproxy");
+        }
+        assert_eq!(
+            parse("dns", "master = 'm1'\nresolver = '::1'").unwrap_err(),
+            ":2: the dns has no flag resolver: did you mean resolvers?"
+        );
+    }
+}

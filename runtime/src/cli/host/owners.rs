@@ -1,0 +1,87 @@
+//! Gives a host's files the owners that its units need. This runs as root before each start, so
+//! it also covers what root has written since: a rescue, a restore, a run in the foreground.
+//!
+//! | file | owner |
+//! |---|---|
+//! | the work directory, `masters`, `agent/` | root |
+//! | `node.toml` | root, since it has the agent's flags. The group `tepui` may read it |
+//! | `security/` | `tepui`, unless the host runs only an agent |
+//! | `master/`, `service/`, `cron/`, `../marks/` | `tepui` |
+
+use super::config::{self, NodeConfig, Role};
+use super::parts::MASTERS;
+use super::setup::SECURITY;
+use super::units::{self, USERS};
+use nix::unistd::User;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use tepui_base::cli::report;
+
+/// The `ExecCondition=` of a part: it fails if the host does not run that part. Errors are left to
+/// the part, because systemd would skip it, and show no failure.
+pub(super) fn prepare(folder: &Path, role: Role) -> ExitCode {
+    let roles = match NodeConfig::read(folder) {
+        Ok(Some(config)) if config.parts.contains_key(&role) => config.parts.into_keys().collect(),
+        Ok(_) => {
+            let (name, file) = (role.name(), folder.join(config::FILE));
+            report(format_args!(
+                "not started: there is no [{name}] in {}, which 'tepui init' or 'join' writes",
+                file.display()
+            ));
+            return ExitCode::FAILURE;
+        }
+        Err(_) => Vec::new(),
+    };
+    if let Err(error) = set(folder, role, &roles) {
+        let shown = folder.display();
+        report(format_args!("cannot set the owners in {shown}: {error}"));
+    }
+    ExitCode::SUCCESS
+}
+
+fn set(folder: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
+    let missing = || io::Error::other("there is no user tepui: run 'systemd-sysusers'");
+    let user = User::from_name(USERS[0])?.ok_or_else(missing)?;
+    let set_mode = |path: &Path, mode| fs::set_permissions(path, PermissionsExt::from_mode(mode));
+    let above = folder.parent().unwrap_or(folder);
+    set_mode(above, above.metadata()?.mode() | 0o011)?;
+    let file = folder.join(config::FILE);
+    for (path, group, mode) in [
+        (folder, 0, 0o711),
+        (file.as_path(), user.gid.as_raw(), 0o640),
+    ] {
+        chown(path, Some(0), Some(group))?;
+        set_mode(path, mode)?;
+    }
+    // The file is missing until the agent has registered.
+    let _ = set_mode(&folder.join(MASTERS), 0o644);
+    if roles.iter().all(|role| *role == Role::Agent) {
+        return Ok(());
+    }
+    // A renewal takes this lock too, and gives its files to the folder's owner.
+    let security = File::open(folder.join(SECURITY))?;
+    security.lock()?;
+    give(&folder.join(SECURITY), &user)?;
+    if role == Role::Master {
+        give(&above.join("marks"), &user)?;
+    }
+    if role != Role::Agent {
+        give(&folder.join(role.name()), &user)?;
+    }
+    Ok(())
+}
+
+/// Creates a folder, and gives it to `user` with all that is in it.
+fn give(folder: &Path, user: &User) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(folder)?;
+    // Root may have linked the folder to another disk. Links within it are not followed.
+    let (owner, folder) = (format!("{}:{}", user.uid, user.gid), folder.canonicalize()?);
+    let changed = units::call(Command::new("chown").args(["-R", "-P", &owner]).arg(folder));
+    changed
+        .map(drop)
+        .map_err(|why| io::Error::other(why.message))
+}

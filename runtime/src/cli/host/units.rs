@@ -1,0 +1,119 @@
+//! Runs a host as the package's units of systemd.
+
+use super::config::Role;
+use super::parts::Host;
+use super::running;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::time::{Duration, SystemTime};
+use tepui_base::cli::{Failure, process, report};
+
+/// The work directory of the units.
+const FOLDER: &str = "/var/lib/tepui/node";
+
+const TARGET: &str = "tepui.target";
+
+pub(super) const START: &str = "systemctl enable --now tepui.target";
+pub(super) const RESTART: &str = "systemctl restart tepui.target";
+
+/// The users of the units that are not root.
+pub(super) const USERS: [&str; 2] = ["tepui", "tepui-proxy"];
+
+/// How long a command waits for the cluster. Its caller is often a script.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The pause between two checks for a failed unit. It is shorter than the units' `RestartSec`.
+const CHECK_PAUSE: Duration = Duration::from_millis(500);
+
+/// Whether this process is root on a host whose systemd has units for `folder`.
+pub(super) fn exist_for(folder: &Path) -> bool {
+    let has_target = |top: &&str| Path::new(top).join("systemd/system").join(TARGET).exists();
+    folder == Path::new(FOLDER)
+        && rustix::process::geteuid().is_root()
+        && Path::new("/run/systemd/system").is_dir()
+        && ["/usr/lib", "/lib", "/usr/local/lib", "/etc"]
+            .iter()
+            .any(has_target)
+}
+
+fn unit(role: Role) -> String {
+    format!("tepui-{}.service", role.name())
+}
+
+/// Runs a program, and returns its output.
+pub(super) fn call(command: &mut Command) -> Result<String, Failure> {
+    let program = command.get_program().display().to_string();
+    let failed = |why: &str| Failure::run(format!("{program} has failed: {}", why.trim()));
+    let output = command.output();
+    let output = output.map_err(|error| failed(&error.to_string()))?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(failed(&String::from_utf8_lossy(&output.stderr))),
+    }
+}
+
+fn is_active(role: Role) -> bool {
+    call(Command::new("systemctl").args(["is-active", &unit(role)])).is_ok()
+}
+
+/// Fails if a unit runs in `folder`. The units do not take the lock of that folder.
+pub(super) fn check_stopped(folder: &Path) -> Result<(), Failure> {
+    match exist_for(folder) && Role::ALL.into_iter().any(is_active) {
+        true => Err(Failure::usage(format!(
+            "systemd runs this host: stop it first, with 'systemctl stop {TARGET}'"
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// Fails with the journal of the first part that does not run.
+fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
+    let Some(role) = host.config.parts.keys().find(|role| !is_active(**role)) else {
+        return Ok(());
+    };
+    let (unit, since) = (unit(*role), since.duration_since(SystemTime::UNIX_EPOCH));
+    let since = format!("--since=@{}", since.unwrap_or_default().as_secs());
+    // Without this, the last lines may be missing.
+    let _ = call(Command::new("journalctl").arg("--sync"));
+    let flags = ["--unit", &unit, &since, "--lines=12", "--output=cat"];
+    let lines = call(Command::new("journalctl").args(flags)).unwrap_or_else(|why| why.message);
+    Err(Failure::run(format!(
+        "{unit} has failed:\n{}\nCorrect that, and run this command again. 'journalctl -u {unit}' \
+         has the whole log",
+        lines.trim()
+    )))
+}
+
+/// Enables and starts the units, and returns when the host is ready. Calls `greet` then.
+pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
+    let began = SystemTime::now();
+    // An agent that runs already does not write the list again.
+    let was_written = running::written(host).filter(|_| !is_active(Role::Agent));
+    call(Command::new("systemctl").args(["enable", TARGET]))?;
+    let started = call(Command::new("systemctl").args(["start", TARGET]));
+    // The target also starts if a part fails.
+    check_running(host, began)?;
+    started?;
+    let log = |role| format!("'journalctl -u {}' has its log", unit(role));
+    let watch = async {
+        loop {
+            tokio::time::sleep(CHECK_PAUSE).await;
+            if let Err(failure) = check_running(host, began) {
+                return failure;
+            }
+        }
+    };
+    process::block_on(1, async {
+        tokio::select! {
+            () = running::until_ready(host, was_written, log) => {}
+            failure = watch => return Err(failure),
+            () = tokio::time::sleep(READY_TIMEOUT) => return Err(Failure::run(
+                "this host is not ready yet. Its units go on: repeat this command to wait longer",
+            )),
+        }
+        report("systemd runs this host: journalctl -u 'tepui-*' shows the logs");
+        greet().await;
+        running::print_ready(host);
+        Ok(ExitCode::SUCCESS)
+    })
+}
