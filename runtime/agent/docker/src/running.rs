@@ -122,7 +122,7 @@ impl Running {
     }
 
     /// The pid of the container's first process on the host. `None` if it had ended when the
-    /// container was first seen.
+    /// container was first seen, or if this agent cannot see it.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.state.pid
@@ -239,7 +239,9 @@ impl State {
         let pid = inspected.state.as_ref().and_then(|state| state.pid);
         let pid = pid.filter(|pid| *pid > 0);
         let process = pid.and_then(|pid| Process::of_container(pid, &id));
-        let written = written::folders(&inspected, pid.filter(|_| process.is_some()));
+        // For an agent in a container, the number may be that of another process.
+        let pid = pid.filter(|_| process.is_some());
+        let written = written::folders(&inspected, pid);
         let config = inspected.config.unwrap_or_default();
         let memory = inspected
             .host_config
@@ -332,5 +334,24 @@ impl fmt::Debug for Running {
             .field("name", &self.state.name)
             .field("pid", &self.state.pid)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_process_with_the_same_number_is_not_the_container() {
+        let inspected = ContainerInspectResponse {
+            id: Some("f".repeat(64)),
+            state: Some(bollard::models::ContainerState {
+                pid: Some(std::process::id().into()),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let state = State::new(String::new(), inspected, PathBuf::new());
+        assert_eq!(state.pid, None);
     }
 }
