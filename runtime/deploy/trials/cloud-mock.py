@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import boto3  # type: ignore
-from moto.iam.access_control import IAMPolicy, PermissionResult  # type: ignore
+from moto.iam.access_control import IAMPolicy  # type: ignore[import-not-found, unused-ignore]
 
 network, admin, role_prefix = sys.argv[1:]
 ec2, iam = boto3.client("ec2"), boto3.client("iam")
@@ -19,10 +19,11 @@ own = [{"Name": "vpc-id", "Values": [vpc]}]
 
 groups = ec2.describe_security_groups(Filters=own)["SecurityGroups"]
 [group] = [one for one in groups if one["GroupName"] != "default"]
+KEYS = {"IpRanges": "CidrIp", "Ipv6Ranges": "CidrIpv6", "UserIdGroupPairs": "GroupId"}
 opened = {
     (rule["IpProtocol"], rule.get("FromPort", -1), rule.get("ToPort", -1), source[key])
     for rule in group["IpPermissions"]
-    for kind, key in [("IpRanges", "CidrIp"), ("Ipv6Ranges", "CidrIpv6"), ("UserIdGroupPairs", "GroupId")]
+    for kind, key in KEYS.items()
     for source in rule[kind]
 }
 assert opened == {("tcp", 22, 22, admin), ("-1", -1, -1, group["GroupId"])}, opened
@@ -38,7 +39,7 @@ for kind, wanted in ("master", ALL), ("agent", {("Get", "agent")}):
         document = ast.literal_eval(document)
     check = IAMPolicy(json.dumps(document)).is_action_permitted
     arn = f"arn:aws:ssm:us-east-1:123456789012:parameter/tepui/{vpc}/"
-    may = {(v, n) for v, n in ALL if check(f"ssm:{v}Parameter", arn + n) == PermissionResult.PERMITTED}
+    may = {(v, n) for v, n in ALL if check(f"ssm:{v}Parameter", arn + n).name == "PERMITTED"}
     assert may == wanted, (kind, may)
 
 templates = [
