@@ -162,8 +162,7 @@ def publish() -> None:
         lines = run("tepui", *words, "--context", "cloud", "--json").splitlines()
         return [json.loads(line) for line in lines]
 
-    whoami = subprocess.run(["tepui", "whoami", "--context", "cloud"], capture_output=True)
-    if whoami.returncode:
+    if subprocess.call(["tepui", "whoami", "--context", "cloud"], stdout=subprocess.DEVNULL):
         masters = ",".join(f"{master}:{PORT}" for master in MASTERS)
         run("tepui", "login", masters, "--name", "cloud", "--security_dir", f"{NODE}/security")
     # One writer is enough, and the leader is in touch with a majority.
@@ -206,5 +205,5 @@ if __name__ == "__main__":
         sys.exit(2)
     try:
         {"setup": setup, "publish": publish, "leave": leave}[sys.argv[1]]()
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - each attempt logs one line, not a traceback
         sys.exit(f"{sys.argv[1]} failed: {error}")
