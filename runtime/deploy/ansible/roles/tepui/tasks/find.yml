@@ -6,6 +6,8 @@
   delegate_to: "{{ item }}"
   run_once: true  # noqa: run-once[task]
   ignore_unreachable: true
+  # Without this, run_once ends the play for an unreachable master, although that is ignored.
+  ignore_errors: true
   register: tepui_asked
   changed_when: "'Logged in' in tepui_asked.stderr | default('')"
   failed_when: false
