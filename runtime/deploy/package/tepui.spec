@@ -13,6 +13,7 @@ Version: @VERSION@
 Release: 1
 Summary: Cluster manager for services, jobs and Mesos frameworks
 License: Apache-2.0
+Group: System/Daemons
 Packager: @MAINTAINER@
 Requires: systemd
 Requires(post,preun,postun): systemd
@@ -26,6 +27,7 @@ hosts. The package starts nothing: "tepui init" sets up the first host, and
 
 %package mesos
 Summary: Commands, units and configuration files of Mesos for Tepui
+Group: System/Daemons
 BuildArch: noarch
 Requires: tepui >= %{version} bash hostname util-linux
 Requires(post,preun,postun): systemd

@@ -26,6 +26,7 @@ mod mesos_cli;
 mod nested;
 mod networks;
 mod output;
+mod package;
 mod pulls;
 mod restarts;
 mod revocable;

@@ -3,7 +3,8 @@
 # namespace of the host. `FOLDER/enter PROGRAM..` runs a program there, once that file exists.
 #
 # Arguments: a Debian root, which is not changed; a FOLDER for its files; the host's name; and the layout
-# of its control groups: unified, hybrid or legacy.
+# of its control groups: unified, hybrid or legacy. With the FOLDER of a former run, it boots from
+# the disk of that run.
 set -eu
 lower=$1 folder=$2 name=$3 layout=$4
 group=tepui-host-$(stat -c %i "$folder")-$$
@@ -31,24 +32,25 @@ mount_groups() {
 
 # Runs as process 1 of the host.
 boot() {
-  cd "$folder" && mkdir upper work root
+  cd "$folder" && mkdir -p upper work root
   mount -t overlay -o "lowerdir=$lower,upperdir=upper,workdir=work" none root
   # Images and Docker Engine cannot keep their files on overlayfs.
   for path in var/lib srv tmp; do
-    cp -a "$lower/$path" "${path#*/}" && mount --bind "${path#*/}" "root/$path"
+    [ -e "${path#*/}" ] || cp -a "$lower/$path" "${path#*/}"
+    mount --bind "${path#*/}" "root/$path"
   done
   cd root
+  [ -e ../upper/etc/hostname ] || printf '127.0.0.1 localhost\n' >etc/hosts
   echo "$name" >etc/hostname
-  printf '127.0.0.1 localhost\n' >etc/hosts
   # These would act on the real host, or fail.
   for unit in systemd-udevd systemd-udev-trigger systemd-sysctl systemd-modules-load \
     systemd-binfmt systemd-random-seed systemd-pstore console-getty e2scrub_reap; do
-    ln -s /dev/null "etc/systemd/system/$unit.service"
+    ln -sf /dev/null "etc/systemd/system/$unit.service"
   done
   for unit in systemd-journald-audit.socket timers.target dev-hugepages.mount \
     sys-kernel-debug.mount sys-kernel-tracing.mount sys-kernel-config.mount \
     sys-fs-fuse-connections.mount proc-sys-fs-binfmt_misc.automount; do
-    ln -s /dev/null "etc/systemd/system/$unit"
+    ln -sf /dev/null "etc/systemd/system/$unit"
   done
   mount -t proc proc proc
   for path in proc/sys proc/sysrq-trigger; do
@@ -56,6 +58,9 @@ boot() {
   done
   # These settings belong to the network namespace, and CNI plug-ins write them.
   mount --bind /proc/sys/net proc/sys/net
+  # An agent detects a reboot by this id.
+  cat proc/sys/kernel/random/uuid >../boot_id
+  mount --bind -o ro ../boot_id proc/sys/kernel/random/boot_id
   mount -t sysfs -o ro sysfs sys
   mount -t tmpfs -o mode=755 none dev
   mount -t tmpfs -o mode=755 none run
@@ -95,8 +100,8 @@ make_group() {
 end() {
   set +e
   rm -f "$folder/enter"
-  # The kernel kills all processes of the host with its first one.
-  kill -KILL "${first:-${outer:-}}"
+  # The kernel kills all processes of the host with its first one, unless it is powered off.
+  [ ! -e "/proc/${outer:-}/exe" ] || kill -KILL "${first:-$outer}"
   wait
   for path in $groups; do
     for _ in $(seq 100); do
@@ -125,6 +130,7 @@ until first=$(tr -d ' ' <"/proc/$outer/task/$outer/children") && [ -n "$first" ]
   [ -e "/proc/$outer/exe" ] || exit 1
   sleep 0.02
 done
+echo "$first" >"$folder/pid"
 cat >"$folder/new" <<END
 #!/bin/sh
 for path in $groups; do echo 0 >\$path/session/cgroup.procs; done

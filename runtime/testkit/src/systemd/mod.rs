@@ -31,6 +31,8 @@ pub enum Layout {
 #[derive(Debug)]
 pub struct SystemdHost {
     script: Child,
+    /// Starts the script.
+    command: Command,
     folder: TempDir,
 }
 
@@ -57,7 +59,8 @@ impl SystemdHost {
         let path = |name: &str| folder.path().join(name);
         fs::write(path("host.sh"), SCRIPT).unwrap();
         let log = File::create(path("log")).unwrap();
-        let script = Command::new("sh")
+        let mut command = Command::new("sh");
+        let script = command
             .args([&path("host.sh"), &root, folder.path()])
             .args([name, &format!("{layout:?}").to_lowercase()])
             // Ctrl-C ends this program, but not the script, which removes what the host has left.
@@ -67,14 +70,38 @@ impl SystemdHost {
             .stderr(log)
             .spawn()
             .unwrap();
-        let mut host = SystemdHost { script, folder };
-        until("systemd runs", || {
-            let log = || fs::read_to_string(host.folder.path().join("log")).unwrap();
-            assert!(host.script.try_wait().unwrap().is_none(), "{}", log());
-            host.folder.path().join("enter").exists().then_some(())
-        });
-        host.run("systemctl is-system-running --wait || { systemctl --failed; false; }");
+        let mut host = SystemdHost {
+            script,
+            command,
+            folder,
+        };
+        host.until_booted();
         Some(host)
+    }
+
+    fn until_booted(&mut self) {
+        until("systemd runs", || {
+            let log = || fs::read_to_string(self.folder.path().join("log")).unwrap();
+            assert!(self.script.try_wait().unwrap().is_none(), "{}", log());
+            self.folder.path().join("enter").exists().then_some(())
+        });
+        self.run("systemctl is-system-running --wait || { systemctl --failed; false; }");
+    }
+
+    /// Shuts the host down in order, and boots it from the same disk, in the network namespace of
+    /// the calling thread.
+    pub fn reboot(&mut self) {
+        // The shutdown stops all processes of the host, so `enter` could hang.
+        let pid = fs::read_to_string(self.folder.path().join("pid")).unwrap();
+        let mut power_off = Command::new("sh");
+        power_off.args(["-c", &format!("kill -s RTMIN+4 {pid}")]);
+        assert!(power_off.status().unwrap().success());
+        let process = Path::new("/proc").join(pid.trim());
+        until("the host is off", || (!process.exists()).then_some(()));
+        drop(self.script.stdin.take());
+        self.script.wait().unwrap();
+        self.script = self.command.spawn().unwrap();
+        self.until_booted();
     }
 
     /// The command that runs these lines in a shell of the host, as root and outside of all units.
