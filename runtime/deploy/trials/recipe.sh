@@ -6,6 +6,7 @@
 . "$(dirname "$0")/hosts.sh"
 [ $# = 2 ] || fail "usage: $0 PACKAGE.deb NEWER.deb"
 older=$(realpath "$1") newer=$(realpath "$2") token=''
+any_token='tepui_(agent|master|user|login)_[^ ]{20,}'
 
 # The parameters of host $1 as JSON, with the prefix $2 before each key.
 parameters() {
@@ -22,7 +23,7 @@ run() {
 }
 must() { fail "$1: $(tail -n 60 "$output")"; }
 choose() { package=$1 sha256=$(sha256sum <"$2" | cut -d ' ' -f 1); }
-new_token() { on 1 tepui token create --join agent --ttl "$1" | grep -o 'tepui_agent_[^ ]*'; }
+new_token() { on 1 tepui token create --join agent --ttl "$1" 2>&1 | grep -oE "$any_token"; }
 tasks() { for n in 1 2; do on $n pgrep -f '^sleep 7777' || return; done; }
 
 # $1 lists the folders in which the tool keeps its logs and state.
@@ -50,7 +51,7 @@ check_recipe() {
   run 2 || must 'the second join failed'
   checked 'a join fails with an expired token, and then succeeds with a new one'
 
-  on 1 'tepui run /dev/stdin' >/dev/null <<'JSON'
+  on 1 'tepui run /dev/stdin' <<'JSON'
 {"id": "/app", "cmd": "exec sleep 7777", "instances": 2, "cpus": 0.1, "mem": 32,
  "constraints": [["rack", "UNIQUE"], ["room", "IS", "a b"]]}
 JSON
@@ -74,6 +75,6 @@ JSON
   for n in 1 2; do
     on $n "journalctl; find /run /tmp /var/log $1 -xdev -type f -exec cat {} +" >"$HOSTS_DIR/output.$n"
   done
-  ! grep -alE 'tepui_(agent|master|user|login)_\w{20}' "$HOSTS_DIR"/output.* || fail 'a token leaked'
+  ! grep -alE "$any_token" "$HOSTS_DIR"/output.* || fail 'a token leaked'
   checked 'no token is in the output, logs, reports or temporary files'
 }

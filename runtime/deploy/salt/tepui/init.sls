@@ -10,22 +10,20 @@
 #
 # Only `package` and `sha256` affect a host that is set up. Its flags are then in node.toml.
 {% set tepui = pillar['tepui'] %}
-{% set file = {'Debian': '/var/cache/tepui.deb', 'RedHat': '/var/cache/tepui.rpm'}[grains['os_family']] %}
+{% set file = {'Debian': '/var/cache/tepui.deb', 'RedHat': '/var/cache/tepui.rpm'}.get(grains['os_family'])
+  or raise('tepui supports the families Debian and RedHat, not ' ~ grains['os_family']) %}
 {% set config, token_file = '/var/lib/tepui/node/node.toml', '/run/tepui-join-token' %}
 
 tepui-package:
   file.managed:
     - name: {{ file }}
     - source: {{ tepui['package'] | json }}
-    # Salt ignores source_hash for salt:// and for paths.
+    # Salt ignores source_hash for a source in salt://.
     - source_hash: sha256={{ tepui['sha256'] }}
     - check_cmd: sh -c 'echo "{{ tepui['sha256'] }} $0" | sha256sum --check'
   pkg.installed:
-    - sources:
-      - tepui: {{ file }}
-    - require:
-      - file: tepui-package
-      - pkg: tepui-recommended
+    - sources: [tepui: {{ file }}]
+    - require: [file: tepui-package, pkg: tepui-recommended]
 
 # dpkg does not fetch what a package recommends.
 tepui-recommended:
@@ -45,8 +43,8 @@ tepui-token:
     - contents_pillar: tepui:token
     - mode: '0600'
     - show_changes: false
-    - require_in:
-      - cmd: tepui-setup
+    - require: [pkg: tepui-package]
+    - require_in: [cmd: tepui-setup]
 {% endif %}
 
 # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
@@ -61,16 +59,12 @@ tepui-setup:
         {%- endfor %}
         && tepui join
     - shell: /bin/sh
-    - env:
-      - HOME: /root
-    - require:
-      - pkg: tepui-package
-    - require_in:
-      - service: tepui.target
+    - env: [HOME: /root]
+    - require: [pkg: tepui-package]
+    - require_in: [service: tepui.target]
 {% endif %}
 
 tepui.target:
   service.running:
     - enable: true
-    - require:
-      - pkg: tepui-package
+    - require: [pkg: tepui-package]

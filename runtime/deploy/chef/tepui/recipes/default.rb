@@ -1,5 +1,4 @@
 require 'shellwords'
-
 tepui = node['tepui']
 raise 'set the attributes tepui.package and tepui.sha256' unless tepui['package'] && tepui['sha256']
 raise 'tepui supports the families debian and rhel' unless platform_family?('debian', 'rhel')
@@ -48,6 +47,4 @@ unless ::File.exist?('/var/lib/tepui/node/node.toml')
   end
 end
 
-systemd_unit 'tepui.target' do
-  action [:enable, :start]
-end
+systemd_unit('tepui.target') { action [:enable, :start] }

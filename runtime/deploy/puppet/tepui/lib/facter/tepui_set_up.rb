@@ -1,3 +1,1 @@
-Facter.add(:tepui_set_up) do
-  setcode { File.exist?('/var/lib/tepui/node/node.toml') }
-end
+Facter.add(:tepui_set_up) { setcode { File.exist?('/var/lib/tepui/node/node.toml') } }
