@@ -15,7 +15,7 @@ export TMPDIR=$folder/tmp
 mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount /dev/ubda \$TMPDIR
 mount -t cgroup2 none /sys/fs/cgroup
 echo +cpu +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
-for module in overlay veth llc stp bridge; do
+for module in overlay veth llc stp crc-ccitt ipv6 bridge; do
   busybox insmod \$(find /usr/lib/uml/modules -name \$module.ko)
 done
 xargs -0 -a $folder/command env 2>&1
