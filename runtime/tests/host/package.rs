@@ -139,16 +139,16 @@ fn live(packages: &Path) {
     let set = "--set 'agent.resources=cpus:1;mem:256;disk:256' --set agent.gc_disk_headroom=0";
     hosts[0].run(&format!("tepui init --ip 10.77.0.1 {set}"));
     let token = hosts[0].run("tepui token create --join agent | grep -o 'tepui join .*'");
-    hosts[1].write("/root/token", token.split_whitespace().last().unwrap());
+    hosts[1].write("/srv/token", token.split_whitespace().last().unwrap());
     hosts[1].run(&format!(
-        "tepui join 10.77.0.1 --token_file /root/token {set}"
+        "tepui join 10.77.0.1 --token_file /srv/token {set}"
     ));
     check_users(&hosts[0]);
     mistype(&hosts[1]);
     // Each host has room for one instance.
     let app = json!({"id": "/app", "cmd": "exec sleep 4321", "instances": 2, "cpus": 1, "mem": 64});
-    hosts[0].write("/root/app.json", &app.to_string());
-    hosts[0].run("tepui run /root/app.json --timeout 2m");
+    hosts[0].write("/srv/app.json", &app.to_string());
+    hosts[0].run("tepui run /srv/app.json --timeout 2m");
     let tasks = until_running(&hosts);
 
     upgrade(&hosts[0], 4);
