@@ -68,7 +68,7 @@ const REPORTS: [Entry; 17] = [
     entry("containers", 3, &[Binary, Root]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),
-    entry("security", 5, &[Binary]),
+    entry("security", 10, &[Binary]),
     entry("planning", 1, &[Optimised, OPENB]),
     entry("allocation", 6, &[]),
     entry("clusters", 6, &[Binary]),

@@ -8,8 +8,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, NamedGroup, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
 use std::fmt::Display;
 use std::io;
@@ -83,14 +82,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     // Deprecated for its lack of post-quantum algorithms. The alternative is a C library that needs
     // cmake.
     #[allow(deprecated)]
-    let mut provider = ring::default_provider();
-    // A client starts with its first group. The default is P-384, which makes a whole handshake
-    // several times as slow, and is stronger than the keys of the certificates anyway.
-    let is_slow = |group: NamedGroup| group == NamedGroup::secp384r1;
-    provider
-        .kx_groups
-        .sort_by_key(|group| is_slow(group.name()));
-    Arc::new(provider)
+    Arc::new(ring::default_provider())
 }
 
 fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>, TlsError> {
@@ -222,17 +214,5 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let algorithms = provider().signature_verification_algorithms;
         algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_start_with_the_fast_group_and_still_know_the_slow_one() {
-        let groups: Vec<_> = provider().kx_groups.iter().map(|it| it.name()).collect();
-        assert_eq!(groups[0], NamedGroup::X25519);
-        assert!(groups.contains(&NamedGroup::secp384r1));
     }
 }

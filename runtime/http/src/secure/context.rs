@@ -3,12 +3,12 @@
 use super::turns::Turns;
 use super::wire::Stream;
 use super::{Expect, FIRST_BYTE, Name, Peer, Pin, Trust, Wire, denied, key_digest};
-use crate::tls::provider;
 use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, OtherError, ServerConfig};
+use rustls::{ClientConfig, NamedGroup, OtherError, ServerConfig};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -216,6 +216,15 @@ impl Context {
         });
         Ok(Wire::encrypted(tls.into(), &arrival, peer, None))
     }
+}
+
+/// The cryptography inside the cluster. A server of rustls insists on P-384 if both sides know it.
+/// That makes a handshake several times as slow, and is stronger than the hosts' keys anyway.
+fn provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(crate::tls::provider());
+    let groups = &mut provider.kx_groups;
+    groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 fn certified(chain: Vec<Vec<u8>>, key: Vec<u8>) -> Result<Arc<SingleCertAndKey>, rustls::Error> {

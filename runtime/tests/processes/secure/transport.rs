@@ -77,6 +77,8 @@ fn curl_openssl_and_python_verify_every_server() {
             let more = [version, "-CAfile", &authority, "-connect", address];
             let told = says("openssl", &[&checks[..], &more].concat());
             assert!(told.contains("Verify return code: 0 (ok)"), "{told}");
+            // P-384 would take most of the time of each new connection.
+            assert!(told.contains("X25519"), "{told}");
         }
     }
     cluster.says(&["status", &format!("--master=https://{}", cluster.master())]);
