@@ -6,7 +6,7 @@
 # @param sha256 The checksum of that file.
 # @param first Begins the cluster. It must be true on exactly one host.
 # @param join The address of a master, for all other hosts.
-# @param token From `tepui token create --join agent`, or `--join master`.
+# @param token From `tepui token create --join agent`, or `--join master`. Hiera prints it with --debug.
 # @param ip The address at which other hosts reach this one. The first host needs it.
 # @param settings Flags of the parts, such as `{ 'agent.attributes' => 'rack:r1' }`.
 # @param recommended Installed too, since dpkg and rpm fetch nothing. Omit those of other classes.
