@@ -109,18 +109,25 @@ fn alerts_come_when_they_should() {
 /// The definitions of the package.
 const SHIPPED: &str = include_str!("../../../deploy/nagios/tepui.cfg");
 
-/// The contacts that every Nagios has.
-const CONTACTS: &str = "
+/// What Nagios' sample configuration defines.
+const SAMPLE: &str = "
 define timeperiod {
-  timeperiod_name always
+  timeperiod_name 24x7
   alias always
+  monday 00:00-24:00
+  tuesday 00:00-24:00
+  wednesday 00:00-24:00
+  thursday 00:00-24:00
+  friday 00:00-24:00
+  saturday 00:00-24:00
+  sunday 00:00-24:00
 }
 define contact {
   contact_name operator
   host_notifications_enabled 0
   service_notifications_enabled 0
-  host_notification_period always
-  service_notification_period always
+  host_notification_period 24x7
+  service_notification_period 24x7
   host_notification_commands check_tepui
   service_notification_commands check_tepui
 }
@@ -155,6 +162,7 @@ temp_file=DIR/temporary
 temp_path=DIR
 check_external_commands=0
 check_for_updates=0
+illegal_object_name_chars=`~!$%^&*|'\"<>?,()=
 interval_length=1
 host_inter_check_delay_method=n
 service_inter_check_delay_method=n
@@ -189,7 +197,7 @@ fn nagios_runs_the_check() {
     );
     let objects = [
         SHIPPED.replace("/usr/bin/tepui", env!("CARGO_BIN_EXE_tepui")),
-        CONTACTS.to_owned(),
+        SAMPLE.to_owned(),
         nagios_host("open", &format!("--master={}", open.master())),
         nagios_host("secure", &with_token),
     ];
