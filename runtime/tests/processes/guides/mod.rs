@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// All guides with commands that must exist.
-const GUIDES: [&str; 17] = [
+const GUIDES: [&str; 19] = [
     TUTORIAL,
     include_str!("../../../docs/coming-from-mesos.md"),
     include_str!("../../../docs/containers.md"),
@@ -35,6 +35,8 @@ const GUIDES: [&str; 17] = [
     include_str!("../../../docs/services.md"),
     include_str!("../../../docs/operating.md"),
     include_str!("../../../docs/troubleshooting.md"),
+    include_str!("../../../docs/production.md"),
+    include_str!("../../../deploy/README.md"),
     include_str!("../../../README.md"),
     include_str!("../../../../README.md"),
 ];
