@@ -77,7 +77,10 @@ fn curl_openssl_and_python_verify_every_server() {
             let more = [version, "-CAfile", &authority, "-connect", address];
             let told = says("openssl", &[&checks[..], &more].concat());
             assert!(told.contains("Verify return code: 0 (ok)"), "{told}");
-            // P-384 would take most of the time of each new connection.
+            // P-384 would take most of the time of each new connection. The usual order of the
+            // groups depends on the host's configuration.
+            let groups = ["-groups", "X25519:P-256:P-384"];
+            let told = says("openssl", &[&checks[..], &more, &groups].concat());
             assert!(told.contains("X25519"), "{told}");
         }
     }
