@@ -49,8 +49,8 @@ pub struct Flags {
     /// An environment variable for the task, NAME=VALUE. May be repeated.
     #[arg(long, value_parser = variable)]
     pub(crate) env: Vec<(String, String)>,
-    /// The user of the agent's host that runs the command [default: your own. In a secure cluster,
-    /// 'nobody' replaces root on agents that refuse root].
+    /// The user of the agent's host that runs the command [default: your own. If you are root in a
+    /// secure cluster, agents that refuse root run it as the user 'nobody'].
     #[arg(long, env = "TEPUI_USER")]
     pub(crate) user: Option<String>,
     /// The role whose offers are used.

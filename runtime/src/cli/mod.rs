@@ -171,12 +171,13 @@ fn with_variables() -> clap::Command {
 
 /// These flags are read only from `TEPUI_<FLAG>`. Earlier releases ignored variables such as
 /// `MARATHON_TOKEN_FILE`, which scripts may have set for other programs.
-const ONLY_OURS: [&str; 5] = [
+const ONLY_OURS: [&str; 6] = [
     "CERTIFICATE_LIFETIME",
     "HIDDEN_PATHS",
     "JOIN_TOKEN",
     "SECURITY_DIR",
     "TOKEN_FILE",
+    "WHITELIST",
 ];
 
 /// Reads a flag from `<PREFIX>_<FLAG>` if this variable is set and `TEPUI_<FLAG>` is not.

@@ -66,10 +66,23 @@ fn no_value_of_the_variable_stops_a_master() {
     let mut cluster = Cluster::with_masters(1, &[]);
     for value in ["", "*", "/", "zk://nowhere/list"] {
         cluster.masters[0].kill();
-        cluster.masters[0].command.env("MESOS_WHITELIST", value);
+        cluster.masters[0].command.env("TEPUI_WHITELIST", value);
         cluster.masters[0].start();
         until("the master shows the flag", || {
             (cluster.get(0, "/flags")?["flags"]["whitelist"] == value).then_some(())
         });
     }
+}
+
+/// Earlier releases ignored it, so a forgotten value must not end the offers after an upgrade.
+#[test]
+fn the_variable_of_mesos_is_not_read() {
+    let mut cluster = Cluster::with_masters(1, &[]);
+    let file = cluster.path("whitelist");
+    fs::write(&file, "").unwrap();
+    cluster.masters[0].kill();
+    cluster.masters[0].command.env("MESOS_WHITELIST", &file);
+    cluster.masters[0].start();
+    let flags = until("the master shows its flags", || cluster.get(0, "/flags"));
+    assert_ne!(flags["flags"]["whitelist"], file.to_str().unwrap());
 }
