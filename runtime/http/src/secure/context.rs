@@ -8,7 +8,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, NamedGroup, OtherError, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, NamedGroup, OtherError, ServerConfig};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -224,6 +224,10 @@ fn provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(crate::tls::provider());
     let groups = &mut provider.kx_groups;
     groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    // Processors have instructions for SHA-256, but seldom for SHA-384. AES-128 is as strong as
+    // the keys.
+    let suites = &mut provider.cipher_suites;
+    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }
 

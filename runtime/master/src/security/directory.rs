@@ -30,6 +30,9 @@ const HASH_PATIENCE: Duration = Duration::from_secs(5);
 /// The most results of hashes that are kept.
 const VERDICTS_MAX: usize = 4_096;
 
+/// The most tokens whose check is remembered.
+const CHECKED_MAX: usize = 1_024;
+
 /// The masters' [`Directory`].
 #[derive(Debug)]
 pub(super) struct Registered {
@@ -39,6 +42,9 @@ pub(super) struct Registered {
     /// By the digest of the stored hash and the presented password.
     verdicts: Arc<Mutex<HashMap<[u8; 32], bool>>>,
     hashing: Arc<Semaphore>,
+    /// Valid tokens by the digest of their text, with the revision at which they were checked. A
+    /// scheduler sends its token with each acknowledgement.
+    checked: Mutex<HashMap<[u8; 32], (u64, Known)>>,
 }
 
 /// What a ticket contains. It has no rights, so these end with the token.
@@ -130,6 +136,7 @@ impl Registered {
             keyring,
             verdicts: Arc::default(),
             hashing: Arc::new(Semaphore::new(1)),
+            checked: Mutex::default(),
         }
     }
 
@@ -187,11 +194,29 @@ impl Registered {
         if let Some(ticket) = text.strip_prefix(TICKET_PREFIX) {
             return self.of_ticket(ticket, server().as_ref());
         }
+        let key = digest(text.as_bytes());
+        if let Some(known) = self.recall(&key) {
+            return Ok(known);
+        }
         let token: Token = text.parse().map_err(refused)?;
         let access = self.caught_up(|access| access.tokens.contains_key(&token.id));
         let access = access.await?;
         check_token(&access, &token).map_err(refused)?;
-        of_token(&access, token.id)
+        let known = of_token(&access, token.id)?;
+        let mut checked = self.checked.lock();
+        if checked.len() >= CHECKED_MAX {
+            checked.clear();
+        }
+        checked.insert(key, (access.revision, known.clone()));
+        Ok(known)
+    }
+
+    /// The owner of a token that was checked, unless it has expired or any right has changed since.
+    fn recall(&self, key: &[u8; 32]) -> Option<Known> {
+        let (revision, known) = self.checked.lock().get(key)?.clone();
+        let access = self.replica.0.borrow();
+        let is_usable = access.usable_token(known.token?, token::now()).is_ok();
+        (is_usable && access.revision == revision).then_some(known)
     }
 
     fn of_ticket(&self, text: &str, server: Option<&Name>) -> Result<Known, Denied> {
