@@ -19,7 +19,7 @@ const JOIN_GOAL_MS: f64 = 2_000.0;
 #[derive(Args, Debug)]
 pub struct Options {
     /// How many pairs of runs, and how many hosts join.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50))]
+    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..=50))]
     pairs: u8,
 }
 
@@ -41,27 +41,27 @@ const TRIALS: [Trial; 4] = [
         )],
     ),
     (
-        "failover --kills=7",
+        "failover --kills=25",
         &[
             (
                 "`kill -9` of the leader, until the next one",
-                "/new_leader/p50_ms",
+                "/new_leader/mean_ms",
                 1.0,
             ),
             (
                 "the same, until all agents are back",
-                "/agents_back/p50_ms",
+                "/agents_back/mean_ms",
                 1.0,
             ),
             (
                 "the same, until the first offer",
-                "/first_offer/p50_ms",
+                "/first_offer/mean_ms",
                 1.0,
             ),
         ],
     ),
     (
-        "schedulers large --size=3000 --rounds=3",
+        "schedulers large --size=3000 --rounds=1",
         &[
             ("`GET /v2/apps` with 3,000 apps", "/times/list/p50_ms", 1.0),
             (
@@ -85,7 +85,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         "Each measurement runs on an open cluster and on a secure one, in {pairs} pairs whose \
          order alternates. On the secure one, all connections use TLS, and the client has the \
          operator's token. The clients share the host's cores, so their side of TLS counts too. \
-         Times are medians, and the ratio is the median of the pairs' ratios."
+         A run's figure for failovers is the mean of 25, because the parts pause at random before \
+         they try again. Each `GET /v2/apps` has a new connection. The table has the medians of \
+         the runs, and the median of the pairs' ratios."
     ));
     let goal = format!("at most {RATIO_GOAL}");
     let mut table = Table::new(&["ms", "open", "secure", "ratio", "range of ratios", &goal]);

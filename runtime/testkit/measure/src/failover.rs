@@ -2,17 +2,23 @@
 
 use super::Figures;
 use super::cluster::{Cluster, Plan, own_binary};
+use super::observer::Observer;
 use super::probe::{Running, Template, What};
 use clap::{Args, ValueEnum};
 use nix::sys::signal::Signal;
 use serde::Serialize;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tepui_core::model::{CommandInfo, TaskState};
 use tepui_core::resources::{Resources, Role};
 
 /// How long anything may take before the measurement is given up.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The pause between two looks at the masters.
+const LOOK_PAUSE: Duration = Duration::from_millis(2);
+
+const METRICS: &str = "/metrics/snapshot";
 
 /// How the leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -116,15 +122,17 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
         // the next.
         tokio::time::sleep(Duration::from_millis(500)).await;
         probe.catch_up();
+        let mut others = observers(cluster, leader).await?;
         let lost = match how {
             How::Kill => cluster.kill(leader),
             How::Stop => cluster.signal(leader, Signal::SIGSTOP),
         };
         let lost = lost.map_err(|error| error.to_string())?;
         let old = leader;
-        let (new, led) = cluster.wait_for_leader_but(&[old], PATIENCE).await?;
+        let (new, led) = first_with(&mut others, "master/elected", 1).await?;
         leader = new;
-        let back = cluster.wait_for_agents(leader, PATIENCE).await?;
+        others.retain(|(index, _)| *index == leader);
+        let (_, back) = first_with(&mut others, "master/slaves_active", agents).await?;
         let subscribed = |what: &What, _: &_| matches!(what, What::Subscribed(_));
         let subscribed = probe.until(PATIENCE, subscribed).await?;
         let offered = |what: &What, _: &_| matches!(what, What::Offers(_));
@@ -152,6 +160,37 @@ async fn rounds(cluster: &mut Cluster, settings: Settings) -> Result<Report, Str
         first_offer,
         tasks_lost: tasks as usize - running,
     })
+}
+
+/// Open connections to all masters but the leader, with their numbers.
+async fn observers(cluster: &Cluster, leader: usize) -> Result<Vec<(usize, Observer)>, String> {
+    let masters = cluster.masters().into_iter().enumerate();
+    let others = masters.filter(|(index, _)| *index != leader);
+    let mut others: Vec<_> = others
+        .map(|(index, address)| (index, Observer::of(&address)))
+        .collect();
+    for (_, observer) in &mut others {
+        observer.get(METRICS).await?;
+    }
+    Ok(others)
+}
+
+/// Which master first shows this value of a metric, and when.
+async fn first_with(
+    masters: &mut [(usize, Observer)],
+    metric: &str,
+    value: usize,
+) -> Result<(usize, Instant), String> {
+    let start = Instant::now();
+    while start.elapsed() < PATIENCE {
+        for (index, observer) in &mut *masters {
+            if observer.get(METRICS).await.unwrap_or_default()[metric] == value as f64 {
+                return Ok((*index, Instant::now()));
+            }
+        }
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+    Err(format!("{metric} is not {value} after {PATIENCE:?}"))
 }
 
 /// Writes the results to `path`, or to standard output.

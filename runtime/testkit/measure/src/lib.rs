@@ -7,6 +7,7 @@ pub mod cli;
 pub mod failover;
 pub mod launch;
 pub mod master;
+mod observer;
 pub mod pages;
 pub mod probe;
 pub mod scheduler;
@@ -31,6 +32,8 @@ pub struct Figures {
     pub count: u64,
     /// The shortest.
     pub min_ms: f64,
+    /// The mean. Where random pauses dominate, it varies less between runs than the median.
+    pub mean_ms: f64,
     /// The median.
     pub p50_ms: f64,
     /// The 99th percentile.
@@ -55,6 +58,7 @@ impl Figures {
         Figures {
             count: histogram.len(),
             min_ms: ms(histogram.min()),
+            mean_ms: histogram.mean().round() / 1e3,
             p50_ms: ms(histogram.value_at_quantile(0.5)),
             p99_ms: ms(histogram.value_at_quantile(0.99)),
             max_ms: ms(histogram.max()),

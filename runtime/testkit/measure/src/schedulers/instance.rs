@@ -2,6 +2,7 @@
 //! the part has one as a whole.
 
 use crate::cluster::own_binary;
+use crate::observer::Observer;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode};
@@ -125,10 +126,10 @@ impl Api {
 
     /// Waits until the JSON at `path` satisfies `holds`.
     pub async fn until(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Result<(), String> {
+        let mut observer = Observer::of(&self.0);
         loop {
             let start = Instant::now();
-            let json = serde_json::from_slice(&self.get(path).await?);
-            if holds(&json.map_err(|error| format!("{path}: {error}"))?) {
+            if holds(&observer.get(path).await?) {
                 return Ok(());
             }
             // The requests must not take the time that they measure.

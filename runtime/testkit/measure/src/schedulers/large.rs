@@ -19,11 +19,12 @@ pub async fn measure(plan: Plan, times: &mut Times) -> Result<(), String> {
     let leader = Instance::start("service", cluster.master.address()).await?;
     create(&leader.api, apps, times).await?;
     times.stage = "listing the apps";
-    for (name, path) in [
-        ("list", "/v2/apps"),
-        ("list_tasks", "/v2/apps?embed=apps.tasks"),
+    for (name, path, repeats) in [
+        // It is short, so one sample is mostly noise.
+        ("list", "/v2/apps", 30),
+        ("list_tasks", "/v2/apps?embed=apps.tasks", 1),
     ] {
-        for _ in 0..plan.rounds {
+        for _ in 0..plan.rounds * repeats {
             let start = Instant::now();
             leader.api.get(path).await?;
             times.add(name, start.elapsed());

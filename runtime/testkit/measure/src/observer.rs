@@ -1,0 +1,42 @@
+//! Polls a server over one connection. A TLS handshake for each look would take a fifth of a core
+//! from the cluster that is measured.
+
+use serde_json::Value;
+use std::io;
+use tepui_harness::PATIENCE;
+use tepui_harness::http::Connection;
+use tokio::task::spawn_blocking;
+
+pub struct Observer {
+    address: String,
+    /// Opened by the first request, and again after a failure.
+    connection: Option<Connection>,
+}
+
+impl Observer {
+    pub fn of(address: &str) -> Observer {
+        Observer {
+            address: address.to_owned(),
+            connection: None,
+        }
+    }
+
+    /// The JSON at `path`. Fails unless the status is 200.
+    pub async fn get(&mut self, path: &str) -> Result<Value, String> {
+        let (address, target) = (self.address.clone(), path.to_owned());
+        let kept = self.connection.take();
+        let open = move || Connection::open_as(&crate::secure::identity(), &address, PATIENCE);
+        let asked = spawn_blocking(move || {
+            let mut connection = kept.map_or_else(open, Ok)?;
+            io::Result::Ok((connection.ask("GET", &target, &[], b"")?, connection))
+        });
+        let asked = asked.await.map_err(|error| error.to_string())?;
+        let (response, connection) = asked.map_err(|error| format!("{path}: {error}"))?;
+        self.connection = Some(connection);
+        if response.status != 200 {
+            let text = tepui_http::excerpt(&response.text());
+            return Err(format!("{path} answers {}: {text}", response.status));
+        }
+        serde_json::from_slice(&response.body).map_err(|error| format!("{path}: {error}"))
+    }
+}
