@@ -6,7 +6,8 @@
 # systemd does not run while an image of a host is built.
 has_systemd() { [ -d /run/systemd/system ]; }
 
-reload() { ! has_systemd || systemctl daemon-reload; }
+# A failure here would leave the package neither installed nor removable.
+reload() { ! has_systemd || systemctl daemon-reload || true; }
 
 # Debian's wrapper applies the administrator's policy-rc.d.
 invoke() { has_systemd || return 0; "$(command -v deb-systemd-invoke || echo systemctl)" "$@"; }

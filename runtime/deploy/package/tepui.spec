@@ -12,7 +12,8 @@ Name: tepui
 Version: @VERSION@
 Release: 1
 Summary: Cluster manager for services, jobs and Mesos frameworks
-License: Apache-2.0
+# With those of the crates and of the font, which are in notices.xz.
+License: Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND Bitstream-Vera AND ISC AND MIT AND Unicode-3.0 AND Zlib
 Group: System/Daemons
 Packager: @MAINTAINER@
 Requires: systemd
@@ -28,6 +29,7 @@ hosts. The package starts nothing: "tepui init" sets up the first host, and
 %package mesos
 Summary: Commands, units and configuration files of Mesos for Tepui
 Group: System/Daemons
+License: Apache-2.0
 BuildArch: noarch
 Requires: tepui >= %{version} bash hostname util-linux
 Requires(post,preun,postun): systemd
