@@ -219,6 +219,25 @@ fn with_programs(programs: &[(&str, &str)]) -> Host {
 }
 
 #[test]
+fn a_program_that_extracts_writes_only_in_the_sandbox() {
+    if !tepui_isolation::fence::is_available() {
+        return tepui_check::skip("the kernel has no Landlock");
+    }
+    let outside = tempfile::tempdir().unwrap();
+    fs::set_permissions(outside.path(), Permissions::from_mode(0o777)).unwrap();
+    let [archive, file] = ["a.tar", "file"].map(|name| outside.path().join(name));
+    fs::write(&archive, "").unwrap();
+    let write = format!("echo $0 >>{}", file.display());
+    let host = with_programs(&[("tar", &format!("({write}) 2>refusal; true"))]);
+    let mut framework = host.framework(false);
+    // The task has the same user, and no fence.
+    let line = format!("grep -q denied refusal && {write}");
+    framework.launch(&[fetching("t", &line, json!([{ "value": archive }]))]);
+    framework.until("t", "TASK_FINISHED");
+    assert_eq!(fs::read_to_string(file).unwrap().lines().count(), 1);
+}
+
+#[test]
 fn other_programs_fetch_what_the_agent_cannot() {
     // The first connection breaks after two bytes.
     let curl = "test -z $AWS_PROFILE && grep -q 'url = \"ftp://h/f\"' && case \"$*\" in \

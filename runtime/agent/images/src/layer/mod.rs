@@ -1,7 +1,8 @@
 //! Unpacks a layer for overlayfs.
 //!
 //! Layers are not trusted, but are unpacked as root. The kernel resolves all names inside the
-//! layer's own folder, and there are limits for bytes, files and memory.
+//! layer's own folder, Landlock refuses writes outside it, and there are limits for bytes, files
+//! and memory.
 
 mod archive;
 mod attributes;
@@ -14,10 +15,14 @@ use crate::digest::{Digest, Hasher};
 use crate::error::{Error, excerpt};
 use crate::options::Limits;
 use archive::Archive;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::thread;
+use tepui_isolation::fence;
 use writer::Writer;
 
 /// The limit for the archive's size relative to [`Limits::layer_bytes`]. Headers and padding can be
@@ -48,6 +53,52 @@ pub(crate) struct Guard<'a> {
 /// Unpacks `blob` to the new folder `target`. Verifies that the uncompressed archive has the digest
 /// `diff_id`.
 pub(crate) fn unpack(
+    blob: File,
+    diff_id: &Digest,
+    target: &Path,
+    guard: &Guard<'_>,
+) -> Result<Unpacked, Error> {
+    fenced(target, guard, |guard| write(blob, diff_id, target, guard))
+}
+
+/// Creates `target`, and runs `work` on a new thread that can write only there. A thread never
+/// loses its fence, so it cannot be one of a pool.
+fn fenced<T: Send>(
+    target: &Path,
+    guard: &Guard<'_>,
+    work: impl FnOnce(&Guard<'_>) -> Result<T, Error> + Send,
+) -> Result<T, Error> {
+    let folder = fs::create_dir(target).and_then(|()| File::open(target));
+    let folder = folder.map_err(Error::storage("create a layer"))?;
+    let (folder, limits, cancelled) = (folder.as_fd(), guard.limits, guard.cancelled);
+    let ((ask, asked), (answer, answered)) = (sync_channel(1), sync_channel(1));
+    let run = move || {
+        fence::write_only_in(folder).map_err(Error::storage("set up Landlock"))?;
+        // Making room deletes other layers, so the calling thread does it.
+        let make_room = &|bytes| {
+            ask.send(bytes).map_err(Error::storage("make room"))?;
+            answered.recv().map_err(Error::storage("make room"))?
+        };
+        work(&Guard {
+            limits,
+            cancelled,
+            make_room,
+        })
+    };
+    thread::scope(move |scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, run);
+        let thread = thread.map_err(Error::storage("start a thread"))?;
+        for bytes in asked {
+            // If the thread has ended, `join` has the reason.
+            let _ = answer.send((guard.make_room)(bytes));
+        }
+        thread
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn write(
     blob: File,
     diff_id: &Digest,
     target: &Path,

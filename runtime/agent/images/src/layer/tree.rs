@@ -112,9 +112,8 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Creates the folder `target`.
-    pub(super) fn create(target: &Path) -> io::Result<Tree> {
-        mkdirat(CWD, target, Mode::from_raw_mode(FOLDER_MODE))?;
+    /// Opens the empty folder `target`.
+    pub(super) fn at(target: &Path) -> io::Result<Tree> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let root = openat(CWD, target, flags, Mode::empty())?;
         fchmod(&root, Mode::from_raw_mode(FOLDER_MODE))?;

@@ -37,7 +37,7 @@ const IDS: u64 = ID_COUNT as u64;
 /// The owner of files whose ids do not exist in containers.
 const NOBODY: u32 = 65534;
 
-/// Creates the folder of a layer.
+/// Fills the folder of a layer.
 pub(super) struct Writer<'a> {
     tree: Tree,
     guard: &'a Guard<'a>,
@@ -56,7 +56,7 @@ pub(super) struct Writer<'a> {
 impl<'a> Writer<'a> {
     pub(super) fn create(target: &Path, guard: &'a Guard<'a>) -> io::Result<Writer<'a>> {
         Ok(Writer {
-            tree: Tree::create(target)?,
+            tree: Tree::at(target)?,
             guard,
             unpacked: Unpacked::default(),
             entries: 0,

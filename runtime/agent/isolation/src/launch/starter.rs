@@ -66,6 +66,11 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     if spec.no_new_privs {
         set_no_new_privs(true).cannot("set no_new_privs")?;
     }
+    if spec.is_fenced {
+        let folder = rustix::fs::open(".", OFlags::PATH | OFlags::CLOEXEC, Mode::empty());
+        let folder = folder.cannot("open the working directory")?;
+        crate::fence::write_only_in(folder.as_fd()).cannot("set up Landlock")?;
+    }
     let mut command = command(&spec, account.and_then(|account| account.home.as_deref()));
     if let Some(report) = stage.report() {
         report::starting(report);

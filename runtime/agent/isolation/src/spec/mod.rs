@@ -77,6 +77,9 @@ pub struct ContainerSpec {
     pub is_process_1: bool,
     /// Gives the program a terminal of this size instead of the files for its input and output.
     pub terminal: Option<TerminalSize>,
+    /// Lets the program write only in its working directory, if the kernel has a
+    /// [fence](crate::fence). This implies `no_new_privs` there.
+    pub is_fenced: bool,
 }
 
 /// The program of a container.

@@ -95,8 +95,8 @@ impl Partial {
     /// Passes the file to a program, which appends to it.
     pub(super) fn as_output(&self) -> Result<Files, FetchError> {
         Ok(Files {
-            input: None,
             output: Some(self.file.try_clone().map_err(cannot_write)?),
+            ..Files::default()
         })
     }
 

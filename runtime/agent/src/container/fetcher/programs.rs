@@ -75,6 +75,8 @@ pub(super) struct Files {
     pub(super) input: Option<File>,
     /// The sandbox's user becomes the owner of this file.
     pub(super) output: Option<File>,
+    /// Whether it may write other files only in the sandbox.
+    pub(super) is_fenced: bool,
 }
 
 /// What a program may use. The files of a small task may still be large archives.
@@ -159,6 +161,7 @@ impl Fetch {
             },
             user: self.user.of_program(),
             no_new_privs: true,
+            is_fenced: files.is_fenced,
             rlimits: vec![Rlimit::named("RLMT_FSIZE", size, size)?],
             ..self.isolation.base()
         };

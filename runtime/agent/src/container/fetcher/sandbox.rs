@@ -244,12 +244,16 @@ impl Fetch {
         file: File,
         (target, name): (&Target<'_>, &str),
     ) -> Result<(), String> {
+        let files = |file, output| Files {
+            input: Some(file),
+            output,
+            is_fenced: true,
+        };
         match archive {
             Archive::Files => {
                 let extractor = Extractor::of(&file, name);
                 require(extractor.needs)?;
-                let (input, output) = (Some(file), None);
-                let status = self.run(extractor.command, Files { input, output }).await?;
+                let status = self.run(extractor.command, files(file, None)).await?;
                 match (0..=extractor.status_max).contains(&status) {
                     true => Ok(()),
                     false => Err(format!(
@@ -261,9 +265,8 @@ impl Fetch {
             Archive::Gzip => {
                 let name = name.rsplit('/').next().unwrap_or_default();
                 let name = name.strip_suffix(".gz").unwrap_or(name);
-                let (input, output) = (Some(file), Some(target.create_beside(name, &self.user)?));
-                self.succeed(&["gzip", "-dc"], Files { input, output })
-                    .await
+                let output = Some(target.create_beside(name, &self.user)?);
+                self.succeed(&["gzip", "-dc"], files(file, output)).await
             }
         }
     }

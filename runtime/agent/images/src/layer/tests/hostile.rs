@@ -1,13 +1,13 @@
 //! Archives that attack the host.
 
 use super::super::archive::Archive;
-use super::super::{Guard, unpack};
+use super::super::{Guard, fenced, unpack};
 use super::{Layer, header, is_root, unpack_blob, unpack_layer};
 use crate::digest::Digest;
 use crate::error::Error;
 use crate::options::Limits;
 use std::fs;
-use std::io::{Read, Seek, Write};
+use std::io::{ErrorKind, Read, Seek, Write};
 use std::sync::atomic::AtomicBool;
 use tar::EntryType;
 
@@ -230,6 +230,35 @@ fn a_full_disk_and_a_cancelled_pull_end_the_work() {
         assert_eq!(matches!(error, Error::Storage { .. }), !cancelled);
         assert!(error.to_string().contains(reason), "{error}");
     }
+}
+
+#[test]
+fn the_fence_refuses_writes_outside_the_layer_but_room_is_made_there() {
+    if !tepui_isolation::fence::is_available() {
+        return tepui_check::skip("the kernel has no Landlock");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    fs::write(path("other"), "kept").unwrap();
+    let guard = Guard {
+        limits: Limits::default(),
+        cancelled: &AtomicBool::new(false),
+        make_room: &|_| fs::remove_file(path("other")).map_err(Error::storage("evict")),
+    };
+    let result = fenced(&path("fs"), &guard, |guard| {
+        fs::write(path("fs/own"), "").unwrap();
+        for attempt in [
+            fs::write(path("new"), ""),
+            fs::write(path("other"), ""),
+            fs::remove_file(path("other")),
+            fs::rename(path("fs/own"), path("moved")),
+        ] {
+            assert_eq!(attempt.unwrap_err().kind(), ErrorKind::PermissionDenied);
+        }
+        fs::hard_link(path("other"), path("fs/link")).unwrap_err();
+        (guard.make_room)(1)
+    });
+    assert!(result.is_ok() && !path("other").exists());
 }
 
 #[test]

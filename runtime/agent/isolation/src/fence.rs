@@ -1,0 +1,71 @@
+//! Limits where a thread may write, with Landlock. This holds for root too.
+
+use nix::libc::{self, c_long};
+use rustix::thread::set_no_new_privs;
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+
+/// `LANDLOCK_ACCESS_FS_WRITE_FILE`, and the rights from `REMOVE_DIR` to `REFER`.
+const WRITE: u64 = 0b11_1111_1111_0010;
+/// `LANDLOCK_ACCESS_FS_TRUNCATE`, from version 3 on.
+const TRUNCATE: u64 = 1 << 14;
+
+const CREATE_RULESET_VERSION: c_long = 1;
+const RULE_PATH_BENEATH: c_long = 1;
+const NONE: c_long = 0;
+
+/// `struct landlock_path_beneath_attr`.
+#[repr(C, packed)]
+struct Beneath {
+    allowed: u64,
+    folder: RawFd,
+}
+
+/// Whether [`write_only_in`] has an effect on this kernel.
+#[must_use]
+pub fn is_available() -> bool {
+    rights().is_some()
+}
+
+/// The rights that this kernel can take away.
+fn rights() -> Option<u64> {
+    let call = libc::SYS_landlock_create_ruleset;
+    // SAFETY: with this flag, the call only returns a number.
+    #[allow(unsafe_code)]
+    match unsafe { libc::syscall(call, NONE, NONE, CREATE_RULESET_VERSION) } {
+        // Version 1, before Linux 5.19, would refuse every hard link between two folders.
+        ..=1 => None,
+        2 => Some(WRITE),
+        _ => Some(WRITE | TRUNCATE),
+    }
+}
+
+/// From now on, this thread and its children can create, write and remove files only in `folder`.
+/// Files that are open stay writable, and Landlock does not cover owners, modes, times and extended
+/// attributes. Does nothing unless [`is_available`].
+///
+/// # Errors
+/// When the kernel has Landlock, but refuses the rule.
+pub fn write_only_in(folder: BorrowedFd<'_>) -> io::Result<()> {
+    let Some(allowed) = rights() else {
+        return Ok(());
+    };
+    set_no_new_privs(true)?;
+    let checked = |result: c_long| match result {
+        ..0 => Err(io::Error::last_os_error()),
+        _ => Ok(result),
+    };
+    let folder = folder.as_raw_fd();
+    let rule = Beneath { allowed, folder };
+    // SAFETY: the kernel only reads the two values, which have its layout. The first call returns
+    // a new descriptor, which nothing else owns.
+    #[allow(unsafe_code)]
+    unsafe {
+        let (call, size) = (libc::SYS_landlock_create_ruleset, size_of_val(&allowed));
+        let set = checked(libc::syscall(call, &raw const allowed, size, NONE))?;
+        let _open = OwnedFd::from_raw_fd(set as RawFd);
+        let (call, rule) = (libc::SYS_landlock_add_rule, &raw const rule);
+        checked(libc::syscall(call, set, RULE_PATH_BENEATH, rule, NONE))?;
+        checked(libc::syscall(libc::SYS_landlock_restrict_self, set, NONE)).map(drop)
+    }
+}
