@@ -238,10 +238,8 @@ fn find(to: &To, settings: Option<&Path>, mesos_master: Option<&str>) -> Result<
             "there is no context {name}; {known}"
         )));
     };
-    // A damaged file is reported when the token is chosen.
-    let stored = credentials::file::Stored::read(settings).unwrap_or_default();
     Ok(Target {
-        masters: stored.with_later_masters(&context.master),
+        masters: credentials::later::with(settings, &context.master),
         name: Some(name),
         is_protected: context.protect,
         is_named: to.context.is_some(),

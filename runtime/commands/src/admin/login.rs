@@ -76,6 +76,7 @@ pub fn run(around: &mut Surroundings<'_>, flags: &Flags) -> Result<(), Failure> 
     let Whoami { name, .. } = get(session, api::WHOAMI)?;
     let settings = session.around.settings.as_deref();
     let context = save_in(settings, &token, masters, flags.name.as_deref())?;
+    credentials::later::learn(settings, masters);
     let text = format!("Logged in as {name}. Commands use the context {context} from now on.");
     let json = json!({ "name": name, "context": context });
     flags.asking.show(session, &json, &text)

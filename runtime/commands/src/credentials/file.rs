@@ -56,23 +56,11 @@ impl Stored {
         })
     }
 
-    /// A context's `masters`, and then those that have joined its cluster since.
-    pub(crate) fn with_later_masters(&self, masters: &str) -> String {
-        let own = self.clusters.values().find(|one| one.is_for(masters));
-        // The file is missing until the agent has registered, and after the host was removed.
-        let listed = own.and_then(|own| fs::read_to_string(own.masters_file.as_ref()?).ok());
-        let listed = listed.unwrap_or_default();
-        let mut all: Vec<&str> = masters.split(',').collect();
-        for (_, address) in listed
-            .trim()
-            .split(',')
-            .filter_map(|one| one.split_once('='))
-        {
-            if !all.contains(&address) {
-                all.push(address);
-            }
-        }
-        all.join(",")
+    /// The pin and the credential for a context's masters. The earliest address decides: the later
+    /// ones were learned, and another cluster may have the same ones in its own network.
+    pub(crate) fn of(&self, masters: &str) -> Option<(&String, &Credential)> {
+        let of = |master| self.clusters.iter().find(|(_, one)| one.is_for(master));
+        masters.split(',').find_map(of)
     }
 
     pub(crate) fn write(&self, folder: &Path) -> Result<(), Failure> {
@@ -138,4 +126,7 @@ fn the_first_form_of_the_file_is_read_and_written() {
     assert_eq!(toml::to_string(&stored).unwrap(), text);
     assert!(stored.clusters["00ff"].is_for("https://b:1/"));
     assert!(!stored.clusters["00ff"].is_for("b:11"));
+    let other = "[clusters.ff00]\ntoken = \"u\"\nmasters = \"tunnel:1\"";
+    let stored: Stored = toml::from_str(&format!("{text}{other}")).unwrap();
+    assert_eq!(stored.of("tunnel:1,a:1").unwrap().0, "ff00");
 }

@@ -4,6 +4,7 @@
 //! itself against that pin. Other servers receive a ticket.
 
 pub(crate) mod file;
+pub(crate) mod later;
 mod tickets;
 
 use crate::answering;
@@ -68,13 +69,16 @@ pub(crate) fn choose(
         Err(_) if target.name.is_none() => return Ok(()),
         stored => stored?,
     };
-    let mut all = stored.clusters.values();
-    let own = all.find(|one| target.name.is_some() && one.is_for(&target.masters));
-    let token = match own {
-        // No probe: an impostor could answer as an open cluster, and then receive secrets.
-        Some(own) => Some(parse(&own.token, "the stored token")?),
-        None => probe(&stored, &target.masters, patience)?,
-    };
+    // No probe: an impostor could answer as an open cluster, and then receive secrets.
+    if let Some((_, own)) = stored.of(&target.masters).filter(|_| target.name.is_some()) {
+        install(parse(&own.token, "the stored token")?, &target.masters)?;
+        // The shell's completion has no time for this.
+        if patience >= PATIENCE {
+            later::learn(settings, &target.masters);
+        }
+        return Ok(());
+    }
+    let token = probe(&stored, &target.masters, patience)?;
     token.map_or(Ok(()), |token| install(token, &target.masters))
 }
 

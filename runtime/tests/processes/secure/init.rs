@@ -115,6 +115,18 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
     let mut cluster = SecureCluster::start(&[]);
     let agent = cluster.join("agent", &[]);
     contains(&cluster.says(&["masters"]), "0 of 1 may fail");
+    let token = saved_token(cluster.folder()).unwrap();
+    fs::write(cluster.path("token"), token).unwrap();
+    let laptop = |cluster: &SecureCluster, arguments: &[&str]| {
+        let mut command = cluster.command();
+        command.env("XDG_CONFIG_HOME", cluster.path("laptop"));
+        let output = command
+            .current_dir(cluster.folder())
+            .args(arguments)
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    laptop(&cluster, &["login", cluster.master(), "--token_file=token"]);
     let [second, third] = [(); 2].map(|()| cluster.join("master", &[]));
     contains(&cluster.hosts[second].node.log_text(), "has two masters");
     assert!(
@@ -135,6 +147,12 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
             .contains("1 of 3 may fail")
             .then_some(())
     });
+    until("a command has stored all masters", || {
+        laptop(&cluster, &["whoami"]);
+        let files = fs::read_dir(cluster.path("laptop/tepui")).unwrap();
+        let mut texts = files.filter_map(|file| fs::read_to_string(file.ok()?.path()).ok());
+        texts.find(|text| text.contains(",3="))
+    });
     // The agent's host was only ever given the address of the first master.
     for host in [agent, 0, second] {
         cluster.hosts[host].stop();
@@ -154,8 +172,9 @@ fn a_cluster_grows_to_three_masters_and_survives_the_loss_of_the_first() {
         (200..300).contains(&put.status).then_some(())
     });
     tasks(&cluster, second, "/web", 3);
-    // The context of `tepui init` names only the first master.
+    // The contexts of `tepui init` and `tepui login` name only the first master.
     contains(&cluster.says(&["apps"]), "/web");
+    contains(&laptop(&cluster, &["apps"]), "/web");
     rescue(&mut cluster, second, third);
 }
 
@@ -271,6 +290,8 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     );
     contains(&refusal(&cluster, new, &["start"]), "with 'tepui init'");
     contains(&refusal(&cluster, new, &["init"]), "add --ip=ADDRESS");
+    let words = ["init", "--ip=127.0.0.1", "--set=agent.resources=cpus:x"];
+    contains(&refusal(&cluster, new, &words), "--set: resources: ");
     let swapped = refusal(&cluster, new, &["join", token, &master]);
     assert!(swapped.contains("comes first") && !swapped.contains(token));
     let of_user = join(&cluster, &cluster.token);
@@ -311,15 +332,12 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     let strange = refusal(&cluster, new, &["join", &master, &foreign]);
     contains(&strange, "a host of another cluster");
     a_revoked_host_is_refused(&cluster, new, token);
-    fs::write(
-        &file,
-        fs::read_to_string(&file).unwrap() + "atributes = 'rack:1'\n",
-    )
-    .unwrap();
-    contains(
-        &refusal(&cluster, new, &["start"]),
-        "node.toml:8: the agent has no flag",
-    );
+    let text = fs::read_to_string(&file).unwrap();
+    for (key, why) in [("atributes", "the agent"), ("attributes", "--attributes")] {
+        fs::write(&file, format!("{text}{key} = 'rack'\n")).unwrap();
+        let why = format!("node.toml:8: {why}");
+        contains(&refusal(&cluster, new, &["start"]), &why);
+    }
     fs::remove_file(&file).unwrap();
     fs::create_dir(cluster.hosts[new].path("meta")).unwrap();
     contains(
@@ -337,4 +355,6 @@ fn a_revoked_host_is_refused(cluster: &SecureCluster, host: usize, token: &str) 
     );
     contains(&why, "was revoked");
     contains(&why, "an empty work directory");
+    let why = refusal(cluster, host, &["start"]);
+    contains(&why, "was revoked. To bring it back, stop the host");
 }
