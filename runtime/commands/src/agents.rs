@@ -63,6 +63,12 @@ fn addresses_of(slaves: &Value, agent_id: &AgentId) -> Option<Vec<String>> {
     Some(addresses)
 }
 
+/// A tree of the whole answer could take many times its size.
+#[derive(serde::Deserialize)]
+struct AgentState {
+    id: String,
+}
+
 /// The first of these addresses at which this agent answers. The agent's id is checked, because
 /// another agent may have the same host name, such as `localhost`.
 async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, String> {
@@ -72,8 +78,8 @@ async fn reachable(addresses: &[String], agent_id: &AgentId) -> Result<String, S
         match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
             Ok(Ok(answer)) => {
                 allowed(address, &answer)?;
-                let state = serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
-                if state["id"] == agent_id.as_str() {
+                let state = serde_json::from_slice::<AgentState>(&answer.body);
+                if state.is_ok_and(|state| state.id == agent_id.as_str()) {
                     return Ok(address.clone());
                 }
                 errors.push(format!("{address} is not {agent_id}"));

@@ -22,6 +22,9 @@ use std::time::Duration;
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The longest answer that [`Expect::get`] accepts.
+const ANSWER_BYTES_MAX: usize = 128 << 20;
+
 /// The maximum number of redirects that are followed.
 const REDIRECTS_MAX: usize = 10;
 
@@ -45,12 +48,13 @@ impl Answer {
     }
 }
 
-/// Sends a GET to `http://address/path`, following redirects.
+/// Sends a GET to `http://address/path`, following redirects. Only the time is limited: a
+/// master's answer grows with its cluster.
 ///
 /// # Errors
 /// If the request fails. The text names the address.
 pub async fn get(address: &str, path: &str) -> Result<Answer, String> {
-    Expect::Master.get(address, path).await
+    ask(&Expect::Master, address, path, None, usize::MAX).await
 }
 
 /// Sends JSON in a POST to `http://address/path`, following redirects.
@@ -64,9 +68,14 @@ pub async fn post(address: &str, path: &str, json: &[u8]) -> Result<Answer, Stri
 /// Each method fails as [`get`] does. In a secure cluster,
 /// only the redirects of masters are followed.
 impl Expect {
-    /// Like [`get`].
+    /// Like [`get`], but fails if the answer has more than 128 MiB: the server may be stolen.
     pub async fn get(&self, address: &str, path: &str) -> Result<Answer, String> {
-        ask(self, address, path, None, usize::MAX).await
+        let answer = ask(self, address, path, None, ANSWER_BYTES_MAX + 1).await?;
+        if answer.body.len() > ANSWER_BYTES_MAX {
+            let limit = ANSWER_BYTES_MAX >> 20;
+            return Err(format!("{address} answers with more than {limit} MiB"));
+        }
+        Ok(answer)
     }
 
     /// Like [`get`], but stops reading the body after `enough` bytes, or a few more.
@@ -309,7 +318,7 @@ async fn send_by(
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, get, post, resolve, split, status};
+    use super::{ANSWER_BYTES_MAX, Duration, Expect, get, post, resolve, split, status};
     use axum::http::{HeaderMap, StatusCode};
     use axum::routing::any;
     use tokio::net::TcpListener;
@@ -330,6 +339,7 @@ mod tests {
             .route("/follower", to(format!("//{address}/leader")))
             .route("/leader", any(echo))
             .route("/circle", to(String::from("/circle")))
+            .route("/long", any(async || vec![0_u8; 2 * ANSWER_BYTES_MAX]))
             .route("/silent", any(std::future::pending::<()>));
         tokio::spawn(axum::serve(listener, router).into_future());
 
@@ -340,6 +350,8 @@ mod tests {
             circle,
             format!("http://{address}/circle redirects in circles")
         );
+        let long = Expect::Agent.get(&address, "/long").await.err();
+        assert!(long.is_some_and(|why| why.ends_with("more than 128 MiB")));
         let silent = status(None, &address, "/silent", Duration::from_millis(50)).await;
         assert_eq!(silent, Err(format!("{address} does not answer")));
     }

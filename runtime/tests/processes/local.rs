@@ -240,6 +240,12 @@ fn an_agent_that_dies_is_started_again_and_one_that_hangs_holds_up_nothing() {
         let now = agents();
         (now.len() == 2 && !now.contains(&before[0])).then_some(())
     });
+    let log = folder.path().join("work/logs/cron.log");
+    let file = fs::File::options().write(true).open(&log).unwrap();
+    file.set_len(16 << 20).unwrap();
+    until("a long log is rotated", || {
+        (log.metadata().unwrap().len() < 1 << 20).then_some(())
+    });
     nix::sys::signal::kill(before[1], Signal::SIGSTOP).unwrap();
     // After the second signal, `tepui local` does not wait for the paused agent any more.
     local.signal(Signal::SIGTERM);

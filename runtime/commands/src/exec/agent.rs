@@ -1,6 +1,6 @@
 //! The calls of an agent's operator API that run a program in a container.
 
-use http_body_util::{BodyExt, Collected, Full};
+use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::{Request, Response, StatusCode};
 use std::convert::Infallible;
@@ -20,6 +20,9 @@ use tokio::time::timeout;
 
 /// How long a short call may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The longest answer to a short call, and the longest refusal.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// An agent, at its `host:port`.
 #[derive(Clone, Debug)]
@@ -114,7 +117,8 @@ impl Agent {
             let headers = [("Content-Type", PROTOBUF), ("Accept", PROTOBUF)];
             let body = Full::new(Bytes::from(Codec::Protobuf.encode(call)));
             let response = self.send(&headers, body).await?;
-            let body = self.check(response).await?.collect().await;
+            let body = Limited::new(self.check(response).await?, ANSWER_BYTES_MAX);
+            let body = body.collect().await;
             let body = body.map_err(|error| self.failed(&error))?.to_bytes();
             let answer = Codec::Protobuf.decode(&body);
             answer.map_err(|error| self.failed(&error))
@@ -151,7 +155,9 @@ impl Agent {
         if status == StatusCode::OK {
             return Ok(response.into_body());
         }
-        let reason = response.into_body().collect().await;
+        let reason = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+            .collect()
+            .await;
         let reason = reason.map(Collected::to_bytes).unwrap_or_default();
         let reason = String::from_utf8_lossy(&reason);
         match reason.trim() {

@@ -188,6 +188,7 @@ impl Cluster<'_> {
             if !self.supervisor.running().any(|part| part.is("master")) {
                 return Failure::run("all masters ended by themselves");
             }
+            self.supervisor.rotate_logs();
             tokio::time::sleep(WATCH_PAUSE).await;
         }
     }
