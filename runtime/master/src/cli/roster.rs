@@ -9,6 +9,9 @@
 //! - Members store the roster in their work directory. They start without ZooKeeper, and write the
 //!   roster again if ZooKeeper has lost it. Candidates leave them a session timeout for that.
 //! - No roster is created while a leader is published, or by a master that has a log.
+//! - A master that would run alone first looks for a roster, and with `--quorum=1` for a leader.
+//! - A master stops when it finds another cluster at the path, as after ZooKeeper lost its data or
+//!   could not be reached. The cluster in ZooKeeper stays: agents and schedulers already use it.
 
 use super::{Flags, Member, owner};
 use crate::zookeeper::acls;
@@ -19,7 +22,7 @@ use std::time::{Duration, Instant};
 use tepui_base::cli::Failure;
 use tepui_base::disk::replaced;
 use tepui_base::driver::Handle;
-use tepui_base::zookeeper::{Address, PREFIX};
+use tepui_base::zookeeper::{Address, Node, PREFIX};
 use tepui_core::master::MasterNode;
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
@@ -78,14 +81,19 @@ struct Registrar {
     logged: String,
     /// The candidates for the roster, and since when they are the same.
     candidates: (Vec<String>, Instant),
+    /// The published leader while it is not this lone master, and since when.
+    rival: Option<(String, Instant)>,
 }
 
 impl Flags {
     /// Whether the list of masters comes from ZooKeeper. A member stays one without `--quorum`.
     pub(super) fn has_roster(&self) -> bool {
         let is_several = (2..=QUORUM_MAX).contains(&self.quorum.unwrap_or(1));
-        let has_list = !self.listed.is_empty() || self.given_id.is_some();
-        self.zk.is_some() && !has_list && (is_several || self.roster_file().exists())
+        self.has_only_zk() && (is_several || self.roster_file().exists())
+    }
+
+    pub(super) fn has_only_zk(&self) -> bool {
+        self.zk.is_some() && self.listed.is_empty() && self.given_id.is_none()
     }
 
     fn roster_file(&self) -> PathBuf {
@@ -118,6 +126,10 @@ impl Flags {
         let mut registrar = Registrar::new(self.clone());
         let (id, mut roster) = match self.stored_roster()? {
             Some((id, roster)) if roster.epoch > 0 => (id, roster),
+            None if !self.has_roster() => match registrar.before_running_alone().await? {
+                Some(roster) => registrar.enter(roster)?,
+                None => return Ok(self.clone()),
+            },
             None if owner::is_known(&self.work_dir) => return Err(registrar.has_log()),
             // The others may have begun without this master, if ZooKeeper has lost the roster.
             stored => registrar.find(stored.map(|(_, roster)| roster)).await?,
@@ -140,12 +152,21 @@ impl Flags {
         })
     }
 
-    /// Keeps the roster up to date, on disk and in ZooKeeper, until the node ends.
-    pub(super) async fn keep_roster(self, node: Handle<MasterNode>) {
-        let (mut registrar, mut stored) = (Registrar::new(self), None);
+    /// Keeps the roster up to date, on disk and in ZooKeeper, until the node ends. Fails if the
+    /// path belongs to another cluster.
+    pub(super) async fn keep_roster(self, node: Handle<MasterNode>) -> Result<(), Failure> {
+        let (has_roster, mut stored) = (self.has_roster(), None);
+        let mut registrar = Registrar::new(self);
         while let Some(own) = node.inspect(Roster::of).await {
+            if !has_roster {
+                // Once masters were added, one of them may be the leader.
+                if own.masters.len() == 1
+                    && let Some(theirs) = registrar.look_around().await?
+                {
+                    return Err(registrar.is_second(&theirs.list()));
+                }
             // While a master replays the log, its membership may be one from before it was added.
-            if own.masters.contains_key(&registrar.flags.id) {
+            } else if own.masters.contains_key(&registrar.flags.id) {
                 if stored.as_ref() != Some(&own) {
                     match registrar.flags.store_roster(registrar.flags.id, &own) {
                         Ok(()) => stored = Some(own.clone()),
@@ -153,10 +174,13 @@ impl Flags {
                     }
                 }
                 let round = timeout(ROUND_TIMEOUT, registrar.publish(&own)).await;
-                registrar.check(round.unwrap_or(Err(Error::Timeout)));
+                if let Some(Some(theirs)) = registrar.check(round.unwrap_or(Err(Error::Timeout))) {
+                    return Err(registrar.is_second(&theirs.list()));
+                }
             }
             sleep(PAUSE).await;
         }
+        Ok(())
     }
 }
 
@@ -170,6 +194,7 @@ impl Registrar {
             client: None,
             logged: String::new(),
             candidates: (Vec::new(), Instant::now()),
+            rival: None,
         }
     }
 
@@ -195,6 +220,18 @@ impl Registrar {
         ))
     }
 
+    fn is_second(&self, theirs: &str) -> Failure {
+        Failure::usage(format!(
+            "{} belongs to another cluster, that of {theirs}. To keep both, use another path in \
+             --zk. To keep only that one, empty --work_dir={}; several masters need a --quorum \
+             above 1. To keep only this one, stop those masters, and run `delete {}` in zkCli.sh \
+             if that node exists",
+            self.zk,
+            self.flags.work_dir.display(),
+            self.zk.child(ROSTER)
+        ))
+    }
+
     /// Logs the text, unless it was also the last one.
     fn warn(&mut self, text: String) {
         if text != self.logged {
@@ -211,6 +248,7 @@ impl Registrar {
             // A ZooKeeper that has lost its data never resumes an old session.
             self.client = None;
             self.candidates.0.clear();
+            self.rival = None;
             let node = self.zk.child(ROSTER);
             self.warn(format!(
                 "cannot use {node} at {}, trying again: {error}",
@@ -226,10 +264,12 @@ impl Registrar {
         }
         let connector = Client::connector().with_session_timeout(self.flags.zk_session_timeout);
         let client = self.zk.sign_in(connector).connect(&self.zk.servers).await?;
-        let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
-        client
-            .mkdir(&self.zk.child(CANDIDATES), &persistent)
-            .await?;
+        // A lone master only reads.
+        if self.flags.has_roster() {
+            let persistent = CreateMode::Persistent.with_acls(acls(&self.zk));
+            let folder = self.zk.child(CANDIDATES);
+            client.mkdir(&folder, &persistent).await?;
+        }
         Ok(self.client.insert(client).clone())
     }
 
@@ -256,6 +296,60 @@ impl Registrar {
         }
     }
 
+    /// The address of the leader that clients find, if it is not this master.
+    async fn other_leader(&mut self) -> Result<Option<String>, Error> {
+        let client = self.client().await?;
+        let names = client.list_children(&self.zk.path).await?;
+        let Some(first) = names.iter().filter(|name| name.starts_with(PREFIX)).min() else {
+            return Ok(None);
+        };
+        let (data, _) = client.get_data(&self.zk.child(first)).await?;
+        let address = Node::read(&data).map(|node| node.address());
+        Ok(address.filter(|address| *address != self.me))
+    }
+
+    /// One round of a lone master. Returns the roster if it exists, and fails if another master
+    /// keeps leading. Errors of ZooKeeper are only logged: a lone master runs without it.
+    async fn look_around(&mut self) -> Result<Option<Roster>, Failure> {
+        let round = timeout(ROUND_TIMEOUT, async {
+            let roster = self.read().await?.map(|(roster, _)| roster);
+            match self.other_leader().await {
+                Err(Error::NoNode) => Ok((roster, None)),
+                leader => Ok((roster, leader?)),
+            }
+        });
+        let round = round.await.unwrap_or(Err(Error::Timeout));
+        let (roster, leader) = self.check(round).unwrap_or_default();
+        // Without --quorum, --zk only publishes the leader.
+        let Some(leader) = leader.filter(|_| roster.is_none() && self.flags.quorum.is_some())
+        else {
+            self.rival = None;
+            return Ok(roster);
+        };
+        self.warn(format!("{leader} leads at {}", self.zk));
+        // It may be a former address of this master, whose session has not yet expired.
+        let rival = self.rival.take().filter(|(former, _)| *former == leader);
+        let since = rival.map_or_else(Instant::now, |(_, since)| since);
+        if since.elapsed() / 2 > self.flags.zk_session_timeout {
+            return Err(self.is_second(&leader));
+        }
+        self.rival = Some((leader, since));
+        Ok(None)
+    }
+
+    /// Returns the roster that a new master must join instead of running alone.
+    async fn before_running_alone(&mut self) -> Result<Option<Roster>, Failure> {
+        let is_new = !owner::is_known(&self.flags.work_dir);
+        loop {
+            match self.look_around().await? {
+                Some(theirs) if !is_new => return Err(self.is_second(&theirs.list())),
+                // Only its log shows whether an old master shares a cluster with that leader.
+                None if is_new && self.rival.is_some() => sleep(PAUSE).await,
+                roster => return Ok(roster),
+            }
+        }
+    }
+
     /// Waits until the roster exists, and stores it. `stored` is that of an interrupted start.
     async fn find(&mut self, stored: Option<Roster>) -> Result<(u32, Roster), Failure> {
         let roster = loop {
@@ -267,6 +361,11 @@ impl Registrar {
             tepui_base::cli::notify::ready();
             sleep(PAUSE).await;
         };
+        self.enter(roster)
+    }
+
+    /// Stores the roster if it lists this master, and returns it with this master's number.
+    fn enter(&self, roster: Roster) -> Result<(u32, Roster), Failure> {
         let own = roster.masters.iter().find(|(_, at)| **at == self.me);
         let id = *own.ok_or_else(|| self.is_spare(&roster))?.0;
         // This master's own log has no membership yet.
@@ -328,9 +427,10 @@ impl Registrar {
     }
 
     /// One round of a member: writes its `own` roster, if that in ZooKeeper is missing or older.
-    async fn publish(&mut self, own: &Roster) -> Result<(), Error> {
+    /// Returns the roster of another cluster.
+    async fn publish(&mut self, own: &Roster) -> Result<Option<Roster>, Error> {
         let Some((mut theirs, version)) = self.read().await? else {
-            return self.write(own, None).await;
+            return self.write(own, None).await.map(|()| None);
         };
         let id = self.flags.id;
         let is_same_cluster = own.epoch > 0 && theirs.cluster == own.cluster;
@@ -339,19 +439,16 @@ impl Registrar {
             // Each master corrects only its own address, so that two never undo each other's write.
             match theirs.masters.get_mut(&id) {
                 Some(address) if !is_listed => address.clone_from(&self.me),
-                _ => return Ok(()),
+                _ => return Ok(None),
             }
-            return self.write(&theirs, Some(version)).await;
-        }
-        if !is_same_cluster && !is_listed {
-            let (zk, list) = (&self.zk, theirs.list());
-            self.warn(format!(
-                "{zk} lists another cluster, {list}: give each its own path"
-            ));
+            self.write(&theirs, Some(version)).await?;
         } else if own.epoch > 0 {
+            if !is_same_cluster && !is_listed {
+                return Ok(Some(theirs));
+            }
             // With another id, it is from before the log began, or before all disks were emptied.
             self.write(own, Some(version)).await?;
         }
-        Ok(())
+        Ok(None)
     }
 }

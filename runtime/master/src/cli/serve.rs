@@ -39,7 +39,7 @@ pub(super) async fn start(flags: &Flags, serving: Runtime) -> Result<ExitCode, F
     let mut signals = Signals::listen(&flags.parent)?;
     let _lock = WorkDirLock::take(&flags.work_dir)?;
     #[cfg(feature = "zookeeper")]
-    if flags.has_roster() {
+    if flags.has_only_zk() {
         let flags = tokio::select! {
             flags = flags.with_roster() => flags?,
             _ = signals.next() => return Ok(ExitCode::SUCCESS),
@@ -81,7 +81,9 @@ async fn serve(
     let peers = peers(flags, &ports, &keeper)?;
     serving.spawn(peers.guard.clone().run());
     #[cfg(feature = "zookeeper")]
-    publish(flags, &ports, &serving)?;
+    if let Some(bridge) = flags.bridge()? {
+        serving.spawn(bridge.run(ports.leader.clone()));
+    }
     let served = served(flags, &config, (&ports, &keeper, clock), &names, &serving)?;
     flags.keep_timeline(&ports, &serving);
     let mut node_loop = NodeLoop::built(ports, |fx| {
@@ -95,15 +97,16 @@ async fn serve(
     tokio::spawn(forward_broken(was_broken, node.clone()));
     let frames = flags.limits.frames();
     let accepting = serving.spawn(accept_all((listener, frames), peers, served, names));
-    tracing::info!(id = flags.id, ip = %flags.listen.ip, port = flags.port, "master serves");
+    let (id, version) = (flags.id, env!("CARGO_PKG_VERSION"));
+    tracing::info!(id, ip = %flags.listen.ip, port = flags.port, version, "master serves");
     tepui_base::cli::notify::ready();
     let mut running = Box::pin(node_loop.run(clock, inputs, progress));
     let given = flags.members()?.iter().map(|m| MasterId(m.id)).collect();
     let ended = tokio::select! {
         ended = &mut running => ended,
-        why = agreement::mismatch(node.clone(), given) => {
+        failure = wrong_cluster(flags, &node, given, &serving) => {
             let _ = tokio::join!(node.stop(), running);
-            return Err(Failure::usage(why));
+            return Err(failure);
         }
         _ = signals.next() => {
             // Keep the node running until it receives the request to stop: its queue may be full.
@@ -111,8 +114,16 @@ async fn serve(
         }
     };
     accepting.abort();
+    exit_code(flags, ended)
+}
+
+fn exit_code(flags: &Flags, ended: Ended) -> Result<ExitCode, Failure> {
     match ended {
         Ended::Failed(message) => Err(Failure::run(message)),
+        Ended::Done if flags.fail_if_removed => Err(Failure::usage(
+            "this master was removed from the cluster: delete [master] from node.toml. To be a \
+             master again, the host must join with an empty work directory",
+        )),
         Ended::Stopped | Ended::Done => {
             tracing::info!("master stopped");
             Ok(ExitCode::SUCCESS)
@@ -120,16 +131,23 @@ async fn serve(
     }
 }
 
-/// Starts the tasks that write to ZooKeeper.
-#[cfg(feature = "zookeeper")]
-fn publish(flags: &Flags, ports: &MasterPorts, serving: &Runtime) -> Result<(), Failure> {
-    if let Some(bridge) = flags.bridge()? {
-        serving.spawn(bridge.run(ports.leader.clone()));
+/// Returns if the cluster never had the masters `given`, or if another one has the path of `--zk`.
+#[cfg_attr(not(feature = "zookeeper"), allow(unused_variables))]
+async fn wrong_cluster(
+    flags: &Flags,
+    node: &Handle<MasterNode>,
+    given: Vec<MasterId>,
+    serving: &Runtime,
+) -> Failure {
+    let mismatch = agreement::mismatch(node.clone(), given);
+    #[cfg(feature = "zookeeper")]
+    if flags.has_only_zk() {
+        return tokio::select! {
+            why = mismatch => Failure::usage(why),
+            Ok(Err(failure)) = serving.spawn(flags.clone().keep_roster(node.clone())) => failure,
+        };
     }
-    if flags.has_roster() {
-        serving.spawn(flags.clone().keep_roster(ports.node.clone()));
-    }
-    Ok(())
+    Failure::usage(mismatch.await)
 }
 
 /// What serves the native connections.

@@ -72,6 +72,8 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     for spare in &spares {
         is_refused(&mut cluster, *spare, "is not among them");
     }
+    start(&mut cluster, spares[0], url, 1);
+    is_refused(&mut cluster, spares[0], "is not among them");
 
     // Without ZooKeeper, members start, whatever their --quorum is. One without a disk waits.
     drop(first);
@@ -81,7 +83,10 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
     }
     assert_eq!(agreed(&cluster, &members[..2]), id);
     logs(&cluster, members[2], "trying again");
-    let _second = zookeeper(&cluster, port);
+    let second = zookeeper(&cluster, port);
+    assert_eq!(agreed(&cluster, &members), id);
+    wipe(&mut cluster, members[0]);
+    start(&mut cluster, members[0], url, 1);
     assert_eq!(agreed(&cluster, &members), id);
 
     // The roster outlives all masters. If all lose their disks, the same three begin anew.
@@ -91,6 +96,22 @@ fn the_cluster_survives_the_loss_of_a_disk_and_of_zookeeper() {
         is_refused(&mut cluster, *spare, "is not among them");
     }
     assert_ne!(agreed(&cluster, &members), id);
+
+    // ZooKeeper loses the roster while its masters are down, and others take the path.
+    members.iter().for_each(|at| cluster.masters[*at].kill());
+    drop(second);
+    let _third = zookeeper(&cluster, port);
+    for spare in &spares {
+        start(&mut cluster, *spare, url, 2);
+    }
+    let id = agreed(&cluster, &spares);
+    for member in &members {
+        start(&mut cluster, *member, url, 2);
+    }
+    for member in &members {
+        is_refused(&mut cluster, *member, "belongs to another cluster");
+    }
+    assert_eq!(agreed(&cluster, &spares), id);
     assert!(!cluster.logs().contains("me:secret"));
 }
 
@@ -101,9 +122,11 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
     }
     let (mut cluster, port) = (Cluster::new(4, None), free_ports(1)[0]);
     let url = &format!("zk://127.0.0.1:{port}/mesos");
-    let _zookeeper = zookeeper(&cluster, port);
+    let first = zookeeper(&cluster, port);
     start(&mut cluster, 0, url, 1);
     named(&cluster, url);
+    start(&mut cluster, 1, url, 1);
+    is_refused(&mut cluster, 1, "belongs to another cluster");
     for index in 1..4 {
         start(&mut cluster, index, url, 2);
         logs(&cluster, index, "because a cluster leads");
@@ -117,5 +140,13 @@ fn new_masters_wait_for_one_that_ran_alone_and_for_each_other() {
     wipe(&mut cluster, 0);
     start(&mut cluster, 0, url, 2);
     agreed(&cluster, &[0, 1, 2]);
+    named(&cluster, url);
+
+    // A lone master starts without ZooKeeper, and stops when it finds the others there.
+    drop(first);
+    start(&mut cluster, 3, url, 1);
+    logs(&cluster, 3, "master serves");
+    let _second = zookeeper(&cluster, port);
+    is_refused(&mut cluster, 3, "belongs to another cluster");
     named(&cluster, url);
 }
