@@ -12,7 +12,7 @@ use tepui_page::faults::notes::{TASKS_FAILED, UNCHECKED};
 use tepui_page::model::Family;
 use tepui_page::schedulers::{App, Job, Rows, TROUBLED_APPS, TROUBLED_JOBS, TROUBLED_MAX};
 use tepui_page::text::ended;
-use tepui_page::view::{Overview, TaskRow};
+use tepui_page::view::{AgentRow, Overview, TaskRow};
 
 /// Adds the faults and notes of apps, jobs and failed tasks to an overview. Each scheduler has
 /// `patience` to answer. An app can have two faults then: see [`tepui_page::faults::merge`].
@@ -91,5 +91,14 @@ pub fn of_agents(session: &mut Session<'_, '_>) -> Vec<String> {
     let faults = faults
         .iter()
         .filter(|fault| fault.page.starts_with("/ui/agents"));
-    faults.map(|fault| ended(&fault.text)).collect()
+    let mut sentences: Vec<String> = faults.map(|fault| ended(&fault.text)).collect();
+    // While other agents are in use, unlisted ones are no fault.
+    let unlisted = first::<AgentRow>(session, "agents", &Asked::first("state:unlisted", 1));
+    if let Ok((_, count @ 1..)) = unlisted {
+        sentences.push(format!(
+            "The masters' --whitelist leaves out {}: see `tepui agents --state unlisted`.",
+            counted(count, "agent")
+        ));
+    }
+    sentences
 }

@@ -86,6 +86,14 @@ pub(super) fn keep_only(master: &Member, work_dir: &Path) -> Result<Option<Strin
     }))
 }
 
+/// Adds the file and the line to the failure of a part that `tepui start` has started.
+pub(super) fn located(part: Option<&str>, failure: Failure) -> Failure {
+    match part.zip(std::env::var_os(config::VARIABLE)) {
+        Some((part, file)) => config::located(Path::new(&file), part, failure),
+        None => failure,
+    }
+}
+
 /// Flags of `tepui start`.
 #[derive(Clone, Debug, Args)]
 pub struct StartFlags {

@@ -111,7 +111,7 @@ pub fn main() -> ExitCode {
             Err(error) => Err(Failure::run(format!("cannot keep containers: {error}"))),
         });
     }
-    finish(match arguments_given().command {
+    let result = match arguments_given().command {
         Command::Init(flags) => host::init(&flags),
         Command::Join(flags) => host::join(&flags),
         Command::Start(flags) => host::start(&flags),
@@ -131,7 +131,8 @@ pub fn main() -> ExitCode {
         Command::Daily(command) => daily::run(&command, Arguments::command),
         #[cfg(feature = "tools")]
         Command::Tools(command) => Ok(tools::run(command)),
-    })
+    };
+    finish(result.map_err(|failure| host::located(first, failure)))
 }
 
 /// The commands that Mesos has too. Their flags are also read from Mesos' variables.

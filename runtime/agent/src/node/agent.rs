@@ -53,6 +53,12 @@ impl Ports<AgentNode> for AgentPorts {
                     disconnected: |peer| Input::Disconnected { peer },
                     to_input: |peer, message| {
                         super::masters_file::note(&message);
+                        if let agent::ToAgent::Shutdown { message } = &message {
+                            tracing::warn!(
+                                "the master shuts this agent down: {message}. Its tasks end. \
+                                 After another start, it asks to join as a new agent"
+                            );
+                        }
                         let message = secrets::sealed(message);
                         Input::FromMaster { peer, message }
                     },

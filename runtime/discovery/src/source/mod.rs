@@ -53,8 +53,13 @@ impl Source {
     /// Connects in the background. Fails only if a flag is invalid.
     pub fn start(flags: &Flags) -> Result<Source, String> {
         let parse = |addresses: &[String], port| -> Result<Vec<Server>, String> {
-            let servers = addresses.iter();
-            servers.map(|text| Server::parse(text, port)).collect()
+            let flag = if flags.master.is_empty() {
+                "marathon"
+            } else {
+                "master"
+            };
+            let one = |text| Server::parse(text, port).map_err(|why| format!("--{flag}: {why}"));
+            addresses.iter().map(String::as_str).map(one).collect()
         };
         let (confirmation, confirmations) = watch::channel(None);
         let (servers, state) = if flags.master.is_empty() {

@@ -126,6 +126,9 @@ pub struct Flags {
     // Not a `PathBuf`, which would reject an empty variable.
     #[arg(long, env = "TEPUI_WHITELIST", value_name = "FILE")]
     pub(crate) whitelist: Option<std::ffi::OsString>,
+    /// Exit with 2 instead of 0 after the removal from the cluster, so that the unit stops.
+    #[arg(long = "fail_if_removed", hide = true)]
+    fail_if_removed: bool,
     /// How long a framework may hold an offer before the offer is rescinded [default: for ever].
     #[arg(long = "offer_timeout", env = "TEPUI_OFFER_TIMEOUT", value_parser = duration::parse)]
     pub(crate) offer_timeout: Option<Duration>,

@@ -29,6 +29,9 @@ const AUTOMATIC: [&str; 6] = [
     "join_token",
 ];
 
+/// The variable that names the file to a part, for [`located`].
+pub(super) const VARIABLE: &str = "TEPUI_NODE_FILE";
+
 /// A process of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Role {
@@ -62,7 +65,7 @@ impl Role {
     }
 }
 
-/// The flags of one part, without their dashes. A list is joined by commas.
+/// The flags of one part, without their dashes. A list is joined as its flag expects.
 pub(super) type Settings = BTreeMap<String, String>;
 
 /// The contents of the file. It has no `Debug`, because a flag can be a password.
@@ -84,13 +87,27 @@ struct Written {
     cron: Option<Table>,
 }
 
+impl Written {
+    fn tables(self) -> [(Role, Option<Table>); 4] {
+        [
+            (Role::Master, self.master),
+            (Role::Agent, self.agent),
+            (Role::Service, self.service),
+            (Role::Cron, self.cron),
+        ]
+    }
+}
+
 impl NodeConfig {
     /// Reads the file in `folder`; `None` if there is none.
     pub(super) fn read(folder: &Path) -> Result<Option<NodeConfig>, Failure> {
         let path = folder.join(FILE);
         let failed = |why: String| Failure::usage(format!("{}{why}", path.display()));
-        match std::fs::read_to_string(&path) {
-            Ok(text) => NodeConfig::parse(&text).map(Some).map_err(failed),
+        match std::fs::read(&path) {
+            Ok(bytes) => decoded(&bytes)
+                .and_then(NodeConfig::parse)
+                .map(Some)
+                .map_err(failed),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(failed(format!(": {error}"))),
         }
@@ -99,9 +116,8 @@ impl NodeConfig {
     /// The error follows the name of the file.
     fn parse(text: &str) -> Result<NodeConfig, String> {
         let written: Written = from_toml(text)?;
-        let tables = [written.master, written.agent, written.service, written.cron];
-        let mut parts = BTreeMap::new();
-        for (role, table) in Role::ALL.into_iter().zip(tables) {
+        let (ip, mut parts) = (written.ip, BTreeMap::new());
+        for (role, table) in written.tables() {
             let Some(table) = table else { continue };
             parts.insert(role, checked(text, &role.command(), table)?);
         }
@@ -110,10 +126,7 @@ impl NodeConfig {
                 ": this host runs nothing: add the line [agent]",
             ));
         }
-        Ok(NodeConfig {
-            ip: written.ip,
-            parts,
-        })
+        Ok(NodeConfig { ip, parts })
     }
 
     fn text(&self) -> String {
@@ -156,20 +169,59 @@ impl NodeConfig {
 }
 
 /// An error at an offset of `text`, to follow the name of the file.
-fn at(text: &str, offset: usize, why: &str) -> String {
-    let before = text.bytes().take(offset);
-    let line = before.filter(|byte| *byte == b'\n').count() + 1;
+fn at(text: impl AsRef<[u8]>, offset: usize, why: &str) -> String {
+    let before = text.as_ref().iter().take(offset);
+    let line = before.filter(|byte| **byte == b'\n').count() + 1;
     format!(":{line}: {why}")
+}
+
+pub(super) fn decoded(bytes: &[u8]) -> Result<&str, String> {
+    let why = "this is not UTF-8: save the file with that encoding";
+    str::from_utf8(bytes).map_err(|error| at(bytes, error.valid_up_to(), why))
+}
+
+/// Adds the file and the line to the failure of a part, if it names a flag that `file` sets. Many
+/// values are checked only by the part itself.
+pub(super) fn located(file: &Path, part: &str, mut failure: Failure) -> Failure {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
+    if let Some(offset) = blamed(&text, part, &failure.message) {
+        failure.message = format!("{}{}", file.display(), at(&text, offset, &failure.message));
+    }
+    failure
+}
+
+/// The offset in `text` of the first flag that `message` names.
+fn blamed(text: &str, part: &str, message: &str) -> Option<usize> {
+    let own = from_toml::<Written>(text).ok().and_then(|written| {
+        let mut tables = written.tables().into_iter();
+        tables.find(|(role, _)| role.name() == part)?.1
+    });
+    let top: Table = from_toml(text).ok()?;
+    let words = message.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter));
+    let mut names = words.filter_map(|word| word.strip_prefix("--"));
+    names.find_map(|name| {
+        let mut all = own.iter().flatten().chain(&top);
+        let (key, _) = all.find(|(key, value)| key.get_ref() == name && !value.is_table())?;
+        Some(key.span().start)
+    })
 }
 
 pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         // Only the message: the library would quote the line, which can have a password.
-        at(
-            text,
-            error.span().map_or(0, |span| span.start),
-            error.message(),
-        )
+        let offset = error.span().map_or(0, |span| span.start);
+        let start = text.get(..offset).and_then(|before| before.rfind('\n'));
+        let line = text[start.map_or(0, |end| end + 1)..].lines().next();
+        let why = match error.message() {
+            // Text that was copied from a web page has these, and they are hard to see.
+            _ if line.is_some_and(|line| line.contains(['\u{a0}', '\u{201c}', '\u{2018}'])) => {
+                "this line has a non-breaking space or a curly quote: type it again"
+            }
+            "duplicate key" => "this is set twice: remove one of the lines",
+            "missing field `ip`" => "add ip = \"ADDRESS\", this host's address, above all tables",
+            why => why,
+        };
+        at(text, offset, why)
     })
 }
 
@@ -181,7 +233,7 @@ pub(super) fn checked(
 ) -> Result<Settings, String> {
     let one = |(key, value): (Spanned<String>, Value)| {
         let wrong = |why: String| at(text, key.span().start, &why);
-        let value = as_text(&value).map_err(wrong)?;
+        let value = as_text(key.get_ref(), &value).map_err(wrong)?;
         check(command, key.get_ref(), &value).map_err(wrong)?;
         Ok((key.into_inner(), value))
     };
@@ -194,15 +246,18 @@ pub(super) fn subcommand(name: &str) -> clap::Command {
     command.expect("each part is a subcommand").clone()
 }
 
-fn as_text(value: &Value) -> Result<String, String> {
+fn as_text(key: &str, value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Array(values) => {
-            let texts: Result<Vec<String>, String> = values.iter().map(as_text).collect();
-            Ok(texts?.join(","))
+            let texts: Result<Vec<String>, String> =
+                values.iter().map(|one| as_text(key, one)).collect();
+            // With a comma, all further attributes would be a part of the first one's value.
+            let is_of_mesos = ["attributes", "resources"].contains(&key);
+            Ok(texts?.join(if is_of_mesos { ";" } else { "," }))
         }
         Value::Table(_) => Err(String::from(
-            "a flag cannot be a table: put its value in quotes",
+            "a flag cannot be a table: write KEY = \"VALUE\", without a [heading] or braces",
         )),
         other => Ok(other.to_string()),
     }
@@ -252,13 +307,11 @@ pub(super) fn check(command: &clap::Command, key: &str, value: &str) -> Result<(
         Some(error) if error.kind() == ErrorKind::MissingRequiredArgument => Ok(()),
         Some(error) => {
             let text = error.to_string();
-            let why = text
-                .lines()
-                .next()
-                .filter(|_| !flag.is_hide_env_values_set());
-            let why = why
-                .unwrap_or("the value is invalid")
-                .trim_start_matches("error: ");
+            // The first paragraph also has the possible values.
+            let why = text.split("\n\n").next();
+            let why = why.filter(|_| !flag.is_hide_env_values_set());
+            let why = why.unwrap_or("the value is invalid");
+            let why = why.trim_start_matches("error: ").replace("\n  ", " ");
             Err(format!("{key}: {why}; see 'tepui {part} --help'"))
         }
     }
@@ -296,15 +349,33 @@ http_port = 4400
 
     #[test]
     fn lists_and_switches_become_flags() {
-        let text = "ip = '::1'\n[agent]\nno_isolation = ['cpu', 'disk']\nkill_on_exit = true";
+        let text = "\u{feff}ip = '::1'\r\n[agent]\r\nno_isolation = ['cpu', 'disk']\n\
+                    attributes = ['a:1', 'b:2']\nkill_on_exit = true";
         let config = NodeConfig::parse(text).unwrap();
         let command = Role::Agent.command();
         let flags = config.parts[&Role::Agent].iter();
         let flags = flags.filter_map(|(key, value)| argument(&command, key, value));
         let flags: Vec<String> = flags.collect();
-        assert_eq!(flags, ["--kill_on_exit", "--no_isolation=cpu,disk"]);
+        assert_eq!(
+            flags,
+            [
+                "--attributes=a:1;b:2",
+                "--kill_on_exit",
+                "--no_isolation=cpu,disk"
+            ]
+        );
         assert_eq!(config.address(Role::Agent).unwrap(), "[::1]:5051");
         assert_eq!(config.address(Role::Master), None);
+    }
+
+    #[test]
+    fn the_failure_of_a_part_gets_the_line_of_its_flag() {
+        let line = |part, why| Some(at(STORED, blamed(STORED, part, why)?, ""));
+        assert_eq!(line("agent", "--resources: bad").unwrap(), ":8: ");
+        assert_eq!(line("agent", "see --master, or --port.").unwrap(), ":7: ");
+        assert_eq!(line("master", "choose another --ip").unwrap(), ":1: ");
+        assert_eq!(line("master", "--resources"), None);
+        assert!(decoded(b"\n# gr\xfcn").unwrap_err().starts_with(":2: "));
     }
 
     #[test]
@@ -327,6 +398,8 @@ http_port = 4400
                 ":4: 'tepui start' sets id by itself",
             ),
             ("\"services\"", "services", ":12: "),
+            ("ip =", "ip\u{a0}=", ":1: this line has a non-breaking"),
+            ("port = 5051", "port = 1\nport = 2", ":8: this is set twice"),
             ("10.0.0.1", "10.0.0", ":1: invalid IP address"),
             (
                 "http_port = 4400",

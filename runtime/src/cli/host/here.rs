@@ -5,6 +5,7 @@ use super::parts::Host;
 use super::running;
 use crate::cli::{self, Arguments};
 use clap::FromArgMatches;
+use std::path::Path;
 use std::process::ExitCode;
 use tepui_base::cli::{Failure, process};
 
@@ -13,23 +14,23 @@ const HAPROXY_OUTPUT: &str = "/var/lib/tepui/haproxy/haproxy.cfg";
 
 /// Runs a master that may not be a member yet, with a thread that adds it to the others.
 pub(super) fn new_master(host: Host) -> Result<ExitCode, Failure> {
-    let settings = host.settings(Role::Master);
+    let (settings, file) = (host.settings(Role::Master), host.folder.join(config::FILE));
     std::thread::spawn(move || {
         process::block_on(1, async {
             running::until_member(&host).await;
             Ok(ExitCode::SUCCESS)
         })
     });
-    run(Role::Master.name(), &settings)
+    run(Role::Master.name(), &settings, &file)
 }
 
 /// Runs `dns` or `haproxy` with the flags in its file. The host need not be in the cluster.
 pub(super) fn discovery(name: &str) -> Result<ExitCode, Failure> {
     let path = format!("/etc/tepui/{name}.toml");
-    let text = std::fs::read_to_string(&path).map_err(|error| format!(": {error}"));
-    let settings = text.and_then(|text| parse(name, &text));
+    let bytes = std::fs::read(&path).map_err(|error| format!(": {error}"));
+    let settings = bytes.and_then(|bytes| parse(name, config::decoded(&bytes)?));
     let settings = settings.map_err(|why| Failure::usage(format!("{path}{why}")))?;
-    run(name, &settings)
+    run(name, &settings, Path::new(&path))
 }
 
 /// The error follows the name of the file.
@@ -47,7 +48,7 @@ fn parse(name: &str, text: &str) -> Result<Settings, String> {
     Ok(settings)
 }
 
-fn run(name: &str, settings: &Settings) -> Result<ExitCode, Failure> {
+fn run(name: &str, settings: &Settings, file: &Path) -> Result<ExitCode, Failure> {
     let command = config::subcommand(name);
     let flags = settings.iter();
     let flags = flags.filter_map(|(key, value)| config::argument(&command, key, value));
@@ -55,12 +56,19 @@ fn run(name: &str, settings: &Settings) -> Result<ExitCode, Failure> {
     let matches = cli::with_variables().try_get_matches_from(words);
     let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
     let arguments = arguments.map_err(|error| Failure::usage(error.to_string()))?;
-    match arguments.command {
+    let result = match arguments.command {
         cli::Command::Master(flags) => tepui_master::cli::run(&flags),
         cli::Command::Dns(flags) => cli::discovery::dns(*flags),
         cli::Command::Haproxy(flags) => cli::discovery::haproxy(*flags),
         _ => unreachable!("{name} is started as a program"),
-    }
+    };
+    result.map_err(|mut failure| {
+        // No restart cures a wrong value, so the unit must stop.
+        if failure.message.starts_with("--") {
+            failure = Failure::usage(failure.message);
+        }
+        config::located(file, name, failure)
+    })
 }
 
 #[cfg(test)]

@@ -146,7 +146,14 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
 fn wait(joining: impl Future<Output = Result<Identity, Refused>>) -> Result<ExitCode, Failure> {
     process::block_on(1, async {
         let joined = joining.await.map(|_| ExitCode::SUCCESS);
-        joined.map_err(|why| Failure::run(format!("cannot join: {why}")))
+        joined.map_err(|why| {
+            let cure = ". Check the address, the firewall and 'tepui masters', and repeat this";
+            let cure = if why.is_final { "" } else { cure };
+            Failure::run(format!(
+                "cannot join: {}{cure}",
+                why.why.trim_end_matches(['.', '\n'])
+            ))
+        })
     })
 }
 
@@ -165,9 +172,9 @@ fn fits(identity: &Identity, token: &Token, folder: &Path) -> Result<(), String>
         _ => return Ok(()),
     };
     Err(format!(
-        "{} belongs to {what}: choose another --work_dir, or remove that folder when its tasks \
-         have ended",
-        folder.display()
+        "{} belongs to {what}. When its tasks have ended, {}",
+        folder.display(),
+        Host::how_to_join_anew(folder)
     ))
 }
 

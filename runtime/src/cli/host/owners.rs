@@ -18,6 +18,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::time::SystemTime;
 use tepui_base::cli::report;
 
 /// The `ExecCondition=` of a part: it fails if the host does not run that part. Errors are left to
@@ -58,6 +59,11 @@ fn set(folder: &Path, role: Role, roles: &[Role]) -> io::Result<()> {
     }
     // The file is missing until the agent has registered.
     let _ = set_mode(&folder.join(MASTERS), 0o644);
+    if role == Role::Agent {
+        // By this time, `tepui join` sees whether the new process has registered.
+        let list = File::open(folder.join(MASTERS));
+        let _ = list.and_then(|list| list.set_modified(SystemTime::UNIX_EPOCH));
+    }
     if roles.iter().all(|role| *role == Role::Agent) {
         return Ok(());
     }

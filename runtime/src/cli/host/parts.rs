@@ -64,6 +64,16 @@ impl Host {
         })
     }
 
+    /// The cure for a host whose identity is of no further use.
+    pub(super) fn how_to_join_anew(folder: &Path) -> String {
+        let stop = match units::exist_for(folder) {
+            true => "run 'systemctl stop tepui.target'",
+            false => "stop the host",
+        };
+        let folder = folder.display();
+        format!("{stop}, move {folder} away, and run 'tepui join ADDRESS TOKEN'")
+    }
+
     /// The file in which the agent keeps the leader's list of masters.
     pub(super) fn masters_file(&self) -> PathBuf {
         self.folder.join(MASTERS)
@@ -120,6 +130,7 @@ impl Host {
             let members: Vec<String> = members.map(|(id, at)| format!("{id}={at}")).collect();
             flags.extend(self.id.map(|id| ("id", id.to_string())));
             flags.push(("masters", members.join(",")));
+            flags.push(("fail_if_removed", String::from("true")));
         } else {
             flags.push(("master", self.masters().join(",")));
         }
@@ -141,7 +152,9 @@ impl Host {
 
     /// How to run a part that the configuration has, with the masters as they are now.
     pub(super) fn part(&self, role: Role) -> Part {
+        let file = self.folder.join(config::FILE).display().to_string();
         let mut part = Part {
+            variables: vec![(config::VARIABLE.to_owned(), file)],
             name: role.name().to_owned(),
             arguments: vec![role.name().to_owned()],
             ..Part::default()

@@ -53,6 +53,7 @@ pub(super) async fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCo
             biased;
             Err(failure) = watch(host, supervisor, &is_ready) => failure,
             never = announce => never,
+            failure = until_revoked(host, &is_ready) => failure,
         }
     };
     let result = Supervisor::new(&host.folder).run(signals, live).await;
@@ -104,8 +105,33 @@ async fn watch(
 }
 
 /// When the agent last wrote the list of masters. Each agent process does when it has registered.
-pub(super) fn written(host: &Host) -> Option<SystemTime> {
-    std::fs::metadata(host.masters_file()).ok()?.modified().ok()
+/// Its unit resets that time before each start.
+fn written(host: &Host) -> Option<SystemTime> {
+    let at = std::fs::metadata(host.masters_file()).ok()?.modified().ok();
+    at.filter(|at| *at != SystemTime::UNIX_EPOCH)
+}
+
+/// Fails if the masters answer that this host was revoked.
+pub(super) async fn check_not_revoked(host: &Host) -> Result<(), Failure> {
+    match tokio::time::timeout(PATIENCE, leader(host)).await {
+        Ok(Err(why)) if why.contains(" was revoked") => Err(Failure::run(format!(
+            "this host was revoked. To bring it back, {}",
+            Host::how_to_join_anew(&host.folder)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns if the host is not ready because it was revoked: no waiting cures that.
+pub(super) async fn until_revoked(host: &Host, is_ready: &Cell<bool>) -> Failure {
+    loop {
+        tokio::time::sleep(PATIENCE / 2).await;
+        if !is_ready.get()
+            && let Err(failure) = check_not_revoked(host).await
+        {
+            return failure;
+        }
+    }
 }
 
 /// Waits without a limit: after a power failure, the other masters may return much later. `log`

@@ -12,6 +12,7 @@ use std::path::Path;
 use tepui_base::cli::process::WorkDirLock;
 use tepui_base::cli::{Failure, report};
 use tepui_base::net::address;
+use tepui_core::resources::{self, Attributes, Resources};
 
 /// The folder with the host's identity, in the work directory.
 pub(super) const SECURITY: &str = "security";
@@ -102,6 +103,7 @@ impl SetupFlags {
                 )
             })?;
             config::check(&role.command(), key, value)
+                .and_then(|()| check_early(role, key, value))
                 .map_err(|why| Failure::usage(format!("--set: {why}")))?;
             given.insert((role, key.to_owned()), value.to_owned());
         }
@@ -184,6 +186,22 @@ impl SetupFlags {
         }
         names
     }
+}
+
+/// Checks the values that are mistyped most often. Once they are stored, the command could not be
+/// repeated with the right ones.
+fn check_early(role: Role, key: &str, value: &str) -> Result<(), String> {
+    let error = match (role, key) {
+        (Role::Agent, "attributes") => Attributes::parse(value).err(),
+        // Only the agent reads a file or JSON.
+        (Role::Agent, "resources")
+            if !value.trim_start().starts_with('[') && !value.contains("file://") =>
+        {
+            Resources::parse(value, &resources::Role::any()).err()
+        }
+        _ => None,
+    };
+    error.map_or(Ok(()), |why| Err(format!("{key}: {why}")))
 }
 
 /// Stores a port that is free in `settings`, and returns a socket that listens there.

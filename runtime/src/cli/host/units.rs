@@ -3,6 +3,7 @@
 use super::config::Role;
 use super::parts::Host;
 use super::running;
+use std::cell::Cell;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime};
@@ -87,14 +88,18 @@ fn check_running(host: &Host, since: SystemTime) -> Result<(), Failure> {
 /// Enables and starts the units, and returns when the host is ready. Calls `greet` then.
 pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Failure> {
     let began = SystemTime::now();
-    // An agent that runs already does not write the list again.
-    let was_written = running::written(host).filter(|_| !is_active(Role::Agent));
+    // An agent that runs already may have registered before its host was revoked.
+    if is_active(Role::Agent) {
+        let check = running::check_not_revoked(host);
+        process::block_on(1, async { check.await.map(|()| ExitCode::SUCCESS) })?;
+    }
     call(Command::new("systemctl").args(["enable", TARGET]))?;
     let started = call(Command::new("systemctl").args(["start", TARGET]));
     // The target also starts if a part fails.
     check_running(host, began)?;
     started?;
     let log = |role| format!("'journalctl -u {}' has its log", unit(role));
+    let is_ready = Cell::new(false);
     let watch = async {
         loop {
             tokio::time::sleep(CHECK_PAUSE).await;
@@ -105,7 +110,8 @@ pub(super) fn run(host: &Host, greet: impl AsyncFnOnce()) -> Result<ExitCode, Fa
     };
     process::block_on(1, async {
         tokio::select! {
-            () = running::until_ready(host, was_written, log) => {}
+            () = running::until_ready(host, None, log) => {}
+            failure = running::until_revoked(host, &is_ready) => return Err(failure),
             failure = watch => return Err(failure),
             () = tokio::time::sleep(READY_TIMEOUT) => return Err(Failure::run(
                 "this host is not ready yet. Its units go on: repeat this command to wait longer",

@@ -339,6 +339,10 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
         contains(&refusal(&cluster, new, &["start"]), &why);
     }
     fs::remove_file(&file).unwrap();
+    // The starts above have left these.
+    for name in ["agent", "logs"] {
+        fs::remove_dir_all(cluster.hosts[new].path(name)).unwrap();
+    }
     fs::create_dir(cluster.hosts[new].path("meta")).unwrap();
     contains(
         &refusal(&cluster, new, &once),
