@@ -191,16 +191,21 @@ fn a_deleted_principal_loses_its_streams_and_the_audit_log_has_what_it_did() {
 
 fn a_stream_ends_when_its_token_expires(cluster: &SecureCluster) {
     cluster.principal("viewer", &json!({ "may": ["view"], "roles": ["%"] }));
-    let mut stream = cluster.with_short_token("viewer", |viewer| {
+    let (mut stream, viewer) = cluster.with_short_token("viewer", |viewer| {
         let mut stream = Connection::open_as(viewer, cluster.master(), PATIENCE).unwrap();
         stream.send("POST", "/api/v1", IN_JSON, br#"{"type":"SUBSCRIBE"}"#);
-        (Response::read_head(&mut stream.reader).ok()?.status == 200).then_some(stream)
+        (Response::read_head(&mut stream.reader).ok()?.status == 200)
+            .then(|| (stream, viewer.clone()))
     });
     // Heartbeats would keep a plain read waiting for ever.
     let end = until("the stream is cut", || {
         read_record(&mut stream.reader).err()
     });
     assert_ne!(end.kind(), std::io::ErrorKind::WouldBlock);
+    // The master remembers that it has checked this token.
+    until("the token is refused", || {
+        (viewer.get(cluster.master(), "/state").status == 401).then_some(())
+    });
 }
 
 /// Begins requests without sending their bodies, until a further one is refused.

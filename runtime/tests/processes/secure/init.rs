@@ -296,10 +296,8 @@ fn a_folder_or_a_token_that_does_not_fit_is_refused_with_the_cure() {
     assert!(swapped.contains("comes first") && !swapped.contains(token));
     let of_user = join(&cluster, &cluster.token);
     contains(&refusal(&cluster, new, &of_user), "the token of a user");
-    let wrong = join(
-        &cluster,
-        &format!("{}{:032}", &token[..token.len() - 32], 0),
-    );
+    let wrong = format!("{}{:032}", &token[..token.len() - 32], 0);
+    let wrong = join(&cluster, &wrong);
     contains(&refusal(&cluster, new, &wrong), "cannot join");
 
     let (kind, rest) = token.split_at("tepui_agent_".len());
