@@ -9,13 +9,19 @@ use axum::response::{IntoResponse, Response};
 use http_body_util::Full;
 use hyper::body::{Frame, Incoming};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tepui_base::http::client;
 use tepui_core::model::MasterInfo;
+use tepui_http::Link;
+use tepui_http::secure::Expect;
 
 /// How long the leader may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long the rest of an answer of known length may take once another master leads.
+const REST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The headers that the leader needs.
 const KEPT: [HeaderName; 5] = [
@@ -26,14 +32,19 @@ const KEPT: [HeaderName; 5] = [
     client::USER,
 ];
 
+/// Marks the answer to a request that the leader has not received.
+#[derive(Clone, Copy, Debug)]
+pub struct Unsent;
+
+fn unavailable(why: String) -> Response {
+    let retry = [(header::RETRY_AFTER, "1")];
+    (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
+}
+
 /// Answers with what the leader answers.
 ///
 /// The leader may fall silent. Once another one is known, there is no more waiting for it.
 pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Response {
-    let unavailable = |why: String| {
-        let retry = [(header::RETRY_AFTER, "1")];
-        (StatusCode::SERVICE_UNAVAILABLE, retry, why).into_response()
-    };
     let head = &asked.head;
     // Two masters that take each other for the leader must not pass it on for ever.
     if head.headers.contains_key(PASSED_ON) {
@@ -54,14 +65,28 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
         Err(error) => return unavailable(format!("{error}\n")),
     };
     asked.caller.pass_on(request.headers_mut());
-    let answer = client::send(None, &leader.address, request);
+    let is_sent = AtomicBool::new(false);
+    let answer = async {
+        let link = Link::open(&Expect::Master, &leader.address).await;
+        let link = link.map_err(|error| error.to_string())?;
+        is_sent.store(true, Ordering::Relaxed);
+        link.send(request).await.map_err(|error| error.to_string())
+    };
+    let lost = |why: String| {
+        let mut answer = unavailable(why);
+        if !is_sent.load(Ordering::Relaxed) {
+            answer.extensions_mut().insert(Unsent);
+        }
+        answer
+    };
     let mut leaders = view.subscribe();
     let same = LeaderView::Other(leader.clone());
     let mut answer = Box::pin(tokio::time::timeout(TIMEOUT, answer));
     let answer = tokio::select! {
+        biased;
         answer = &mut answer => answer,
         _ = leaders.wait_for(|view| *view != same) => {
-            return unavailable(String::from("The leader has changed. Try again.\n"));
+            return lost(String::from("The leader has changed. Try again.\n"));
         }
     };
     match answer {
@@ -69,10 +94,18 @@ pub async fn pass_on(view: &Leader, leader: &MasterInfo, asked: &Asked) -> Respo
             "The leader, {}, does not answer.\n",
             leader.address
         )),
-        Ok(Err(why)) => unavailable(format!("The leader does not answer: {why}\n")),
+        Ok(Err(why)) => lost(format!(
+            "The leader does not answer: cannot ask {}: {why}\n",
+            leader.address
+        )),
         Ok(Ok(answer)) => answer.map(|body| {
+            let has_length = hyper::body::Body::size_hint(&body).exact().is_some();
             let changes = async move {
                 let _ = leaders.wait_for(|view| *view != same).await;
+                // The last answers of a leader that stops arrive together with its end.
+                if has_length {
+                    tokio::time::sleep(REST_TIMEOUT).await;
+                }
             };
             let changes = Box::pin(changes);
             Body::new(WhileLeading { body, changes })

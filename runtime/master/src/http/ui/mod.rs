@@ -42,7 +42,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tepui_base::access::Caller;
-use tepui_base::http::ending;
 use tepui_base::http::reply::{Parameters, json, method_not_allowed};
 use tepui_core::access::{Action, Object};
 use tepui_http::server::prometheus;
@@ -50,6 +49,7 @@ use tepui_page::faults::Severity;
 use tepui_page::model::Cluster;
 use tepui_page::time::Moment;
 use tepui_page::{Answer, Given, Need, assets, routes};
+use tokio::time::timeout;
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -59,6 +59,9 @@ const NAMELESS_BYTES_MAX: usize = 8 << 10;
 
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a request that the leader did not answer waits for a change of the leader.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The paths that are answered while no master leads.
 const WITHOUT_LEADER: [&str; 3] = [
@@ -172,12 +175,27 @@ async fn serve(State(master): State<MasterHttp>, request: Request) -> Response {
     }
     let leader = leader_soon(&master).await;
     let answer = answer_under(&master, &leader, &asked).await;
-    // A read that failed because the leader changed is repeated once. A change may be done already.
-    let is_lost = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
-    if is_lost && asked.method == routes::Method::Get && master.leader.view() != leader {
+    // A request that failed because the leader changed is repeated once, unless it may have changed
+    // something.
+    let is_unsent = answer.extensions().get::<forward::Unsent>().is_some();
+    let is_harmless = is_unsent || asked.method == routes::Method::Get;
+    if answer.status() != StatusCode::SERVICE_UNAVAILABLE || !is_harmless {
+        return answer;
+    }
+    // A request to a leader that stops can fail before this master notices the end.
+    if answer.headers().contains_key(header::RETRY_AFTER) {
+        let mut views = master.leader.subscribe();
+        drop(timeout(CHANGE_TIMEOUT, views.wait_for(|view| *view != leader)).await);
+    }
+    if master.leader.view() != leader {
         return answer_under(&master, &leader_soon(&master).await, &asked).await;
     }
     answer
+}
+
+/// The answer of a master that stops. With this header, a follower waits for the next leader.
+fn ending() -> Response {
+    ([(header::RETRY_AFTER, "1")], tepui_base::http::ending()).into_response()
 }
 
 async fn answer_under(master: &MasterHttp, leader: &LeaderView, asked: &Asked) -> Response {
