@@ -21,6 +21,15 @@ const DISK_KEPT_MB: u64 = 5 * 1_024;
 /// Mesos' default range of ports for tasks.
 pub const PORTS: RangeInclusive<u64> = 31_000..=32_000;
 
+/// The resources as Mesos logs them, with `(*)` for those without a reservation.
+pub(super) fn text(resources: &Resources) -> String {
+    let each = resources.iter().map(|one| match one.kind.reservations[..] {
+        [] => format!("{}(*):{}", one.kind, one.value),
+        _ => one.to_string(),
+    });
+    each.collect::<Vec<_>>().join("; ")
+}
+
 /// The resources listed in `text`, which has one of Mesos' formats: `cpus:4;mem:4096`, a list in
 /// JSON, or `file://` and the path of a file with one of both. Those that it does not list are
 /// detected. Resources without a role are reserved for `default_role`, unless that is `*`.

@@ -50,6 +50,7 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let Some(info) = flags.recovery.describe(info, &writes) else {
         return Ok(ExitCode::SUCCESS);
     };
+    tracing::info!("Agent resources: {}", super::detect::text(&info.resources));
     let recovered = Recovered {
         writes,
         live_containers: Vec::new(),

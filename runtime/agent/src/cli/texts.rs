@@ -71,6 +71,10 @@ impl Flags {
                 "executor_shutdown_grace_period",
                 config.executor_shutdown_grace,
             ),
+            (
+                "container_disk_watch_interval",
+                self.isolation.container_disk_watch_interval,
+            ),
             ("recovery_timeout", self.recovery_timeout),
             ("registration_backoff_factor", config.registration_backoff),
             ("http_heartbeat_interval", self.http_heartbeat_interval),

@@ -29,6 +29,8 @@ const FOLDERS_TO_EXECUTORS: usize = 7;
 #[derive(Clone, Debug)]
 pub struct WorkDir {
     root: PathBuf,
+    /// The path in `--work_dir`. It may lead through links, as `/var/run/work` does.
+    pub(crate) given: PathBuf,
 }
 
 impl WorkDir {
@@ -38,7 +40,7 @@ impl WorkDir {
     /// When a folder cannot be created.
     pub fn create(root: &Path) -> io::Result<WorkDir> {
         create_passable(root)?;
-        let root = root.canonicalize()?;
+        let (given, root) = (root.to_owned(), root.canonicalize()?);
         if geteuid().is_root() {
             // The folder may have been created for this agent only, but tasks of other users must
             // get through.
@@ -54,12 +56,13 @@ impl WorkDir {
         // The journal and other files of the agent.
         private("meta")?;
         private("meta/trash")?;
-        Ok(WorkDir { root })
+        Ok(WorkDir { root, given })
     }
 
     /// The work directory that an agent has created at this absolute path.
     pub(super) fn at(root: PathBuf) -> WorkDir {
-        WorkDir { root }
+        let given = root.clone();
+        WorkDir { root, given }
     }
 
     /// The absolute path of the work directory.

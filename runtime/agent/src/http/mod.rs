@@ -133,6 +133,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
             .route(&at("/containers"), get(state::containers))
             .route(&at("/monitor/statistics"), get(state::statistics))
             .route(&at("/monitor/statistics.json"), get(state::statistics))
+            .route(&at("/stats.json"), get(metrics::snapshot))
             .route(&at("/flags"), get(state::flags))
             .with_state(agent.clone())
             .merge(executors)

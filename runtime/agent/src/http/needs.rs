@@ -31,7 +31,7 @@ pub(super) fn of_route(head: &Parts) -> Option<Need> {
         NUDGE => Need::Master,
         "/state" => Need::Whole(Action::ViewCluster),
         "/flags" => Need::Whole(Action::ViewFlags),
-        "/metrics" | METRICS => Need::Endpoint(METRICS),
+        "/metrics" | "/stats" | METRICS => Need::Endpoint(METRICS),
         STATISTICS => Need::Endpoint(STATISTICS),
         CONTAINERS => Need::Partly(Action::ViewContainers),
         "/files/browse" | "/files/read" | "/files/download" | FILES | "/sandboxes" => {

@@ -81,6 +81,7 @@ fn within(work_dir: &WorkDir, agent_id: &str, path: &str) -> Option<PathBuf> {
     let given = Path::new(path);
     let relative = given
         .strip_prefix(work_dir.root())
+        .or_else(|_| given.strip_prefix(&work_dir.given))
         .or_else(|_| given.strip_prefix("/"))
         .unwrap_or(given);
     if !relative
@@ -277,7 +278,10 @@ mod tests {
     #[test]
     fn readers_stay_within_the_sandboxes() {
         let folder = tempfile::tempdir().unwrap();
-        let work_dir = WorkDir::create(folder.path()).unwrap();
+        let outside = tempfile::tempdir().unwrap();
+        let link = outside.path().join("link");
+        symlink(folder.path(), &link).unwrap();
+        let work_dir = WorkDir::create(&link).unwrap();
         let runs = work_dir
             .root()
             .join("slaves/a/frameworks/f/executors/e/runs");
@@ -294,6 +298,7 @@ mod tests {
         for path in [
             short.to_owned(),
             format!("/slaves/a{short}"),
+            format!("{}/slaves/a{short}", link.display()),
             runs.join("c/stdout").display().to_string(),
         ] {
             text.clear();

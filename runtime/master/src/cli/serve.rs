@@ -121,8 +121,9 @@ fn exit_code(flags: &Flags, ended: Ended) -> Result<ExitCode, Failure> {
     match ended {
         Ended::Failed(message) => Err(Failure::run(message)),
         Ended::Done if flags.fail_if_removed => Err(Failure::usage(
-            "this master was removed from the cluster: delete [master] from node.toml. To be a \
-             master again, the host must join with an empty work directory",
+            "this master was removed from the cluster: delete [master] from node.toml, or disable \
+             the unit mesos-master. To be a master again, the host must join with an empty work \
+             directory",
         )),
         Ended::Stopped | Ended::Done => {
             tracing::info!("master stopped");

@@ -53,6 +53,8 @@ fn masters_and_agents_show_a_running_task_and_ended_frameworks() {
             ("/roles", "/roles/0/name", json!("*")),
             ("/flags", "/flags/cluster", json!("peer")),
             ("/metrics/snapshot", "/master~1tasks_running", json!(1.0)),
+            ("/stats.json", "/master~1tasks_running", json!(1.0)),
+            ("/master/stats.json", "/master~1tasks_running", json!(1.0)),
         ],
     );
     assert_shown(
@@ -71,6 +73,8 @@ fn masters_and_agents_show_a_running_task_and_ended_frameworks() {
                 json!(framework.id),
             ),
             ("/metrics/snapshot", "/slave~1tasks_running", json!(1.0)),
+            ("/stats.json", "/slave~1tasks_running", json!(1.0)),
+            ("/slave(1)/stats.json", "/slave~1tasks_running", json!(1.0)),
         ],
     );
 }

@@ -125,7 +125,7 @@ fn views_are_filtered(teams: &Teams) {
     let of_tasks = "/state /tasks /frameworks GET_STATE GET_TASKS /tepui/v1/tasks /ui/tasks \
                     /tepui/v1/search?q=state:running";
     let of_roles = "/roles /weights /slaves /state-summary /metrics/snapshot /metrics GET_ROLES \
-                    GET_WEIGHTS GET_AGENTS GET_METRICS /tepui/v1/roles";
+                    GET_WEIGHTS GET_AGENTS GET_METRICS /tepui/v1/roles /stats.json";
     let others = "/quota GET_QUOTA /tepui/v1/timeline /tepui/v1/apps /ui/apps";
     let lists = [of_tasks, of_roles, others].map(str::split_whitespace);
     for (list, names) in lists.into_iter().enumerate() {

@@ -59,6 +59,7 @@ pub fn router(master: &MasterHttp) -> Router {
             .route(&at("/unreserve"), any(forms::operation))
             .route(&at("/create-volumes"), any(forms::operation))
             .route(&at("/destroy-volumes"), any(forms::operation))
+            .route(&at("/stats.json"), any(metrics::snapshot))
             .route(&at("/flags"), any(flags))
             .route(&at("/health"), any(async || empty(StatusCode::OK)))
             .route(&at("/redirect"), any(redirect))

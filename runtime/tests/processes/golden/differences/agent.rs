@@ -66,8 +66,6 @@ pub const DIFFERENCES: &[Difference] = &[
             "/get_flags/flags/cgroups_limit_swap",
             "/flags/cgroups_root",
             "/get_flags/flags/cgroups_root",
-            "/flags/container_disk_watch_interval",
-            "/get_flags/flags/container_disk_watch_interval",
             "/flags/disallow_sharing_agent_ipc_namespace",
             "/get_flags/flags/disallow_sharing_agent_ipc_namespace",
             "/flags/disallow_sharing_agent_pid_namespace",
