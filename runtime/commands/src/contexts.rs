@@ -15,7 +15,7 @@ use tepui_base::disk::replaced;
 use tepui_base::net::find::Masters;
 
 /// The master that is asked if nothing names one.
-const HERE: &str = "127.0.0.1:5050";
+pub const HERE: &str = "127.0.0.1:5050";
 
 const FILE: &str = "contexts.toml";
 

@@ -75,7 +75,10 @@ impl From<io::Error> for Failure {
 }
 
 impl From<Unreachable> for Failure {
-    fn from(Unreachable(text): Unreachable) -> Failure {
+    fn from(Unreachable(mut text): Unreachable) -> Failure {
+        if text.starts_with(&format!("cannot ask {}:", crate::contexts::HERE)) {
+            text += ". For another cluster, use --master, or first 'tepui login MASTERS'";
+        }
         Failure::new(code::NO_MASTER, text)
     }
 }

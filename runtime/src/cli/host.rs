@@ -29,6 +29,8 @@ use std::process::ExitCode;
 use tepui_base::cli::Failure;
 use tepui_base::cli::process::{self, WorkDirLock};
 use tepui_base::disk::replaced;
+use tepui_base::http::secure::Name;
+use tepui_core::access::{Access, HostId};
 use tepui_master::cli::Member;
 
 /// Where a host has its files.
@@ -58,7 +60,11 @@ impl Place {
 
 /// If `work_dir` is that of a host's master, makes `master` the host's only one, and returns the
 /// command that starts the host.
-pub(super) fn keep_only(master: &Member, work_dir: &Path) -> Result<Option<String>, Failure> {
+pub(super) fn keep_only(
+    master: &Member,
+    work_dir: &Path,
+    access: &Access,
+) -> Result<Option<String>, Failure> {
     let work_dir = std::path::absolute(work_dir).unwrap_or_default();
     let folder = work_dir
         .parent()
@@ -70,6 +76,18 @@ pub(super) fn keep_only(master: &Member, work_dir: &Path) -> Result<Option<Strin
         return Ok(None);
     };
     let shown = host.folder.display();
+    // Such a master would lead, but neither its schedulers nor new masters could work with it.
+    if let Ok(Some(identity)) = host.security.identity()
+        && let Ok(Name::Master { host, .. }) = identity.name()
+        && access.is_revoked(HostId(host))
+    {
+        return Err(Failure::usage(format!(
+            "{shown}/security belongs to a host that was revoked later: delete host.key and \
+             identity.json there, and repeat this. Run the command that it prints, with \
+             --security_dir={shown}/security, until it has a certificate. Then stop it, and run \
+             'tepui join'"
+        )));
+    }
     if (id, &address) != (master.id, &master.address) {
         return Err(Failure::usage(format!(
             "{shown} runs master {id} at {address}: use --master={id}={address}"

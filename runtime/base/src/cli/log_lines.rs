@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
 /// How long a line waits, so that later ones can be written with it. On a busy node, one write for
@@ -19,6 +20,10 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(super) struct LogLines {
     shared: Arc<Shared>,
+    /// Whether the target is systemd's journal.
+    pub(super) is_journal: bool,
+    /// The prefix by which the journal sorts a message, as for `journalctl --priority`.
+    priority: &'static str,
 }
 
 struct Shared {
@@ -40,6 +45,8 @@ impl LogLines {
                 first: Condvar::new(),
                 target: Mutex::new(target),
             }),
+            is_journal: false,
+            priority: "",
         };
         let written = lines.clone();
         thread::Builder::new()
@@ -115,6 +122,7 @@ impl Write for LogLines {
         if waiting.is_empty() {
             self.shared.first.notify_one();
         }
+        waiting.extend_from_slice(self.priority.as_bytes());
         append_as_one_line(&mut waiting, line);
         if waiting.len() > WAITING_BYTES_MAX {
             LogLines::write(self, waiting);
@@ -132,6 +140,16 @@ impl<'a> MakeWriter<'a> for LogLines {
 
     fn make_writer(&'a self) -> LogLines {
         self.clone()
+    }
+
+    fn make_writer_for(&'a self, message: &Metadata<'_>) -> LogLines {
+        let mut lines = self.clone();
+        lines.priority = match *message.level() {
+            Level::ERROR if self.is_journal => "<3>",
+            Level::WARN if self.is_journal => "<4>",
+            _ => "",
+        };
+        lines
     }
 }
 

@@ -66,6 +66,13 @@ impl Write for LogFile {
     }
 }
 
+/// Children inherit systemd's variable, also if their output goes elsewhere.
+fn stderr_is_journal() -> bool {
+    let file = rustix::fs::fstat(std::io::stderr());
+    let name = file.map(|file| format!("{}:{}", file.st_dev, file.st_ino));
+    name.is_ok_and(|name| std::env::var("JOURNAL_STREAM") == Ok(name))
+}
+
 /// Sets up logging for the whole process; `name` is the log file's name.
 ///
 /// # Errors
@@ -93,7 +100,8 @@ pub fn start(flags: &Logging, name: &str) -> Result<(), Failure> {
             Box::new(LogFile::new(file, path))
         }
     };
-    let writer = LogLines::start(target).map_err(|error| Failure::run(error.to_string()))?;
+    let mut writer = LogLines::start(target).map_err(|error| Failure::run(error.to_string()))?;
+    writer.is_journal = flags.log_file(name).is_none() && stderr_is_journal();
     let (filter, handle) = reload::Layer::new(level);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer.clone())

@@ -64,8 +64,12 @@ impl Balancer {
         }
         let text = std::fs::read_to_string(&self.path).ok();
         let is_loaded = text.is_some() && process.load().await.is_ok();
-        self.loaded = text.filter(|_| is_loaded);
-        is_loaded
+        let is_running = is_loaded || process.is_running().await;
+        // A reload fails if a certificate is invalid, for example. HAProxy then goes on, and keeps
+        // its ports. No rendered text has the added line, so `apply` tries again.
+        let mark = if is_loaded { "" } else { "\n# not loaded" };
+        self.loaded = text.filter(|_| is_running).map(|text| text + mark);
+        self.loaded.is_some()
     }
 
     /// After an error, HAProxy goes on with its last configuration.

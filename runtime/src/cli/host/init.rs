@@ -151,7 +151,7 @@ Browsers and curl verify the cluster with {}/{}.
 
 fn backup(host: &Host) -> String {
     format!(
-        "Back up {}/cluster-*.key: without it, a saved registry has no usable secrets.",
+        "Back up {} and node.toml beside it: a saved registry cannot be restored alone.",
         host.security.path().display()
     )
 }

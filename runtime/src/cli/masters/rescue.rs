@@ -93,7 +93,7 @@ pub(super) fn rescue(from: &Path, to: &Path, master: &Member) -> Result<ExitCode
             to.display()
         )));
     }
-    let start = crate::cli::host::keep_only(master, to)?;
+    let start = crate::cli::host::keep_only(master, to, rescued.registry.access())?;
     let mut rng = fresh_rng("rescue").map_err(|error| Failure::run(error.to_string()))?;
     let info = MasterInfo {
         id: MasterId(master.id),
