@@ -40,8 +40,12 @@ fn two_versions(out: &Path) {
 }
 
 fn until_ok(host: &SystemdHost, lines: &str) -> String {
+    let mut former = None;
     until(lines, || {
         let output = host.shell(lines).output().unwrap();
+        if !output.status.success() && former.replace(output.clone()).as_ref() != Some(&output) {
+            println!("{lines}: {output:?}");
+        }
         output
             .status
             .success()
@@ -51,7 +55,8 @@ fn until_ok(host: &SystemdHost, lines: &str) -> String {
 
 /// Returns the process of the task on each host.
 fn until_running(hosts: &[SystemdHost; 2]) -> [String; 2] {
-    until_ok(&hosts[0], "tepui status | grep -E 'All is well|No faults'");
+    // That condition measures this machine: under load, a master's writes take over 100 ms.
+    until_ok(&hosts[0], "tepui check --ignore disk");
     hosts
         .each_ref()
         .map(|host| until_ok(host, "pgrep -xf 'sleep 4321'"))
@@ -109,7 +114,17 @@ fn remove(host: &SystemdHost) {
     host.run("dpkg --purge tepui-mesos tepui; id tepui; test -s /var/lib/tepui/node/node.toml");
 }
 
-fn live(packages: &Path) {
+/// The limits of the task are in cgroup v2, and neither the task nor its keeper is in a unit.
+fn check_limits(host: &SystemdHost) {
+    let limits = host.run(
+        "systemctl daemon-reload; cd /sys/fs/cgroup; grep -q . tepui-keepers/cgroup.procs
+        cd .$(sed -n 's,^0::\\(/mesos/.*\\)/leaf$,\\1,p' /proc/$(pgrep -xf 'sleep 4321')/cgroup)
+        cat memory.max cpu.weight pids.max",
+    );
+    assert_eq!(limits, "67108864\n100\n4096\n");
+}
+
+fn live(packages: &Path, has_only_v2: bool) {
     let mut network = Network::new().unwrap();
     let [Some(first), Some(second)] = [0, 1].map(|index| {
         network.add().unwrap();
@@ -154,6 +169,9 @@ fn live(packages: &Path) {
     upgrade(&hosts[0], 4);
     upgrade(&hosts[1], 1);
     assert_eq!(until_running(&hosts), tasks);
+    if has_only_v2 {
+        hosts.iter().for_each(check_limits);
+    }
 
     for (index, host) in hosts.iter_mut().enumerate() {
         let reboot = || {
@@ -174,7 +192,7 @@ fn install_upgrade_reboot_and_remove() {
     if is_root() && available(&["dpkg-deb", "readelf", "ip"]) {
         let packages = tempfile::tempdir().unwrap();
         two_versions(packages.path());
-        live(packages.path());
+        live(packages.path(), false);
     }
 }
 
@@ -182,7 +200,7 @@ fn install_upgrade_reboot_and_remove() {
 #[ignore = "takes minutes under user-mode Linux"]
 fn with_only_cgroup_v2() {
     if let Some(packages) = std::env::var_os("TEPUI_TEST_PACKAGES") {
-        return live(&PathBuf::from(packages));
+        return live(&PathBuf::from(packages), true);
     }
     if is_root() && available(&["dpkg-deb", "readelf", "ip", "linux.uml", "busybox"]) {
         let packages = tempfile::tempdir().unwrap();
@@ -203,7 +221,7 @@ fn with_only_cgroup_v2() {
 
 #[test]
 fn the_release_needs_only_glibc_2_34() {
-    if !available(&["dpkg-deb", "readelf", "rpmbuild"]) {
+    if !available(&["dpkg-deb", "readelf", "rpmbuild", "jq", "xz"]) {
         return;
     }
     let out = tempfile::tempdir().unwrap();
@@ -221,11 +239,15 @@ fn the_release_needs_only_glibc_2_34() {
     }
     run(&mut release(out.path(), "--only rpm,archive --version 1"));
     let check = "sha256sum -c SHA256SUMS; tar tf *.gz tepui-1/usr/bin/tepui --occurrence
+        tar xOf *.gz tepui-1/usr/share/doc/tepui/notices.xz | xz -d | grep -E '^== (ring|dejavu) '
         rpm --dbpath $PWD/db -qp --requires --list tepui-1-1.x86_64.rpm";
     let found = run(Command::new("sh").args(["-ec", check]).current_dir(&out));
     for part in [
         "tepui-mesos-1-1.noarch.rpm: OK",
         "GLIBC_2.34",
+        "/notices.xz\n",
+        "dejavu-fonts-ttf",
+        ": LICENSE-BoringSSL",
         "/tepui.target\n",
     ] {
         assert!(found.contains(part), "{found}");
