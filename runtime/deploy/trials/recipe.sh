@@ -5,15 +5,16 @@
 #   unchanged     succeeds if the output of that run, in the file $output, shows no change
 . "$(dirname "$0")/hosts.sh"
 [ $# = 2 ] || fail "usage: $0 PACKAGE.deb NEWER.deb"
-older=$(realpath "$1") newer=$(realpath "$2") token=''
-any_token='tepui_(agent|master|user|login)_[^ ]{20,}'
+older=$(realpath "$1") newer=$(realpath "$2") token='' token_file='' rack=r
+any_token='tepui_(agent|master|user|login)_[^ _]+_[^ _]+_[0-9a-f]{32}'
 
 # The parameters of host $1 as JSON, with the prefix $2 before each key.
 parameters() {
   if [ "$1" = 1 ]; then role="\"$2first\": true"; else role="\"$2join\": \"10.77.0.1\""; fi
   cat <<JSON
 {"$2package": "$package", "$2sha256": "$sha256", $role, ${token:+\"$2token\": \"$token\",}
- "$2ip": "10.77.0.$1", "$2settings": {"agent.attributes": "rack:r$1;room:a b", "agent.port": 5061}}
+ ${token_file:+\"$2token_file\": \"$token_file\",}
+ "$2ip": "10.77.0.$1", "$2settings": {"agent.attributes": "rack:$rack$1;room:a b", "agent.port": 5061}}
 JSON
 }
 
@@ -26,12 +27,25 @@ choose() { package=$1 sha256=$(sha256sum <"$2" | cut -d ' ' -f 1); }
 new_token() { on 1 tepui token create --join agent --ttl "$1" 2>&1 | grep -oE "$any_token"; }
 tasks() { for n in 1 2; do on $n pgrep -f '^sleep 7777' || return; done; }
 
+# Like a new machine, host $1 must fetch apt's lists to find a package. Here that is an empty one.
+lacks_package() (
+  cd "$HOSTS_DIR/web" && mkdir -p empty/DEBIAN
+  printf '%s\n' 'Package: containernetworking-plugins' 'Version: 1' 'Architecture: all' \
+    'Maintainer: none' 'Description: empty' | tee empty/DEBIAN/control >Packages
+  dpkg-deb -b empty >/dev/null
+  printf '%s\n' 'Filename: empty.deb' "Size: $(wc -c <empty.deb)" \
+    "SHA256: $(sha256sum <empty.deb | cut -c -64)" >>Packages
+  on "$1" 'dpkg --purge containernetworking-plugins >/dev/null
+    echo "deb [trusted=yes] http://10.77.0.254/ ./" >/etc/apt/sources.list'
+)
+
 # $1 lists the folders in which the tool keeps its logs and state.
 check_recipe() {
   mkdir "$HOSTS_DIR/web" && cp "$older" "$HOSTS_DIR/web/a.deb" && cp "$newer" "$HOSTS_DIR/web/b.deb"
   python3 -m http.server -b 10.77.0.254 -d "$HOSTS_DIR/web" 80 >/dev/null 2>&1 &
   for n in 1 2; do put $n "$older" /srv/a.deb; done
   until_ok 30 curl -fsI http://10.77.0.254/a.deb
+  lacks_package 2
 
   for place in /srv http://10.77.0.254; do
     choose $place/a.deb "$newer"
@@ -47,9 +61,11 @@ check_recipe() {
   expired=$(new_token 1s) && token=$expired && expiry=$(($(date +%s) + 2))
   until_ok 10 sh -c "[ \$(date +%s) -ge $expiry ]"
   if run 2 || ! grep -q 'cannot join' "$output"; then must 'an expired token gave no error'; fi
-  token=$(new_token 10m)
+  token='' token_file=/root/token
+  new_token 10m | on 2 "umask 077; cat >$token_file"
   run 2 || must 'the second join failed'
-  checked 'a join fails with an expired token, and then succeeds with a new one'
+  on 2 rm $token_file && token_file=''
+  checked 'a join fails with an expired token, and then succeeds with a new one in a file'
 
   on 1 'tepui run /dev/stdin' <<'JSON'
 {"id": "/app", "cmd": "exec sleep 7777", "instances": 2, "cpus": 0.1, "mem": 32,
@@ -62,7 +78,14 @@ JSON
   for n in 1 2; do { run $n && unchanged; } || must "the second run changed host $n"; done
   checked 'a second run changes nothing, with an expired token'
 
-  token='' && choose http://10.77.0.254/b.deb "$newer"
+  token='' rack=other
+  if run 2 || ! grep -q 'another attributes in .agent.' "$output"; then must 'a setting was ignored'; fi
+  on 2 sed -i s/rack:r2/rack:other2/ /var/lib/tepui/node/node.toml
+  { run 2 && unchanged; } || must 'the setting of node.toml was refused'
+  on 2 sed -i s/rack:other2/rack:r2/ /var/lib/tepui/node/node.toml
+  checked 'a run fails while a setting differs from node.toml'
+
+  rack=r && choose http://10.77.0.254/b.deb "$newer"
   for n in 1 2; do
     run $n || must "the upgrade of host $n failed"
     [ "$(on $n dpkg-query -W tepui)" = "$(dpkg-deb -W "$newer")" ] || must 'the old version stays'

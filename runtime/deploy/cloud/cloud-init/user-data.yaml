@@ -16,10 +16,11 @@ write_files:
       export DEBIAN_FRONTEND=noninteractive
       deb=/var/cache/tepui.deb tries=0
       case '${store}' in aws:*) sdk=python3-boto3 ;; esac
+      # Tepui comes last, so that it is installed only if the rest is.
       until dpkg -s tepui 2>/dev/null | grep -q 'ok installed'; do
         [ $((tries += 1)) -le 30 ] || { echo 'cannot install Tepui; reboot to try again'; exit 1; }
         curl -fsSL --max-time 600 -o $deb '${package_url}' &&
           echo "${package_sha256}  $deb" | sha256sum --check && dpkg --configure -a &&
-          apt-get update && apt-get install -y $deb iptables $sdk || sleep 10
+          apt-get update && apt-get install -y iptables $sdk && apt-get install -y $deb || sleep 10
       done
       systemctl enable --now --no-block tepui-cloud.service

@@ -26,6 +26,7 @@ locals {
 resource "google_compute_network" "this" {
   name                    = var.name
   auto_create_subnetworks = false
+  mtu                     = 1500 # as the bridges of containers have; the default is 1460
 }
 
 # Agents have a subnet of their own, so that none takes the address of a lost master.

@@ -1,18 +1,28 @@
 # Installs Tepui, and begins a cluster or joins one. The pillar `tepui` has these keys:
 #
-#   package   The .deb or .rpm, as a path or a URL. Another version upgrades the host.
-#   sha256    The checksum of that file.
-#   first     Begins the cluster. It must be true on exactly one host.
-#   join      The address of a master, for all other hosts.
-#   token     From `tepui token create --join agent`, or `--join master`.
-#   ip        The address at which other hosts reach this one. The first host needs it.
-#   settings  Flags of the parts, such as `agent.attributes: rack:r1`.
+#   package     The .deb or .rpm, as a path or a URL. Another version upgrades the host.
+#   sha256      The checksum of that file.
+#   first       Begins the cluster. Set it on exactly one host, and only until that is set up.
+#   join        The address of a master, for all other hosts.
+#   token       From `tepui token create --join agent`, or `--join master`.
+#   token_file  In place of `token`: a file on the host that contains it. Salt never reads it.
+#   ip          The address at which other hosts reach this one. The first host needs it.
+#   settings    Flags of the parts, such as `agent.attributes: rack:r1`.
 #
-# Only `package` and `sha256` affect a host that is set up. Its flags are then in node.toml.
+# The flags of a host that is set up are in node.toml. A run fails if `ip` or `settings` differ.
 {% set tepui = pillar['tepui'] %}
+{% for key in tepui if key not in ['package', 'sha256', 'first', 'join', 'token', 'token_file', 'ip', 'settings'] %}
+{{ raise('the pillar tepui has the unknown key ' ~ key ~ ': the top of tepui/init.sls lists the keys') }}
+{% endfor %}
 {% set file = {'Debian': '/var/cache/tepui.deb', 'RedHat': '/var/cache/tepui.rpm'}.get(grains['os_family'])
   or raise('tepui supports the families Debian and RedHat, not ' ~ grains['os_family']) %}
 {% set config, token_file = '/var/lib/tepui/node/node.toml', '/run/tepui-join-token' %}
+{% set flags -%}
+--no_start{% if tepui.get('ip') %} --ip={{ tepui['ip'] | quote }}{% endif %}
+{%- for flag, value in tepui.get('settings', {}).items() -%}
+{{ ' --set=' ~ (flag ~ '=' ~ (value if value is string else value | json)) | quote }}
+{%- endfor %}
+{%- endset %}
 
 tepui-package:
   file.managed:
@@ -31,11 +41,20 @@ tepui-recommended:
     - pkgs: [ca-certificates, containernetworking-plugins, iptables]
     - resolve_capabilities: true
 
-{% if not salt['file.file_exists'](config) %}
-{% if not tepui.get('first') %}
-{% if not (tepui.get('join') and tepui.get('token')) %}
-{{ raise('this host is not set up: set tepui:join and tepui:token, or on one host tepui:first') }}
+{% if salt['file.file_exists'](config) %}
+# This only compares. It runs a second time, as the command, to report a difference.
+tepui-settings:
+  cmd.run:
+    - name: {{ ('tepui join ' ~ flags) | json }}
+    - unless: {{ ('tepui join ' ~ flags) | json }}
+    - shell: /bin/sh
+    - env: [HOME: /root]
+    - require: [service: tepui.target]
+{% else %}
+{% if not (tepui.get('first') or tepui.get('join') and (tepui.get('token') or tepui.get('token_file'))) %}
+{{ raise('this host is not set up: set tepui:join and tepui:token_file or tepui:token, or on one host tepui:first') }}
 {% endif %}
+{% if not (tepui.get('first') or tepui.get('token_file')) %}
 # With contents_pillar the token is not in the rendered state, which Salt can log.
 tepui-token:
   file.managed:
@@ -52,11 +71,9 @@ tepui-setup:
   cmd.run:
     - name: >-
         trap 'rm -f {{ token_file }}' EXIT; tepui
-        {% if tepui.get('first') %}init{% else %}join {{ tepui['join'] | quote }} --token_file={{ token_file }}{% endif %}
-        --no_start{% if tepui.get('ip') %} --ip={{ tepui['ip'] | quote }}{% endif %}
-        {%- for flag, value in tepui.get('settings', {}).items() %}
-        --set={{ (flag ~ '=' ~ (value if value is string else value | json)) | quote }}
-        {%- endfor %}
+        {% if tepui.get('first') %}init{% else %}join {{ tepui['join'] | quote }}
+        --token_file={{ (tepui.get('token_file') or token_file) | quote }}{% endif %}
+        {{ flags }}
         && tepui join
     - shell: /bin/sh
     - env: [HOME: /root]

@@ -2,8 +2,7 @@
 default['tepui']['package'] = nil
 default['tepui']['sha256'] = nil
 
-# The others do not affect a host that is set up. Its flags are then in node.toml.
-# Begins the cluster. It must be true on exactly one host.
+# Begins the cluster. Set it on exactly one host, and only until that is set up.
 default['tepui']['first'] = false
 # The address of a master, for all other hosts.
 default['tepui']['join'] = nil
@@ -12,4 +11,5 @@ default['tepui']['token_item'] = %w(tepui join)
 # The address at which other hosts reach this one. The first host needs it.
 default['tepui']['ip'] = nil
 # Flags of the parts, such as { 'agent.attributes' => 'rack:r1' }.
+# Those of a host that is set up are in node.toml. A run fails if these or `ip` differ.
 default['tepui']['settings'] = {}

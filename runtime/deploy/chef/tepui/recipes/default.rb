@@ -1,17 +1,22 @@
 require 'shellwords'
 tepui = node['tepui']
 raise 'set the attributes tepui.package and tepui.sha256' unless tepui['package'] && tepui['sha256']
+unknown = tepui.keys - %w(package sha256 first join token_item ip settings)
+raise "tepui has no attribute #{unknown.first}: see attributes/default.rb" unless unknown.empty?
 raise 'tepui supports the families debian and rhel' unless platform_family?('debian', 'rhel')
 
 debian = platform_family?('debian')
 cached = "#{Chef::Config[:file_cache_path]}/tepui.#{debian ? 'deb' : 'rpm'}"
 
-# dpkg and rpm do not fetch what a package recommends.
+# dpkg and rpm do not fetch what a package recommends. A new machine has no lists of packages.
+apt_update 'tepui' if debian
 package %w(ca-certificates containernetworking-plugins iptables)
 
 remote_file cached do
   source tepui['package'].sub(%r{\A/}, 'file:///')
   checksum tepui['sha256']
+  # After "304 Not Modified", Chef would keep a file with another checksum.
+  use_conditional_get false
   backup false
 end
 
@@ -21,13 +26,22 @@ declare_resource(debian ? :dpkg_package : :rpm_package, 'tepui') do
   action :upgrade
 end
 
-unless ::File.exist?('/var/lib/tepui/node/node.toml')
+flags = tepui['settings'].map { |flag, value| "--set=#{flag}=#{value}" }
+flags << "--ip=#{tepui['ip']}" if tepui['ip']
+
+if ::File.exist?('/var/lib/tepui/node/node.toml')
+  # This only compares. It runs a second time, as the command, to report a difference.
+  compare = "tepui join --no_start #{flags.shelljoin}"
+  execute 'compare the settings of tepui' do
+    command compare
+    environment 'HOME' => '/root'
+    not_if compare
+  end
+else
   raise 'this host is not set up: set tepui.join, or on one host tepui.first' unless tepui['first'] || tepui['join']
 
   token_file = '/run/tepui-join-token'
   arguments = tepui['first'] ? ['init'] : ['join', tepui['join'], "--token_file=#{token_file}"]
-  arguments << "--ip=#{tepui['ip']}" if tepui['ip']
-  arguments += tepui['settings'].map { |flag, value| "--set=#{flag}=#{value}" }
 
   # The token is no attribute, since the server stores those. A sensitive `execute` hides errors.
   file token_file do
@@ -42,7 +56,7 @@ unless ::File.exist?('/var/lib/tepui/node/node.toml')
 
   # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
   execute 'set up tepui' do
-    command "tepui #{arguments.shelljoin} --no_start && tepui join"
+    command "tepui #{(arguments + flags).shelljoin} --no_start && tepui join"
     environment 'HOME' => '/root'
   end
 end

@@ -1,12 +1,13 @@
 # @summary Installs Tepui, and begins a cluster or joins one.
 #
-# Only `package` and `sha256` affect a host that is set up. Its flags are then in node.toml.
+# The flags of a host that is set up are in node.toml. A run fails if `ip` or `settings` differ.
 #
 # @param package The .deb or .rpm, as a path or a URL. Another version upgrades the host.
 # @param sha256 The checksum of that file.
-# @param first Begins the cluster. It must be true on exactly one host.
+# @param first Begins the cluster. Set it on exactly one host, and only until that is set up.
 # @param join The address of a master, for all other hosts.
 # @param token From `tepui token create --join agent`, or `--join master`. Hiera prints it with --debug.
+# @param token_file In place of `token`: a file on the host that contains it. Puppet never reads it.
 # @param ip The address at which other hosts reach this one. The first host needs it.
 # @param settings Flags of the parts, such as `{ 'agent.attributes' => 'rack:r1' }`.
 # @param recommended Installed too, since dpkg and rpm fetch nothing. Omit those of other classes.
@@ -16,6 +17,7 @@ class tepui (
   Boolean                        $first       = false,
   Optional[String[1]]            $join        = undef,
   Optional[Sensitive[String[1]]] $token       = undef,
+  Optional[String[1]]            $token_file  = undef,
   Optional[String[1]]            $ip          = undef,
   Hash[String[1], ScalarData]    $settings    = {},
   Array[String[1]]               $recommended = ['ca-certificates', 'containernetworking-plugins', 'iptables'],
@@ -24,6 +26,19 @@ class tepui (
     'Debian' => ['dpkg', '/var/cache/tepui.deb'],
     'RedHat' => ['rpm', '/var/cache/tepui.rpm'],
     default  => fail("tepui supports the families Debian and RedHat, not ${facts['os']['family']}"),
+  }
+
+  $address = if $ip { ["--ip=${ip}"] } else { [] }
+  $flags = $address + $settings.map |$flag, $value| { "--set=${flag}=${value}" }
+  Exec { provider => shell, path => ['/usr/bin', '/bin'], environment => ['HOME=/root'] }
+
+  # A new machine has no lists of packages, and Puppet does not fetch them.
+  if $provider == 'dpkg' {
+    exec { 'update the lists of apt for tepui':
+      command => 'apt-get update',
+      unless  => "dpkg --status ${shellquote($recommended)} >/dev/null",
+      before  => Package[$recommended],
+    }
   }
 
   package { $recommended: ensure => installed }
@@ -46,13 +61,23 @@ class tepui (
   }
 
   # With a fact instead of `creates`, the catalog of a host that has joined contains no token.
-  unless $facts['tepui_set_up'] {
-    $token_file = '/run/tepui-join-token'
+  if $facts['tepui_set_up'] {
+    # This only compares. It runs a second time, as the command, to report a difference.
+    $compare = "tepui join --no_start ${shellquote($flags)}"
+    exec { 'compare the settings of tepui':
+      command => $compare,
+      unless  => $compare,
+      require => Service['tepui.target'],
+    }
+  } else {
+    $own_file = '/run/tepui-join-token'
     if $first {
       $action = ['init']
-    } elsif $join and $token {
+    } elsif $join and $token_file {
       $action = ['join', $join, "--token_file=${token_file}"]
-      file { $token_file:
+    } elsif $join and $token {
+      $action = ['join', $join, "--token_file=${own_file}"]
+      file { $own_file:
         content => $token,
         mode    => '0600',
         backup  => false,
@@ -60,19 +85,14 @@ class tepui (
         before  => Exec['set up tepui'],
       }
     } else {
-      fail('this host is not set up: set tepui::join and tepui::token, or on one host tepui::first')
+      fail('this host is not set up: set tepui::join and tepui::token_file or tepui::token, or on one host tepui::first')
     }
-    $address = if $ip { ["--ip=${ip}"] } else { [] }
-    $flags = $settings.map |$flag, $value| { "--set=${flag}=${value}" }
 
     # Without --no_start, init prints a token. A bare `join` starts the host and waits for it.
     exec { 'set up tepui':
-      command     => "trap 'rm -f ${token_file}' EXIT; tepui ${shellquote($action, $address, $flags)} --no_start && tepui join",
-      provider    => shell,
-      path        => ['/usr/bin', '/bin'],
-      environment => ['HOME=/root'],
-      require     => Package['tepui'],
-      before      => Service['tepui.target'],
+      command => "trap 'rm -f ${own_file}' EXIT; tepui ${shellquote($action, $flags)} --no_start && tepui join",
+      require => Package['tepui'],
+      before  => Service['tepui.target'],
     }
   }
 }

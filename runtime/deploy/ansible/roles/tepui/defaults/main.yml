@@ -22,5 +22,5 @@ tepui_token_ttl: 10m
 # The longest wait for a drain, for the masters or for the apps, in seconds.
 tepui_timeout: 300
 
-# Whether a removal waits until all apps are healthy again, before the next host is removed.
+# Whether a removal or an upgrade waits until all apps are healthy again, before the next host.
 tepui_wait_for_apps: true

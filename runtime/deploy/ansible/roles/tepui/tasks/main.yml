@@ -80,6 +80,16 @@
   changed_when: false
   when: tepui_is_master and tepui_is_active and not tepui_is_current
 
+# Ansible goes on without a host that has failed, so agents would become newer than that master.
+- name: Refuse an upgrade that would leave a master out
+  ansible.builtin.assert:
+    that: lost | length == 0
+    fail_msg: No host is upgraded, since {{ lost | join(', ') }} failed. Repair it, or list it in tepui_removed.
+    quiet: true
+  vars:
+    lost: "{{ tepui_master_hosts | intersect(ansible_play_hosts_all) | difference(ansible_play_hosts) }}"
+  when: tepui_is_active and tepui_package_sha256 not in tepui_found.stdout_lines
+
 - name: Sort the outdated hosts
   ansible.builtin.group_by:
     key: tepui_outdated_{{ 'agent' if not tepui_is_master else 'leader' if own.leads else 'follower' if own.answers else 'silent' }}

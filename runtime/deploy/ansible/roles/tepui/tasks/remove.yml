@@ -48,13 +48,6 @@
     removes: "{{ tepui_folder }}/node.toml"
   when: tepui_running is not unreachable
 
-- name: Wait until the apps are healthy again
-  ansible.builtin.command: tepui check app_short
-  environment: "{{ tepui_environment }}"
-  delegate_to: "{{ tepui_helper }}"
-  register: tepui_apps
-  until: tepui_apps.rc == 0
-  retries: "{{ tepui_timeout | int // 2 }}"
-  delay: 2
-  changed_when: false
-  when: tepui_removal is changed and tepui_wait_for_apps | bool
+- name: Wait for the apps  # noqa: no-handler (the next host must wait)
+  ansible.builtin.import_tasks: apps.yml
+  when: tepui_removal is changed

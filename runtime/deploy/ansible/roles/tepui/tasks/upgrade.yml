@@ -10,11 +10,26 @@
   changed_when: false
   when: tepui_is_master
 
-- name: Save the registry
-  ansible.builtin.command: tepui masters save /root/before-{{ tepui_package_sha256[:8] }}.tepui
-  args: {creates: "/root/before-{{ tepui_package_sha256[:8] }}.tepui"}
+# Going back saves it too, so the newest file alone would not do.
+- name: Save the registry, and keep the last three files  # noqa: risky-shell-pipe (dash has no pipefail)
+  ansible.builtin.shell: |
+    set -e
+    install -d -m 700 /var/backups/tepui-ansible
+    cd /var/backups/tepui-ansible
+    tepui masters save "$(date -u +%Y%m%d-%H%M%S).tepui"
+    printf '%s\n' *.tepui | head -n -3 | xargs rm -f
   environment: "{{ tepui_environment }}"
+  changed_when: true
   when: tepui_is_master and tepui_package_sha256 not in tepui_found.stdout_lines
+
+# An app that is short already must not hold up the upgrade.
+- name: Ask whether the apps are healthy
+  ansible.builtin.command: tepui check app_short
+  environment: "{{ tepui_environment }}"
+  delegate_to: "{{ tepui_helper }}"
+  register: tepui_apps_before
+  changed_when: false
+  failed_when: false
 
 # The package restarts the units that run.
 - name: Install the new package
@@ -23,3 +38,7 @@
 
 - name: Start the upgraded host
   ansible.builtin.import_tasks: start.yml
+
+- name: Wait for the apps
+  ansible.builtin.import_tasks: apps.yml
+  when: tepui_apps_before.rc == 0
