@@ -20,6 +20,7 @@ use tepui_security::bytes::unhex;
 use tepui_security::certificates::{self, Subject};
 use tepui_security::folder::{host_id, new_host};
 use tepui_security::token::{self, Token, seconds};
+use tokio::sync::MutexGuard;
 
 /// How long DNS may take to confirm a name.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(1);
@@ -175,7 +176,9 @@ async fn number(asked: &Asked, address: &str, must_be_member: bool) -> Done<Mast
         (node.masters(), removed)
     });
     let (members, removed) = members.await.ok_or_else(super::ending)?;
-    let mut hosts = asked.access.hosts.iter();
+    // Another master may have joined since the request began.
+    let access = asked.master.security.access();
+    let mut hosts = access.hosts.iter();
     let Some(member) = members.iter().find(|member| member.address == address) else {
         if must_be_member {
             return Err(asked.forbid(format!("no master is at {address}: join with a token")));
@@ -193,16 +196,22 @@ async fn number(asked: &Asked, address: &str, must_be_member: bool) -> Done<Mast
     }
 }
 
-/// The record of a host that is new, and the token that admits it.
-async fn admit(asked: &Asked, join: &api::Join, digest: &[u8; 32]) -> Done<(Host, Option<Token>)> {
+/// The record of a host that is new, the token that admits it, and the lock on a master's number.
+async fn admit<'a>(
+    asked: &'a Asked,
+    join: &api::Join,
+    digest: &[u8; 32],
+) -> Done<(Host, Option<Token>, Option<MutexGuard<'a, ()>>)> {
     let token = join.token.as_deref().map(str::parse::<Token>).transpose();
     let token = token.map_err(|why| asked.forbid(why))?;
     let stored = token.as_ref().map(|one| check_token(&asked.access, one));
     let stored = stored.transpose().map_err(|why| asked.forbid(why))?;
+    let mut numbering = None;
     let master = match stored.map(|stored| &stored.grant) {
         Some(Grant::Agent) => None,
         Some(Grant::Master) | None => {
             address::parse(&join.address).map_err(invalid)?;
+            numbering = Some(asked.master.security.numbering.lock().await);
             Some(number(asked, &join.address, token.is_none()).await?)
         }
         Some(_) => {
@@ -212,7 +221,7 @@ async fn admit(asked: &Asked, join: &api::Join, digest: &[u8; 32]) -> Done<(Host
     };
     let names = names(asked, &join.names, master.is_some()).await?;
     let host = new_host(names, master, digest, latest(&asked.access)?.number);
-    Ok((host, token))
+    Ok((host, token, numbering))
 }
 
 /// The host with this key, unless it is revoked.
@@ -239,8 +248,8 @@ pub(super) async fn join(asked: &Asked) -> Done<Joined> {
         return Err(asked.forbid(why.into()));
     }
     let (id, repeated) = (host_id(&digest), known(asked, &digest)?);
-    let (host, token) = match repeated {
-        Some(host) => (host.clone(), None),
+    let (host, token, _numbering) = match repeated {
+        Some(host) => (host.clone(), None, None),
         None => admit(asked, &join, &digest).await?,
     };
     // The certificate is first, so that no token is used for a key that cannot be certified.

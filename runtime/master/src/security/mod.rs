@@ -76,6 +76,9 @@ pub struct Keeper {
     renewed: Arc<Mutex<BTreeMap<HostId, u64>>>,
     /// The names of the masters' hosts, and the revision that they are of.
     masters_names: Arc<Mutex<(u64, Vec<String>)>>,
+    /// Held from the choice of a new master's number until it is stored, because several masters
+    /// may join at once.
+    numbering: Arc<tokio::sync::Mutex<()>>,
 }
 
 fn ending() -> Refusal {
@@ -95,6 +98,7 @@ impl Keeper {
             directory,
             renewed: Arc::default(),
             masters_names: Arc::default(),
+            numbering: Arc::default(),
         }
     }
 

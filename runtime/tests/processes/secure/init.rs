@@ -201,6 +201,22 @@ fn rescue(cluster: &mut SecureCluster, left: usize, lost: usize) {
 }
 
 #[test]
+fn masters_join_at_the_same_time() {
+    let mut cluster = SecureCluster::start(&[]);
+    let token = cluster.new_token(&json!({ "purpose": "master", "uses": 6 }));
+    let hosts = [(); 6].map(|()| cluster.add_host());
+    let words = ["join", cluster.master(), &token];
+    let lines = hosts.map(|host| cluster.arguments(host, &words, &["--no_start"]));
+    for (host, line) in hosts.iter().zip(&lines) {
+        cluster.launch(*host, line);
+    }
+    for host in hosts {
+        let node = &mut cluster.hosts[host].node;
+        assert_eq!(node.wait(), 0, "{}", node.log_text());
+    }
+}
+
+#[test]
 fn an_agent_and_a_master_that_are_started_with_flags_join_with_a_token() {
     let mut cluster = SecureCluster::start(&[]);
     let first = cluster.master().to_owned();
