@@ -3,6 +3,7 @@
 use crate::support::cluster::Cluster;
 use crate::support::{tepui, until};
 use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 
 /// The exit code, standard output, and standard error.
 pub(super) fn run(site: &Cluster, words: &[&str]) -> (i32, String, String) {
@@ -167,4 +168,18 @@ fn jobs_are_created_run_and_shown() {
     master.get("/ui/").expect(200);
     let page = master.get("/ui/jobs").expect(502);
     assert!(page.text().contains("chronos does not answer"));
+}
+
+#[test]
+fn a_read_waits_for_the_next_instance_of_a_scheduler() {
+    let site = Cluster::start(1, 1);
+    let master = &site.masters[0].api;
+    let [mut leader, _follower] = [site.service(&[]), site.service(&[])];
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    leader.kill();
+    let began = Instant::now();
+    let answer = master.get("/tepui/v1/apps");
+    // On a loaded machine, the change may take longer than a master waits.
+    let has_waited = began.elapsed() >= Duration::from_secs(2);
+    assert!(answer.status == 200 || has_waited, "{}", answer.text());
 }

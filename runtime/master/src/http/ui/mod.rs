@@ -47,9 +47,10 @@ use tepui_core::access::{Action, Object};
 use tepui_http::server::prometheus;
 use tepui_page::faults::Severity;
 use tepui_page::model::Cluster;
+use tepui_page::schedulers::Reply;
 use tepui_page::time::Moment;
 use tepui_page::{Answer, Given, Need, assets, routes};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// The longest accepted request body.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -60,8 +61,11 @@ const NAMELESS_BYTES_MAX: usize = 8 << 10;
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a request that the leader did not answer waits for a change of the leader.
+/// How long a request waits for the successor of a leading master or scheduler that did not answer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause before a scheduler is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The paths that are answered while no master leads.
 const WITHOUT_LEADER: [&str; 3] = [
@@ -262,9 +266,30 @@ fn now() -> Moment {
     Moment(now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(0)))
 }
 
-/// Answers as the leader.
+/// Answers as the leader. A read outlasts the change of a scheduler's leading instance.
 async fn lead(master: &MasterHttp, asked: &Asked) -> Response {
-    let (mut given, mut replies) = (None, Vec::new());
+    let began = Instant::now();
+    loop {
+        let mut replies = Vec::new();
+        let answer = lead_once(master, asked, &mut replies).await;
+        let is_lost = |reply: &Result<Reply, _>| reply.as_ref().map_or(true, |r| r.status == 503);
+        let may_repeat = asked.method == routes::Method::Get
+            && answer.status() == StatusCode::BAD_GATEWAY
+            && replies.iter().any(is_lost);
+        if !may_repeat || began.elapsed() >= CHANGE_TIMEOUT {
+            return answer;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Adds what the schedulers have answered to `replies`.
+async fn lead_once(
+    master: &MasterHttp,
+    asked: &Asked,
+    replies: &mut Vec<Result<Reply, String>>,
+) -> Response {
+    let mut given = None;
     let is_change = asked.method == routes::Method::Post;
     let mut turn = match is_change {
         true => Some(master.mirror.turn().await),
