@@ -33,6 +33,11 @@ fn memory(resources: &Value) -> f64 {
         .sum()
 }
 
+fn has_ports(resources: &Value) -> bool {
+    let mut resources = resources.as_array().into_iter().flatten();
+    resources.any(|resource| resource["name"] == "ports")
+}
+
 impl Framework {
     /// Subscribes with this `FrameworkInfo`.
     pub fn subscribe(address: &str, info: &Value) -> Framework {
@@ -93,10 +98,12 @@ impl Framework {
         offer
     }
 
-    /// The next offer with enough memory for these tasks and executors. Smaller ones are declined:
-    /// the master offers their resources again, together with others that are free by then.
+    /// The next offer with enough memory for these tasks and executors, and with ports if they need
+    /// any. Smaller ones are declined: the master offers their resources again, together with
+    /// others that are free by then.
     fn offer_for(&mut self, users: &[&Value]) -> Value {
         let needed: f64 = users.iter().map(|user| memory(&user["resources"])).sum();
+        let needs_ports = users.iter().any(|user| has_ports(&user["resources"]));
         loop {
             let offer = self.offer();
             // An offer that arrived before its agent was restarted is no longer valid.
@@ -106,7 +113,8 @@ impl Framework {
             if self.kept.iter().any(rescinds) {
                 continue;
             }
-            if memory(&offer["resources"]) >= needed {
+            let offered = &offer["resources"];
+            if memory(offered) >= needed && (has_ports(offered) || !needs_ports) {
                 return offer;
             }
             self.accept(&offer, &json!([]));
