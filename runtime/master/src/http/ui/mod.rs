@@ -330,8 +330,7 @@ async fn lead_once(
                 Given::Recalled(sandboxes::recall(&master.mirror, &asked.caller, &sought).await)
             }
             Need::Act(act) => {
-                let (master, asked) = (master.clone(), asked.clone());
-                let turn = turn.take();
+                let (master, asked, turn) = (master.clone(), asked.clone(), turn.take());
                 // It goes on if the client leaves: half a change is worse than all of it.
                 let acting = tokio::spawn(async move {
                     let done = acts::carry_out(&master, &asked, &act).await;
