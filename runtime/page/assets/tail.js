@@ -6,9 +6,6 @@ const EVERY_MS = 1000;
 /** What stays on the page, in characters: a page that is open for a day must not fill the memory. */
 const KEPT = 500_000;
 
-/** How much is read at a time, in bytes. */
-const PART = 65_536;
-
 /** Shows control characters instead of obeying them. Colours are left out. @param {string} text */
 function clean(text) {
   return text
@@ -40,6 +37,9 @@ export function follow(panel) {
   let next = -1;
   let text = "";
   let isReading = false;
+  // A task can write faster than the page reads. Then the page asks for the file's end: by the
+  // next request, any offset may be outdated again.
+  let isBehind = false;
 
   const draw = () => {
     const isAtEnd = log.scrollHeight - log.scrollTop - log.clientHeight < 40;
@@ -56,7 +56,7 @@ export function follow(panel) {
     const asked = file;
     let hasMore = false;
     try {
-      const offset = next < 0 ? "" : `&offset=${next}`;
+      const offset = next < 0 || isBehind ? "" : `&offset=${next}`;
       const answer = await fetch(`${base}/log?path=${encodeURIComponent(file)}${offset}`);
       const part = await answer.json();
       if (asked !== file) return;
@@ -65,20 +65,17 @@ export function follow(panel) {
         return;
       }
       if (next >= 0 && part.offset > next) {
-        text += `\n[${part.offset - next} bytes of output are no longer kept]\n`;
+        const what = isBehind
+          ? "are left out here. The download has all that is kept."
+          : "of output are no longer kept";
+        text += `\n[${part.offset - next} bytes ${what}]\n`;
       }
       // A file that became shorter was written anew.
       if (part.size < next) next = -1;
       else next = part.offset + part.length;
       if (part.length > 0) text = (text + clean(part.text)).slice(-KEPT);
-      // A task can write faster than the page reads. Then the page goes on at the file's end.
-      if (next >= 0 && part.size - next > KEPT) {
-        const skipped = part.size - PART - next;
-        text += `\n[${skipped} bytes are left out here. The download has all that is kept.]\n`;
-        next += skipped;
-      } else {
-        hasMore = part.length > 0 && next >= 0 && next < part.size;
-      }
+      isBehind = next >= 0 && part.size - next > KEPT;
+      hasMore = !isBehind && part.length > 0 && next >= 0 && next < part.size;
       state.textContent = part.size === 0 ? "Nothing written yet" : "";
       if (part.length > 0) draw();
     } catch {
