@@ -118,18 +118,15 @@ where
 async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, FrameError> {
     stream.set_nodelay(true)?;
     let mut wire = Wire::from(stream);
-    let protocol = match tokio::time::timeout(HELLO_TIMEOUT, is_ours(wire.tcp())).await {
-        Ok(ours) => match ours? {
-            true => Protocol::Native,
-            false => {
-                wire = secure::accept(wire).await?;
-                wire.protocol().unwrap_or(Protocol::Http)
-            }
-        },
+    let protocol = match opening(wire.tcp(), HELLO_TIMEOUT).await? {
+        Opening::Ours => Protocol::Native,
+        Opening::Other => {
+            wire = secure::accept(wire).await?;
+            wire.protocol().unwrap_or(Protocol::Http)
+        }
         // A silent connection counts as HTTP: native peers send their preface at once, but HTTP
         // clients may keep an unused connection open.
-        Err(_) if said_nothing(wire.tcp()).await => Protocol::Http,
-        Err(_) => return Err(FrameError::Silent),
+        Opening::Nothing => Protocol::Http,
     };
     if protocol == Protocol::Http {
         Patience::HTTP.apply(wire.tcp())?;
@@ -145,10 +142,26 @@ async fn introduce(stream: TcpStream, room: FrameRoom) -> Result<Incoming, Frame
     Ok(Incoming::Native(hello, reader))
 }
 
-async fn said_nothing(stream: &TcpStream) -> bool {
-    let mut seen = [0; 1];
-    let peeking = tokio::time::timeout(Duration::ZERO, stream.peek(&mut seen));
-    peeking.await.is_err()
+/// How a connection begins.
+#[derive(Debug, PartialEq, Eq)]
+enum Opening {
+    Nothing,
+    Ours,
+    Other,
+}
+
+/// Waits at most `patience` for the first byte, and as long again for the rest of a preface. With
+/// one deadline for both, a request that arrives at that deadline would pass for a cut preface.
+async fn opening(stream: &TcpStream, patience: Duration) -> Result<Opening, FrameError> {
+    match tokio::time::timeout(patience, stream.peek(&mut [0])).await {
+        Ok(first) => first?,
+        Err(_) => return Ok(Opening::Nothing),
+    };
+    let ours = tokio::time::timeout(patience, is_ours(stream)).await;
+    Ok(match ours.map_err(|_| FrameError::Silent)?? {
+        true => Opening::Ours,
+        false => Opening::Other,
+    })
 }
 
 /// Looks at the first bytes without removing them from the stream.
@@ -167,5 +180,49 @@ async fn is_ours(stream: &TcpStream) -> Result<bool, FrameError> {
         }
         // Another peek at the same bytes would return at once, so wait a moment.
         tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::task::Poll;
+
+    const PATIENCE: Duration = Duration::from_millis(5);
+
+    async fn pair() -> (std::net::TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        (client, listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn a_request_that_arrives_at_the_deadline_is_served() {
+        let (mut client, server) = pair().await;
+        let mut opened = Box::pin(opening(&server, PATIENCE));
+        let mut look =
+            async || std::future::poll_fn(|at| Poll::Ready(opened.as_mut().poll(at))).await;
+        let mut seen = look().await;
+        if seen.is_pending() {
+            tokio::time::sleep(PATIENCE).await;
+            seen = look().await;
+        }
+        client.write_all(b"GET / HTTP/1.1\r\n").unwrap();
+        server.peek(&mut [0]).await.unwrap();
+        let opened = match seen {
+            Poll::Ready(opened) => opened,
+            Poll::Pending => opened.await,
+        };
+        assert_ne!(opened.unwrap(), Opening::Ours);
+    }
+
+    #[tokio::test]
+    async fn a_cut_preface_is_refused() {
+        let (mut client, server) = pair().await;
+        client.write_all(&PREFACE[..2]).unwrap();
+        server.peek(&mut [0]).await.unwrap();
+        let opened = opening(&server, PATIENCE).await;
+        assert!(matches!(opened, Err(FrameError::Silent)), "{opened:?}");
     }
 }
