@@ -13,6 +13,9 @@ const FEATURES: &str = "tepui-features";
 /// The build yields to the user's other programs, but not to the lints of `.ci/run`.
 const BUILD_NICENESS: u8 = 10;
 
+/// The script that leaves unit tests unoptimised.
+const COMPILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/compile");
+
 pub struct Package {
     name: String,
     folder: PathBuf,
@@ -103,7 +106,12 @@ impl Workspace {
         // With `cargo test`, these flags would build the examples as test programs.
         let words = "build --profile test --tests --examples \
                      --message-format json-render-diagnostics";
-        let messages = output(&mut self.cargo_for(BUILD_NICENESS, words, packages))?;
+        let mut build = self.cargo_for(BUILD_NICENESS, words, packages);
+        // The user's own wrapper, such as a cache, saves more.
+        if env::var_os("RUSTC_WRAPPER").is_none() {
+            build.env("RUSTC_WRAPPER", COMPILE);
+        }
+        let messages = output(&mut build)?;
         let mut programs = Vec::new();
         for message in messages.lines().filter(|message| is_test_program(message)) {
             let program = self.program(message);
