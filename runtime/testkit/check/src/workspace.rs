@@ -285,6 +285,14 @@ mod tests {
     }
 
     #[test]
+    fn the_compiler_gets_variables_with_hyphens() {
+        let name = "CARGO_BIN_EXE_a-b";
+        let mut wrapper = Command::new(COMPILE);
+        wrapper.args(["printenv", name]).env(name, "path");
+        assert_eq!(output(&mut wrapper).unwrap().trim(), "path");
+    }
+
+    #[test]
     fn paths_may_have_quotes_and_backslashes() {
         let message = r#"{"a":"x\"y\\z","b":"\n"}"#;
         assert_eq!(text_after(message, r#""a":""#).unwrap(), r#"x"y\z"#);
