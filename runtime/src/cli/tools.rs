@@ -28,7 +28,7 @@ pub(super) enum Command {
 pub(super) fn run(command: Command) -> ExitCode {
     match command {
         Command::Sim { arguments } => {
-            let schedulers = tepui_sim_schedulers::schedulers();
+            let schedulers = tepui_definitions::schedulers();
             tepui_sim::cli::run_watched(arguments, &schedulers, &process::watch_interrupts)
         }
         Command::Plan { arguments } => tepui_plan_cli::cli::run(arguments, &ask_master),

@@ -83,7 +83,7 @@ fn commands_flags_and_variables_are_accepted_as_before() {
 #[cfg(feature = "tools")]
 #[test]
 fn scenarios_load() {
-    let schedulers = tepui_sim_schedulers::schedulers();
+    let schedulers = tepui_definitions::schedulers();
     for release in all() {
         let nodes = unpack(&release, present());
         let folders = ["scenarios", "sim/schedulers/scenarios"];

@@ -1,0 +1,1 @@
+//! Plays a change on a simulated copy of a cluster.

@@ -1,0 +1,1 @@
+//! Answers the scheduler API on a real port, from a simulated cluster.

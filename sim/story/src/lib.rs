@@ -1,0 +1,1 @@
+//! Explains a run: its chain of causes, its page, and its smallest scenario.
