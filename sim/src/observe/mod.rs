@@ -3,12 +3,14 @@
 
 mod agent_events;
 mod cluster_events;
+mod gauges;
 mod log_events;
 mod promises;
 mod scheduler_events;
 mod timeline;
 mod witnesses;
 
+pub use gauges::Gauge;
 pub use tepui_scenario::OCCURRENCES;
 pub use timeline::{Line, Timeline};
 pub use witnesses::{Witness, Witnesses};
@@ -175,6 +177,8 @@ pub struct Observer {
     pub tallies: Tallies,
     /// The events behind those counts that the scenario bounds.
     pub witnesses: Witnesses,
+    /// Values that change during the run, by name.
+    pub gauges: BTreeMap<String, Gauge>,
     /// Rare code paths that were taken, and how often.
     pub probes: BTreeMap<&'static str, u64>,
     /// Checks the promises of the log.
@@ -245,6 +249,7 @@ impl Observer {
             timeline,
             tallies: Tallies::default(),
             witnesses: Witnesses::default(),
+            gauges: BTreeMap::new(),
             probes: BTreeMap::new(),
             log: LogChecker::default(),
             registry: RegistryChecker::default(),

@@ -2,7 +2,7 @@
 
 use super::{Plan, Run};
 use crate::checker::Violation;
-use crate::observe::{Tallies, Witness};
+use crate::observe::{Gauge, Tallies, Witness};
 use crate::scenario::COUNTS;
 use crate::units::show_duration;
 use crate::world::NO_PROGRESS;
@@ -79,6 +79,8 @@ pub struct Outcome {
     pub counts: BTreeMap<&'static str, u64>,
     /// Faults by kind, as scenarios name them.
     pub kinds: BTreeMap<&'static str, u64>,
+    /// Values that changed during the run, by name.
+    pub gauges: BTreeMap<String, Gauge>,
 }
 
 impl Outcome {
@@ -106,6 +108,7 @@ impl Outcome {
             probes: BTreeMap::new(),
             counts: BTreeMap::new(),
             kinds: BTreeMap::new(),
+            gauges: BTreeMap::new(),
         }
     }
 }
@@ -175,6 +178,7 @@ pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
         probes: run.world.observer.probes.clone(),
         counts,
         kinds: std::mem::take(&mut run.kinds),
+        gauges: run.world.observer.gauges.clone(),
     }
 }
 
