@@ -12,8 +12,23 @@ pub(super) fn task_id(job: &Job, run: &Run, number: u32) -> TaskId {
     let mut text = format!("ct:{}:{number}:{}:", run.due.0, job.name);
     let room = ID_BYTES_MAX - text.len();
     let is_allowed = |c: &char| (c.is_ascii_graphic() || *c == ' ') && !"/\\:".contains(*c);
-    text.extend(run.arguments.chars().filter(is_allowed).take(room));
+    let arguments = without_logins(&run.arguments);
+    text.extend(arguments.chars().filter(is_allowed).take(room));
     TaskId::new(&text).expect("a job's name is short and has no characters that ids forbid")
+}
+
+/// Removes `user:password@` from URLs, because the ids of tasks appear in every list and log.
+fn without_logins(arguments: &str) -> String {
+    let words = arguments.split_inclusive(' ').map(|word| {
+        let Some((scheme, rest)) = word.split_once("://") else {
+            return String::from(word);
+        };
+        match rest.rsplit_once('@') {
+            Some((login, host)) if login.contains(':') => format!("{scheme}://{host}"),
+            _ => String::from(word),
+        }
+    });
+    words.collect()
 }
 
 /// The job that a task's id names.

@@ -158,3 +158,15 @@ fn a_job_that_is_created_again_waits_for_the_old_task_and_uses_new_ids() {
     bench.update(&old, Killed);
     assert_eq!(bench.offer(), [id(0, 1, "a")]);
 }
+
+#[test]
+fn a_password_in_a_url_stays_out_of_the_tasks_id() {
+    let mut bench = Bench::new();
+    bench.post(manual("dump"));
+    let arguments = String::from("--from postgres://ann:s3/cr@t@db/shop --to s3://a@b");
+    let name = name("dump");
+    bench.request(Request::Run { name, arguments }).unwrap();
+    let tasks = bench.offer_agents(&["cpus:4;mem:4096;disk:4096"]);
+    let expected = format!("{}--from postgresdbshop --to s3a@b", id(0, 0, "dump"));
+    assert_eq!(tasks[0].as_str(), expected);
+}
