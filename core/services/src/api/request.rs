@@ -2,11 +2,12 @@
 
 use super::{Deployment, DeploymentId, Error, ProbeResult, Problem, Task};
 use crate::definition::{App, Definition, PathId, Ratio, Version};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-use tepui_core::ids::TaskId;
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_workload::{SecretVersions, TaskSpec};
 
 /// A request. One that is rejected changes nothing.
@@ -60,6 +61,9 @@ pub enum Request {
         /// Is asked in the step that makes the change, so that no other change comes in between.
         guard: Guard,
     },
+    /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
+    /// The simulator uses it to copy a running cluster. It is not stored, and no API has it.
+    Prescribe(BTreeMap<PathId, BTreeMap<AgentId, usize>>),
 }
 
 /// A change of the wanted state. All of it is applied, or none.

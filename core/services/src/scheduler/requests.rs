@@ -76,6 +76,7 @@ impl Services {
             Request::Balancer { name, removed } => {
                 (self.shared).on_balancer(&name, &removed, turn.now, turn.step)?;
             }
+            Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
             Request::Probed(result) => {
                 if let Some(id) = PathId::of_task(&result.id.task_id) {

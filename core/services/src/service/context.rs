@@ -65,6 +65,8 @@ pub struct Shared {
     pub secrets: SecretVersions,
     /// The apps that are restarted for a changed secret as soon as no deployment locks them.
     pub with_old_secrets: BTreeSet<PathId>,
+    /// What is left of the last [`crate::Request::Prescribe`].
+    pub prescribed: BTreeMap<PathId, BTreeMap<AgentId, usize>>,
 }
 
 impl Shared {
@@ -88,6 +90,7 @@ impl Shared {
             launched: 0,
             secrets: SecretVersions::default(),
             with_old_secrets: BTreeSet::new(),
+            prescribed: BTreeMap::new(),
         }
     }
 

@@ -89,9 +89,11 @@ impl Service {
             false => self.missing - pinned,
         };
         let demand = Demand::new(&queued.needs, count.min(*cx.budget));
-        let placements = self
-            .census()
-            .map(|census| (cx.shared.pool).place(cx.now, &demand, census, &mut queued.waiting));
+        let pool = &mut cx.shared.pool;
+        let placements = match cx.shared.prescribed.get_mut(&self.id) {
+            Some(agents) if !agents.is_empty() => Some(pool.place_on(&demand, agents)),
+            _ => (self.census()).map(|all| pool.place(cx.now, &demand, all, &mut queued.waiting)),
+        };
         for placement in placements.into_iter().flatten() {
             if cx.shared.pool.is_spent() {
                 break;

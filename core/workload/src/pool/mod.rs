@@ -136,6 +136,27 @@ impl Pool {
         placed
     }
 
+    /// Like [`Self::place`], but only on `agents`, and without constraints. Each agent takes at
+    /// most its number of tasks, and that number is lowered.
+    pub fn place_on(
+        &mut self,
+        demand: &Demand<'_>,
+        agents: &mut BTreeMap<AgentId, usize>,
+    ) -> Vec<Placement> {
+        let mut placed = Vec::new();
+        for lot in 0..self.lots.all().len() {
+            while let Some(left @ 1..) = agents.get_mut(&self.lots.supply(lot).agent.id)
+                && placed.len() < demand.count
+                && let Some(placement) = self.lots.take(lot, demand.needs, &mut self.rng)
+            {
+                *left -= 1;
+                placed.push(placement);
+            }
+        }
+        agents.retain(|_, left| *left > 0);
+        placed
+    }
+
     /// Whether this step must launch no more. Unused placements are then offered again.
     #[must_use]
     pub const fn is_spent(&self) -> bool {
