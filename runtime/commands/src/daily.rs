@@ -2,6 +2,8 @@
 //! connection to masters, and to the person at the terminal.
 
 use super::exec::terminal::Raw;
+use crate::contexts::{self, To};
+use crate::session::{Session, TIMEOUT};
 use crate::{Command, Reply, Request, Screen, Surroundings, Unreachable, World, answering};
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
@@ -35,6 +37,34 @@ const INTERRUPT: u8 = 3;
 /// # Errors
 /// When the host refuses threads or files.
 pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode, Failure> {
+    within(program, &mut |around| crate::run(command, around)).map(ExitCode::from)
+}
+
+/// Requests a path of the leader, and returns the body.
+pub type Get<'a> = &'a mut dyn FnMut(&str) -> Result<Vec<u8>, Failure>;
+
+/// Lets `work` read the cluster that `to` names, with the same context and token as all commands.
+///
+/// # Errors
+/// Those of `work`, and if the context or the token is invalid.
+pub fn reading<T>(
+    to: &To,
+    work: &mut dyn FnMut(Get<'_>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    within(clap::Command::default, &mut |around| {
+        let mut session = Session {
+            target: contexts::target(to, around)?,
+            around,
+            timeout: TIMEOUT,
+        };
+        work(&mut |path| Ok(session.read(path, None)?))
+    })?
+}
+
+fn within<T>(
+    program: fn() -> clap::Command,
+    work: &mut dyn FnMut(&mut Surroundings<'_>) -> T,
+) -> Result<T, Failure> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::run(error.to_string()))?;
     let mut world = Outside {
@@ -44,20 +74,17 @@ pub fn run(command: &Command, program: fn() -> clap::Command) -> Result<ExitCode
     };
     let out = io::stdout();
     let is_terminal = out.is_terminal();
-    let code = crate::run(
-        command,
-        &mut Surroundings {
-            world: &mut world,
-            out: &mut BufWriter::new(out.lock()),
-            errors: &mut io::stderr(),
-            screen: screen().filter(|_| is_terminal),
-            has_colour: is_terminal && std::env::var_os("NO_COLOR").is_none(),
-            settings: settings(),
-            mesos_master: std::env::var("MESOS_MASTER").ok(),
-            program,
-        },
-    );
-    Ok(ExitCode::from(code))
+    let done = work(&mut Surroundings {
+        world: &mut world,
+        out: &mut BufWriter::new(out.lock()),
+        errors: &mut io::stderr(),
+        screen: screen().filter(|_| is_terminal),
+        has_colour: is_terminal && std::env::var_os("NO_COLOR").is_none(),
+        settings: settings(),
+        mesos_master: std::env::var("MESOS_MASTER").ok(),
+        program,
+    });
+    Ok(done)
 }
 
 /// The folder for the user's settings.

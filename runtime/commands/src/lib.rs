@@ -63,7 +63,7 @@ mod world;
 
 pub use agents::leader_page;
 pub use command::{Command, run};
-pub use contexts::{Access, Reach};
+pub use contexts::{Access, Reach, To};
 pub use failure::{EXIT_CODES, code};
 pub use leader::absence_at;
 pub use text::{command as command_line, plain};

@@ -81,7 +81,7 @@ impl Session<'_, '_> {
         Err(refused(reply.status, &body, &self.target.masters))
     }
 
-    fn read(&mut self, path: &str, body: Option<&str>) -> Result<Vec<u8>, Failure> {
+    pub fn read(&mut self, path: &str, body: Option<&str>) -> Result<Vec<u8>, Failure> {
         let timeout = Some(self.timeout);
         let mut body = self.open(&Request::new(path, body, timeout))?;
         let mut bytes = Vec::new();

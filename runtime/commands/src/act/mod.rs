@@ -7,9 +7,10 @@ pub mod roles;
 pub mod schedulers;
 pub mod secrets;
 
+use crate::contexts::HERE;
 use crate::failure::{Failure, code};
 use crate::session::Session;
-use crate::text::{json_line, plain};
+use crate::text::{command, json_line, plain};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use tepui_page::act::{Act, Preview};
@@ -77,7 +78,8 @@ pub fn change(session: &mut Session<'_, '_>, act: &Act, consent: Consent) -> Res
             session.say(format_args!("{}", json_line(&json)))?;
         } else {
             let would = would(&preview.title);
-            session.say(format_args!("{}", description(session, &preview, &would)))?;
+            let text = description(session, &preview, &would) + &rehearsal(session, &preview);
+            session.say(format_args!("{text}"))?;
         }
         return Ok(false);
     }
@@ -109,6 +111,20 @@ fn description(session: &Session<'_, '_>, preview: &Preview, title: &str) -> Str
         text += &format!("\n  {}", session.shown(effect));
     }
     text
+}
+
+/// A further line with the command that rehearses the change on the same cluster, or nothing.
+fn rehearsal(session: &Session<'_, '_>, preview: &Preview) -> String {
+    if preview.rehearse.is_empty() {
+        return String::new();
+    }
+    let mut words = preview.rehearse.clone();
+    words.extend(match (&session.target.name, &*session.target.masters) {
+        (Some(name), _) => Some(format!("--context={name}")),
+        (None, HERE) => None,
+        (None, masters) => Some(format!("--master={masters}")),
+    });
+    format!("\nRehearse it: {}", command(&words))
 }
 
 /// Asks the user about a change that has no preview. `title` is the question.

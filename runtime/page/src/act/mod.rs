@@ -1,5 +1,6 @@
 //! What operators can change: the request to the leader, and what it will do.
 
+pub(crate) mod fit;
 mod form;
 mod preview;
 mod room;

@@ -31,6 +31,30 @@ pub struct Preview {
     pub page: String,
     /// Send this with the change: it is refused if its effects are no longer the same.
     pub expect: String,
+    /// Whether the tasks have room, by arithmetic. Absent if that was not computed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fits: Option<bool>,
+    /// The arguments of the `tepui` command that rehearses the change. `FILE` stands for a file
+    /// with the definition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rehearse: Vec<String>,
+}
+
+impl Preview {
+    pub(crate) fn rehearsal(&self) -> String {
+        crate::text::command(&self.rehearse)
+    }
+
+    /// Whether the first argument of the rehearsal is `FILE`.
+    #[must_use]
+    pub fn needs_file(&self) -> bool {
+        self.rehearse.get(1).is_some_and(|word| word == "FILE")
+    }
+
+    pub(crate) fn say_fit(&mut self, (fits, sentence): (bool, String)) {
+        self.fits = Some(fits);
+        self.effects.push(sentence);
+    }
 }
 
 /// Describes what a change will do.
@@ -251,6 +275,21 @@ fn drain(
         ]
         .concat()
     })?;
+    let agents = agents_of(ids, cluster)?;
+    if let Some(verdict) = super::fit::elsewhere(&agents, cluster) {
+        preview.say_fit(verdict);
+        let drains = agents.iter().map(|agent| {
+            let all = cluster.agents().values();
+            let is_unique = all.filter(|one| one.hostname == agent.hostname).count() == 1;
+            let name = if is_unique {
+                &agent.hostname
+            } else {
+                &agent.id
+            };
+            format!("--drain={name}")
+        });
+        preview.rehearse = ["rehearse".into()].into_iter().chain(drains).collect();
+    }
     preview
         .effects
         .push("No new tasks start there until you reactivate it.".to_string());

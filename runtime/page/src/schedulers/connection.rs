@@ -5,7 +5,7 @@
 //! for the same replies.
 
 use crate::answer::{Context, Given, Refusal};
-use crate::model::{Framework, FrameworkState};
+use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::text::ended;
 use serde::de::DeserializeOwned;
@@ -210,6 +210,7 @@ impl From<Refusal> for Stop {
 pub(crate) struct Connection<'a> {
     scheduler: Scheduler,
     framework: &'a Framework,
+    cluster: &'a Cluster,
     /// The replies that the handler has not read yet.
     replies: &'a [Result<Reply, String>],
 }
@@ -233,6 +234,7 @@ impl<'a> Connection<'a> {
                 others: others.collect(),
             },
             framework,
+            cluster: context.cluster,
             replies: match context.request.given {
                 Some(Given::Replies(replies)) => replies,
                 _ => &[],
@@ -242,6 +244,14 @@ impl<'a> Connection<'a> {
 
     pub const fn scheduler(&self) -> &Scheduler {
         &self.scheduler
+    }
+
+    pub const fn framework(&self) -> &'a Framework {
+        self.framework
+    }
+
+    pub const fn cluster(&self) -> &'a Cluster {
+        self.cluster
     }
 
     /// Leaves out the reply to one call that the handler has sent to another scheduler.

@@ -132,20 +132,23 @@ pub fn fit_now(
 #[must_use]
 pub fn in_the_way(found: &Found) -> Vec<(String, usize)> {
     let obstacles = found.why.obstacles.iter();
-    let named = obstacles.map(|(obstacle, machines)| {
-        let reason = match obstacle {
-            Obstacle::Closed => "away, drained or without disk space".to_owned(),
-            Obstacle::Short(resource) => format!("{resource}: too little is free"),
-            Obstacle::Model => "no GPU of a model that will do".to_owned(),
-            Obstacle::Reserved(resource) => format!("{resource}: reserved for other roles"),
-            Obstacle::Constraint(constraint) => format!("not allowed by {constraint}"),
-            Obstacle::Limit(role, resource) => {
-                format!("the limit of role {role} on {resource} is reached")
-            }
-        };
-        (reason, *machines)
-    });
+    let named = obstacles.map(|(obstacle, machines)| (obstacle_in_words(obstacle), *machines));
     named.collect()
+}
+
+/// An obstacle in a few words.
+#[must_use]
+pub fn obstacle_in_words(obstacle: &Obstacle) -> String {
+    match obstacle {
+        Obstacle::Closed => "away, drained or without disk space".to_owned(),
+        Obstacle::Short(resource) => format!("{resource}: too little is free"),
+        Obstacle::Model => "no GPU of a model that will do".to_owned(),
+        Obstacle::Reserved(resource) => format!("{resource}: reserved for other roles"),
+        Obstacle::Constraint(constraint) => format!("not allowed by {constraint}"),
+        Obstacle::Limit(role, resource) => {
+            format!("the limit of role {role} on {resource} is reached")
+        }
+    }
 }
 
 fn explained(found: &Found) -> Vec<String> {

@@ -77,7 +77,10 @@ impl<'a> Pages<'a> {
     pub fn given(self) -> Result<Given, PlanError> {
         let agents = |page: Option<Page<'a>>| page.and_then(|page| page.slaves);
         let (mut frameworks, mut listed, mut has_tasks) = (Vec::new(), None, false);
+        let mut roles = self.roles.and_then(|page| page.roles);
         if let Some(state) = self.state {
+            // A copy from `tepui rehearse --save` has all three pages in one.
+            roles = roles.or(state.roles);
             frameworks = state.frameworks.unwrap_or_default();
             has_tasks = frameworks.iter().all(|framework| framework.tasks.is_some());
             listed = state.slaves;
@@ -104,8 +107,7 @@ impl<'a> Pages<'a> {
             (&left.task.name, left.machine).cmp(&(&right.task.name, right.machine))
         });
         snapshot.models = models.0;
-        let roles = self.roles.and_then(|page| page.roles).unwrap_or_default();
-        snapshot.roles = Roles(roles.iter().filter_map(settings).collect());
+        snapshot.roles = Roles(roles.iter().flatten().filter_map(settings).collect());
         let doubt = with_unnamed.first().filter(|_| has_tasks).map(|first| {
             let count = with_unnamed.len();
             format!(

@@ -3,7 +3,7 @@
 pub mod run;
 mod wait;
 
-use super::{Consent, agree, description, would};
+use super::{Consent, agree, description, rehearsal, would};
 use crate::failure::{Failure, code};
 use crate::session::Session;
 use crate::text::command;
@@ -23,6 +23,9 @@ pub struct Common {
     consent: Consent,
     #[command(flatten)]
     pub of: Scheduler,
+    /// The file that the definition is from.
+    #[arg(skip)]
+    source: Option<String>,
 }
 
 /// Flags of changes that take time.
@@ -205,21 +208,32 @@ fn send<T: DeserializeOwned>(
 fn make(
     session: &mut Session<'_, '_>,
     change: &Change,
-    Common { consent, of }: &Common,
+    Common {
+        consent,
+        of,
+        source,
+    }: &Common,
     force: bool,
 ) -> Result<Option<Done>, Failure> {
-    let planned: Planned = send(
+    let mut planned: Planned = send(
         session,
         change,
         of,
         json!({ "force": force, "dry_run": true }),
     )?;
+    match source {
+        _ if !planned.preview.needs_file() => {}
+        Some(file) => planned.preview.rehearse[1].clone_from(file),
+        // A single command has no file that could be rehearsed.
+        None => planned.preview.rehearse.clear(),
+    }
     for warning in planned.warning.iter().chain(&planned.hints) {
         session.hint(format_args!("{}", session.shown(warning)));
     }
     let preview = &planned.preview;
     if consent.dry_run {
         let text = description(session, preview, &would(&preview.title));
+        let text = text + &rehearsal(session, preview);
         return report(session, *consent, &planned, &text).map(|()| None);
     }
     if !planned.only_adds || session.target.is_protected {

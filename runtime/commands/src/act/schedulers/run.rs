@@ -54,7 +54,11 @@ pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> 
     match (&flags.file, &flags.job) {
         (Some(file), _) => {
             let change = with_user(read(file)?, flags);
-            deploy(session, &change, &flags.common, flags.patience)
+            let common = Common {
+                source: Some(file.display().to_string()),
+                ..flags.common.clone()
+            };
+            deploy(session, &change, &common, flags.patience)
         }
         (None, Some(job)) => run_job(session, job, &flags.common, flags.patience),
         (None, None) => once(session, flags),

@@ -139,6 +139,10 @@ impl Page<'_> {
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     served(context, selected(context, Api::Marathon), |to| {
         let wanted = Wanted::of(&context.parameters);
+        if context.is_json && context.parameters.get("definitions") == "true" {
+            let rows = schedulers::definitions(to, Api::Marathon, &wanted)?;
+            return Ok(crate::answer::json(200, &rows).into());
+        }
         let view = schedulers::apps(to, &wanted)?;
         let links = Links::new(context, &view.scheduler);
         let buttons = vec![

@@ -151,6 +151,10 @@ fn fitted(name: &str) -> String {
 pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
     served(context, selected(context, Api::Chronos), |to| {
         let wanted = Wanted::of(&context.parameters);
+        if context.is_json && context.parameters.get("definitions") == "true" {
+            let rows = schedulers::definitions(to, Api::Chronos, &wanted)?;
+            return Ok(crate::answer::json(200, &rows).into());
+        }
         let view = schedulers::jobs(to, &wanted)?;
         let links = Links::new(context, &view.scheduler);
         let button = |label, verb, path| links.button(label, (verb, &Object::All), path, &[]);

@@ -77,6 +77,10 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         say_steps(&mut plan, forced, &same, &current)?;
     } else {
         say_steps(&mut plan, forced, change, &current)?;
+        let DryRun { steps } = forced.read()?;
+        let mut actions = steps.iter().flat_map(|step| &step.actions);
+        let replaces = actions.any(|one| one.action == "RestartApplication");
+        super::fit::of_app(&mut plan, to, change, (&current, replaces));
     }
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));

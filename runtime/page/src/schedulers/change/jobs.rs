@@ -126,6 +126,7 @@ fn define(to: &mut Connection<'_>, name: &str, definition: &Value) -> Result<Pla
         None => "It has neither a schedule nor parents: it runs once, now.".to_string(),
     };
     plan.say(effect);
+    super::fit::of_job(&mut plan, to, definition);
     plan.expect(&current.as_ref().map(settings));
     Ok(plan)
 }

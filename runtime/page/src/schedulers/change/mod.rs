@@ -1,6 +1,7 @@
 //! What operators can change of apps and jobs, and what each change will do.
 
 mod apps;
+mod fit;
 mod jobs;
 mod keys;
 
