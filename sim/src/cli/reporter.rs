@@ -25,7 +25,6 @@ pub struct Reporter<'a> {
     next: u64,
     early: BTreeMap<u64, Outcome>,
     summary: Summary,
-    worst: Verdict,
     done: u64,
     started: Instant,
     line_at: Option<Instant>,
@@ -54,7 +53,6 @@ impl<'a> Reporter<'a> {
             next: *seeds.start(),
             early: BTreeMap::new(),
             summary: Summary::default(),
-            worst: Verdict::Passed,
             done: 0,
             started,
             line_at: (!has_bar).then(|| started + LINE_EVERY),
@@ -79,7 +77,6 @@ impl<'a> Reporter<'a> {
     /// Prints one line for each seed with `--json`. Otherwise, prints only the first failure of
     /// each cause.
     fn report(&mut self, outcome: &Outcome) {
-        self.worst = self.worst.max(outcome.verdict);
         let is_new_cause = self.summary.add(outcome);
         if self.arguments.json {
             say!("{}", json::line(outcome));
@@ -111,8 +108,8 @@ impl<'a> Reporter<'a> {
         );
     }
 
-    /// Prints the summary, and returns the worst verdict.
-    pub fn finish(mut self, busy: Duration) -> Verdict {
+    /// Prints the summary, and returns it.
+    pub fn finish(mut self, busy: Duration) -> Summary {
         // After a run that ended early, some outcomes still wait for that of a smaller seed. They
         // count, too.
         for outcome in std::mem::take(&mut self.early).into_values() {
@@ -123,6 +120,6 @@ impl<'a> Reporter<'a> {
             let all = self.arguments.verbose;
             self.summary.print(self.file, busy, self.wanted, all);
         }
-        self.worst
+        self.summary
     }
 }

@@ -3,6 +3,7 @@
 use super::causes::Causes;
 use super::print::word;
 use crate::run::{Outcome, Verdict};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tepui_core::words::counted;
@@ -11,10 +12,11 @@ use tepui_show::say;
 /// How many rows of counters are printed without `--verbose`.
 const ROWS_SHOWN: usize = 10;
 
-/// Sums over many runs.
-#[derive(Debug, Default)]
+/// Sums over many runs. Shards print it, so a new field needs a default.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
-    runs: u64,
+    /// How many runs there were.
+    pub runs: u64,
     /// Why runs failed.
     pub causes: Causes,
     /// How many runs failed.
@@ -22,10 +24,11 @@ pub struct Summary {
     events: u64,
     faults: u64,
     simulated_s: f64,
-    kinds: BTreeMap<&'static str, u64>,
-    counts: BTreeMap<&'static str, u64>,
-    probes: BTreeMap<&'static str, u64>,
-    converged_s: Vec<f64>,
+    kinds: BTreeMap<String, u64>,
+    counts: BTreeMap<String, u64>,
+    probes: BTreeMap<String, u64>,
+    /// How many runs converged after each time, in hundredths of a second.
+    converged: BTreeMap<u64, u64>,
 }
 
 impl Summary {
@@ -41,10 +44,13 @@ impl Summary {
             (&mut self.probes, &outcome.probes),
         ] {
             for (name, count) in of_run {
-                *sums.entry(name).or_default() += count;
+                add_to(sums, name, *count);
             }
         }
-        self.converged_s.extend(outcome.converged_after_s);
+        if let Some(seconds) = outcome.converged_after_s {
+            let hundredths = (seconds * 100.0).round() as u64;
+            *self.converged.entry(hundredths).or_default() += 1;
+        }
         if outcome.verdict == Verdict::Passed {
             return false;
         }
@@ -52,12 +58,59 @@ impl Summary {
         self.causes.add(outcome)
     }
 
+    /// Adds the runs of another summary.
+    pub fn merge(&mut self, other: &Summary) {
+        for (sum, count) in [
+            (&mut self.runs, other.runs),
+            (&mut self.failed, other.failed),
+            (&mut self.events, other.events),
+            (&mut self.faults, other.faults),
+        ] {
+            *sum = sum.saturating_add(count);
+        }
+        self.simulated_s += other.simulated_s;
+        for (sums, others) in [
+            (&mut self.kinds, &other.kinds),
+            (&mut self.counts, &other.counts),
+            (&mut self.probes, &other.probes),
+        ] {
+            for (name, count) in others {
+                add_to(sums, name, *count);
+            }
+        }
+        for (time, count) in &other.converged {
+            *self.converged.entry(*time).or_default() += count;
+        }
+        for group in other.causes.groups() {
+            self.causes.add_group(group.clone());
+        }
+    }
+
+    /// The worst verdict of all runs.
+    pub fn worst(&self) -> Verdict {
+        let groups = self.causes.groups();
+        let verdicts = groups.iter().filter_map(|group| group.verdict);
+        verdicts.max().unwrap_or(Verdict::Passed)
+    }
+
+    /// The median and the longest time to converge, in seconds.
+    fn convergence(&self) -> Option<(f64, f64)> {
+        let half = self.converged.values().sum::<u64>() / 2;
+        let mut seen = 0;
+        let (median, _) = self.converged.iter().find(|(_, count)| {
+            seen += **count;
+            seen > half
+        })?;
+        let (most, _) = self.converged.last_key_value()?;
+        Some((*median as f64 / 100.0, *most as f64 / 100.0))
+    }
+
     /// Prints the summary. `busy` is the CPU time of all threads together, `wanted` the number of
     /// requested seeds.
-    pub fn print(&mut self, file: &str, busy: Duration, wanted: u64, all: bool) {
+    pub fn print(&self, file: &str, busy: Duration, wanted: u64, all: bool) {
         say!("");
         self.print_causes();
-        let passed = self.runs - self.failed;
+        let passed = self.runs.saturating_sub(self.failed);
         say!(
             "{file}: {}, {passed} passed, {} failed",
             counted(&self.runs, "seed"),
@@ -78,11 +131,7 @@ impl Summary {
             self.simulated_s / 3600.0 / (busy_s / 60.0),
             self.faults as f64 / (self.simulated_s / 60.0).max(1e-9)
         );
-        self.converged_s.sort_by(f64::total_cmp);
-        if let (Some(median), Some(most)) = (
-            self.converged_s.get(self.converged_s.len() / 2),
-            self.converged_s.last(),
-        ) {
+        if let Some((median, most)) = self.convergence() {
             say!("  converged after {median:.2} s (median), {most:.2} s (slowest)");
         }
         let rows = if all { usize::MAX } else { ROWS_SHOWN };
@@ -118,15 +167,22 @@ impl Summary {
     }
 }
 
+fn add_to(sums: &mut BTreeMap<String, u64>, name: &str, count: u64) {
+    match sums.get_mut(name) {
+        Some(sum) => *sum = sum.saturating_add(count),
+        None => _ = sums.insert(name.to_owned(), count),
+    }
+}
+
 /// The counters without zeros, in descending order.
-fn ranked(counts: &BTreeMap<&'static str, u64>) -> Vec<(&'static str, u64)> {
-    let counts = counts.iter().map(|(name, count)| (*name, *count));
+fn ranked(counts: &BTreeMap<String, u64>) -> Vec<(&str, u64)> {
+    let counts = counts.iter().map(|(name, count)| (name.as_str(), *count));
     let mut ranked: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
     ranked.sort_by_key(|(_, count)| u64::MAX - count);
     ranked
 }
 
-fn cell(ranked: &[(&'static str, u64)], row: usize) -> String {
+fn cell(ranked: &[(&str, u64)], row: usize) -> String {
     let entry = ranked.get(row);
     entry.map_or_else(String::new, |(name, count)| format!("{count:>9}  {name}"))
 }
