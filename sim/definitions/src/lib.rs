@@ -1,9 +1,39 @@
 //! Reads Marathon's and Chronos' files for the simulator.
+//!
+//! The readers are those of the two APIs. Each definition is also sent to a scheduler that has no
+//! cluster, so that a scenario with an invalid one is refused before it runs.
 
+mod apps;
+mod jobs;
+mod sources;
+
+pub use apps::apps;
+pub use jobs::job;
+
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::{Entries, Replicated};
+use tepui_core::time::{Now, Time, Wall};
 use tepui_sim::framework::Schedulers;
+use tepui_sim::scenario::BadSetting;
+
+/// The start of every run: 2026-01-01T00:00:00Z.
+const START: Now = Now {
+    mono: Time::ZERO,
+    wall: Wall(1_767_225_600_000),
+};
 
 /// All schedulers that `tepui sim` can run.
 #[must_use]
 pub fn schedulers() -> Schedulers {
-    tepui_sim_schedulers::schedulers()
+    tepui_sim_schedulers::schedulers().with_definitions(apps::logic, jobs::logic)
+}
+
+/// A scheduler without a cluster, which only validates requests.
+fn validator<L: Replicated>(config: &L::Config) -> L {
+    let rng = Rng::from_seed(0, "validator");
+    L::restore(config, START, 1, rng, &Entries::new()).expect("there is nothing to decode")
+}
+
+fn bad(message: String) -> BadSetting {
+    BadSetting { line: 0, message }
 }

@@ -5,6 +5,7 @@ use crate::Latency;
 use crate::units::{Chance, Span};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
 use std::fmt;
 use tepui_core::allocator::AgentOrder;
 
@@ -97,6 +98,32 @@ impl Default for Cluster {
     }
 }
 
+impl Cluster {
+    /// The number and the host name of each agent whose group sets one.
+    pub fn hostnames(&self) -> impl Iterator<Item = (u32, String)> {
+        let groups = match &self.agents {
+            Agents::Groups(groups) => &groups[..],
+            Agents::Count(_) => &[],
+        };
+        let each = groups.iter();
+        let each = each.flat_map(|group| (0..group.count).map(|_| group.hostname.as_ref()));
+        let named =
+            |(n, name): (u32, Option<&String>)| Some((n, name?.replace("{n}", &n.to_string())));
+        (1..).zip(each).filter_map(named)
+    }
+
+    /// The numbers of the agents that each name selects.
+    #[must_use]
+    pub fn agent_names(&self) -> BTreeMap<String, Vec<u32>> {
+        let mut names: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+        for (number, hostname) in self.hostnames() {
+            names.entry(hostname).or_default().push(number);
+        }
+        names.extend((1..=self.agents.count()).map(|n| (format!("agent-{n}"), vec![n])));
+        names
+    }
+}
+
 /// The agents of a cluster.
 #[derive(Clone, Debug)]
 pub enum Agents {
@@ -128,6 +155,9 @@ pub struct AgentGroup {
     pub resources: Option<String>,
     /// The attributes of each agent; `{n}` stands for the agent's number.
     pub attributes: Option<String>,
+    /// The host name of each agent; `{n}` stands for the agent's number. The default is
+    /// `agent-{n}`. As a target, `agent-3` is always the third agent.
+    pub hostname: Option<String>,
 }
 
 struct AgentsVisitor;

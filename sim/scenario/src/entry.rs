@@ -1,11 +1,12 @@
 //! The format of steps in a scenario's file: there is a key for each possible action, and a step
 //! has exactly one of them.
 
+use super::apps::ScaleEntry;
 use super::step::{
     Action, AppendStep, ClockDrift, ClockJump, Clog, Condition, Disk, Repeat, RollingRestart,
-    Scale, Script, Step, Trigger,
+    Script, Step, Trigger,
 };
-use super::{MastersStep, OperatorStep, Partition, Target};
+use super::{AppStep, Deploy, MastersStep, Misbehave, OperatorStep, Partition, Target};
 use crate::units::Span;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -36,6 +37,10 @@ pub const OCCURRENCES: &[&str] = &[
     "framework-removed",
     "subscribed",
     "instance-leads",
+    "apps-placed",
+    "deployment-started",
+    "new-instance-serves",
+    "deployment-done",
     "offered",
     "rescinded",
     "settled",
@@ -70,6 +75,8 @@ pub(super) struct StepEntry {
     nth: Option<u32>,
     /// How much later the step is executed than `at` or `when` says.
     after: Span,
+    /// A further delay, which each seed draws from zero to this.
+    jitter: Span,
     /// Repeats the step at this interval.
     every: Option<Span>,
     /// How often the step is executed in total. If absent: once, or without end if `every` is
@@ -101,7 +108,13 @@ pub(super) struct StepEntry {
     clock_jump: Option<ClockJump>,
     clock_drift: Option<ClockDrift>,
     append: Option<AppendStep>,
-    scale: Option<Scale>,
+    scale: Option<ScaleEntry>,
+    /// Creates or replaces apps, groups and jobs.
+    deploy: Option<Deploy>,
+    /// Undoes the open deployment of the app with this id, or else its last change.
+    roll_back: Option<String>,
+    /// Frameworks hoard offers, flood the leader, or acknowledge nothing.
+    misbehave: Option<Misbehave>,
     teardown: Option<Target>,
     stop: Option<Target>,
     shutdown: Option<Target>,
@@ -113,7 +126,7 @@ impl TryFrom<StepEntry> for Step {
     type Error = String;
 
     fn try_from(mut entry: StepEntry) -> Result<Step, String> {
-        let (after, optional) = (entry.after.0, entry.optional);
+        let (after, jitter, optional) = (entry.after.0, entry.jitter.0, entry.optional);
         let lasts = entry.lasts.map(|span| span.0);
         let repeat = match (entry.every, entry.times) {
             (Some(Span(every)), times) => Some(Repeat { every, times }),
@@ -128,6 +141,9 @@ impl TryFrom<StepEntry> for Step {
             Action::RollingRestart(_) if lasts.is_some() => {
                 return Err("a rolling restart has `down: 2s` instead of `for`".into());
             }
+            Action::Apps(_) if lasts.is_some() => {
+                return Err("a change of apps has no `for`: undo it with a later step".into());
+            }
             Action::Delay(script) if script.by == Span::default() => {
                 return Err("a delay says by how much: `by: 2s`".into());
             }
@@ -136,6 +152,7 @@ impl TryFrom<StepEntry> for Step {
         Ok(Step {
             trigger: trigger?,
             after,
+            jitter,
             repeat,
             lasts,
             optional,
@@ -188,7 +205,10 @@ impl StepEntry {
             self.clock_jump.map(Action::ClockJump),
             self.clock_drift.map(Action::ClockDrift),
             self.append.map(Action::Append),
-            self.scale.map(Action::Scale),
+            self.scale.map(ScaleEntry::action).transpose()?,
+            self.deploy.map(AppStep::Deploy).map(Action::Apps),
+            self.roll_back.map(AppStep::RollBack).map(Action::Apps),
+            self.misbehave.map(Action::Misbehave),
             self.teardown.map(Action::Teardown),
             self.stop.map(Action::Stop),
             self.shutdown.map(Action::Shutdown),

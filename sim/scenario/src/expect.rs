@@ -1,6 +1,6 @@
 //! What must be true for a run to pass.
 
-use crate::units::Span;
+use crate::units::{Span, parse_duration};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
@@ -29,6 +29,11 @@ pub const COUNTS: &[&str] = &[
     "failovers",
     "failover_ms",
     "faults",
+    "deployments",
+    "deployment_ms",
+    "job_runs",
+    "job_runs_failed",
+    "job_runs_missed",
 ];
 
 /// The names of all goals, in the order in which they are checked.
@@ -65,10 +70,14 @@ pub struct Liveness {
     pub after: Option<Span>,
     /// How long the cluster may take to reach its goals after that.
     pub within: Span,
-    /// How long the cluster must then stay unchanged. Not checked if absent.
+    /// How long the cluster must then stay unchanged. Not checked if absent. With `heal: false`,
+    /// the run only continues for this long, and its demands must hold.
     pub steady: Option<Span>,
     /// Which nodes must run after everything was healed.
     pub core: Core,
+    /// With `false`, nothing is healed: a lost host stays lost. The goals must then be reached as
+    /// soon as every step is over, or from `after` on if that is earlier.
+    pub heal: bool,
 }
 
 impl Default for Liveness {
@@ -78,6 +87,7 @@ impl Default for Liveness {
             within: Span(Duration::from_secs(60)),
             steady: None,
             core: Core::All,
+            heal: true,
         }
     }
 }
@@ -93,16 +103,48 @@ pub struct Expect {
     /// The goals that the cluster must reach after everything was healed. If absent, these are all
     /// goals that apply to the cluster.
     pub eventually: Option<Vec<Eventually>>,
-    /// The largest allowed values of counts.
+    /// The largest allowed values of counts. A count that ends in `_ms` also takes a duration.
+    #[serde(deserialize_with = "counts")]
     pub at_most: AtMost,
     /// The smallest allowed values of counts. They ensure that a run in which nothing happened does
     /// not pass.
+    #[serde(deserialize_with = "counts")]
     pub at_least: AtMost,
+    /// For each app, how many instances must serve at every moment, also while faults last. It
+    /// applies from the first moment at which so many serve.
+    pub serving: BTreeMap<String, u32>,
+    /// For each job, how long after every due time its run must have started.
+    pub on_time: BTreeMap<String, Span>,
+    /// How long after the beginning of each fault a goal such as `leader` must be reached, or all
+    /// instances of an app such as `/shop` must serve. A further fault starts the time again.
+    pub after_each_fault: BTreeMap<String, Span>,
     /// Rare code paths that must have been taken, by the names of their probes.
     pub probes: Vec<String>,
 }
 
+fn counts<'de, D: Deserializer<'de>>(source: D) -> Result<AtMost, D::Error> {
+    let count = |(name, text): (String, String)| {
+        let is_time = name.ends_with("_ms");
+        let duration = parse_duration(&text).ok().filter(|_| is_time);
+        let millis = duration.map(|duration| duration.as_millis() as u64);
+        let Some(value) = millis.or(text.replace('_', "").parse().ok()) else {
+            let or = if is_time { ", or a duration" } else { "" };
+            let why = format!("{name}: '{text}' is not a whole number from 0 on{or}");
+            return Err(de::Error::custom(why));
+        };
+        Ok((name, value))
+    };
+    let written = BTreeMap::<String, String>::deserialize(source)?;
+    written.into_iter().map(count).collect()
+}
+
 impl Expect {
+    /// The keys of `after_each_fault` that are ids of apps.
+    pub fn bounded_apps(&self) -> impl Iterator<Item = &String> {
+        let names = self.after_each_fault.keys();
+        names.filter(|name| name.starts_with('/'))
+    }
+
     /// Whether the scenario names this invariant.
     #[must_use]
     pub fn names(&self, invariant: &str) -> bool {

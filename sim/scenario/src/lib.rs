@@ -6,6 +6,7 @@
 //!
 //! This package is apart from the simulator so that the parser is optimised for size, not speed.
 
+mod apps;
 mod cluster;
 mod entry;
 mod expect;
@@ -15,6 +16,7 @@ mod limits;
 mod load;
 mod masters;
 mod operator;
+mod parser;
 mod partition;
 mod random;
 mod settings;
@@ -25,6 +27,7 @@ pub mod units;
 mod variant;
 mod workload;
 
+pub use apps::{AppStep, Apps, Behaviour, Deploy, Jobs, Misbehave, Misbehaviour};
 pub use cluster::{AgentGroup, Agents, Clocks, Cluster, Disks, Kind, Net, Release};
 pub use entry::OCCURRENCES;
 pub use expect::{Always, AtMost, COUNTS, Core, Eventually, Expect, GOALS, Liveness, Within};
@@ -43,12 +46,15 @@ pub use suggest::nearest;
 pub use target::{Role, Target};
 pub use variant::{VARIANTS_MAX, Variant};
 pub use workload::{
-    Append, Batch, Execute, FrameworkSettings, OwnScheduler, ReplicatedScheduler, Reserver,
-    Service, Workload, numbered,
+    Append, Batch, Execute, FrameworkSettings, Outside, OwnScheduler, ReplicatedScheduler,
+    Reserver, Service, Workload, numbered,
 };
 
 use crate::units::Span;
 use serde::Deserialize;
+
+/// The JSON schema of scenarios. The test in `reference.rs` writes it.
+pub const SCHEMA: &str = include_str!("../schema.json");
 
 /// A whole scenario.
 #[derive(Clone, Debug, Deserialize)]
@@ -84,6 +90,11 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// The faults, and then the operations.
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.faults.iter().chain(&self.operations)
+    }
+
     /// Every target in the steps and random faults.
     #[must_use]
     pub fn targets(&self) -> Vec<&Target> {

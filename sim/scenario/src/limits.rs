@@ -1,7 +1,7 @@
 //! The largest scenario. The simulator keeps every node and task in memory, so a mistyped number is
 //! refused before anything is allocated for it.
 
-use crate::{Action, Agents, Scenario, Workload};
+use crate::{Action, Agents, AppStep, Scenario, Workload};
 use tepui_core::log::membership::MASTERS_MAX;
 
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -64,8 +64,11 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
             // These jobs arrive one after another, and only until the run ends.
             Workload::Batch(batch) => (batch.frameworks, 0),
             Workload::Reserver(reserver) => (reserver.frameworks, 0),
+            Workload::Outside(_) => (1, 0),
             Workload::Scheduler(own) => (own.frameworks, 0),
             Workload::Replicated(replicated) => (replicated.instances.get(), 0),
+            Workload::Apps(apps) => (apps.schedulers.get(), 0),
+            Workload::Jobs(jobs) => (jobs.schedulers.get(), 0),
             Workload::Append(append) => {
                 at_most("workload: bytes", append.bytes as u64, ENTRY_BYTES_MAX)?;
                 (append.clients, 0)
@@ -82,9 +85,12 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), String> {
     at_most("workload: instances and jobs", tasks, TASKS_MAX)?;
 
     for step in scenario.faults.iter().chain(&scenario.operations) {
-        if let Action::Scale(scale) = &step.action {
-            at_most("scale: instances", scale.instances.into(), TASKS_MAX)?;
-        }
+        let instances = match &step.action {
+            Action::Scale(scale) => scale.instances,
+            Action::Apps(AppStep::Scale(_, instances)) => *instances,
+            _ => 0,
+        };
+        at_most("scale: instances", instances.into(), TASKS_MAX)?;
     }
     Ok(())
 }

@@ -1,9 +1,13 @@
 //! Reads and checks scenarios. An error has the cause and, if known, the line.
 
 use super::suggest::nearest;
-use super::{Always, COUNTS, GOALS, Kind, Scenario, Target, VARIANTS_MAX, Workload};
+use super::{
+    Action, Always, AppStep, COUNTS, Eventually, GOALS, Kind, Scenario, Target, VARIANTS_MAX,
+    Workload,
+};
 use crate::invariants::known_invariants;
 use crate::limits::{self, FILE_BYTES_MAX};
+use crate::parser;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
@@ -91,11 +95,20 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
         line,
         message,
     };
-    let scenario: Scenario = serde_saphyr::from_str(text).map_err(|error| {
+    let parsed = serde_saphyr::from_str_with_options(text, parser::options());
+    let mut scenario: Scenario = parsed.map_err(|error| {
         let line = error.location().map(|at| at.line());
         bad(line, explain(&error.without_snippet().to_string()))
     })?;
     check(&scenario).map_err(|message| bad(None, message))?;
+    if !scenario.liveness.heal && scenario.cluster.kind == Kind::Whole {
+        // The other goals need every node.
+        let goals = ["leader", "tasks.all-running", "operators.done"].map(|goal| Eventually {
+            goal: goal.into(),
+            within: None,
+        });
+        scenario.expect.eventually.get_or_insert(goals.into());
+    }
     Ok(scenario)
 }
 
@@ -115,7 +128,7 @@ pub fn explain(message: &str) -> String {
     }
     let known = message.split_once("expected one of ").map(|(_, list)| list);
     let (Some(unknown), Some(known)) = (unknown, known) else {
-        return message.to_owned();
+        return parser::plain(message);
     };
     let known = known.split(',').map(|word| word.trim_matches([' ', '`']));
     match nearest(unknown, known) {
@@ -130,6 +143,7 @@ fn check(scenario: &Scenario) -> Result<(), String> {
     }
     limits::check(scenario)?;
     check_names(scenario)?;
+    check_demands(scenario)?;
     let (variants, most) = (scenario.variants.len(), VARIANTS_MAX);
     if variants > most {
         return Err(format!(
@@ -161,7 +175,21 @@ fn check_names(scenario: &Scenario) -> Result<(), String> {
     for entry in &scenario.workload {
         known.extend(entry.framework_names());
     }
-    for name in scenario.targets().into_iter().flat_map(Target::names) {
+    for (_, name) in scenario.cluster.hostnames() {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
+        if !(1..=253).contains(&name.len()) || !name.chars().all(is_plain) {
+            return Err(format!(
+                "hostname: {name:?} must have 1 to 253 letters, digits or - _ . :"
+            ));
+        }
+        known.push(name);
+    }
+    let clients = scenario.workload.iter().filter_map(|entry| match entry {
+        Workload::Apps(apps) => apps.clients_at.as_deref(),
+        _ => None,
+    });
+    let targets = scenario.targets().into_iter().flat_map(Target::names);
+    for name in targets.chain(clients) {
         if known.iter().any(|known| known == name) {
             continue;
         }
@@ -170,12 +198,47 @@ fn check_names(scenario: &Scenario) -> Result<(), String> {
         return Err(format!("no node is called '{name}'{hint}"));
     }
     for name in scenario.targets().into_iter().flat_map(Target::schedulers) {
-        let has = |entry: &Workload| matches!(entry, Workload::Replicated(r) if r.name() == name);
+        let has = |entry: &Workload| entry.replicated_name() == Some(name);
         if !scenario.workload.iter().any(has) {
             return Err(format!("no replicated scheduler is called '{name}'"));
         }
     }
     Ok(())
+}
+
+/// Checks that steps and demands about apps and jobs have their workload.
+fn check_demands(scenario: &Scenario) -> Result<(), String> {
+    let count = |is: fn(&Workload) -> bool| scenario.workload.iter().filter(|one| is(one)).count();
+    let apps = count(|entry| matches!(entry, Workload::Apps(_)));
+    let jobs = count(|entry| matches!(entry, Workload::Jobs(_)));
+    if apps > 1 || jobs > 1 {
+        return Err("workload: list all apps in one `apps`, and all jobs in one `jobs`".into());
+    }
+    let needs = |key: &str, entry: &str| Err(format!("`{key}` needs the workload `{entry}`"));
+    for step in scenario.steps() {
+        match &step.action {
+            Action::Apps(AppStep::Deploy(_)) if jobs > 0 => {}
+            Action::Apps(_) if apps == 0 => return needs(step.action.name(), "apps"),
+            _ => {}
+        }
+    }
+    let expect = &scenario.expect;
+    if apps == 0 && !expect.serving.is_empty() {
+        return needs("serving", "apps");
+    }
+    if jobs == 0 && !expect.on_time.is_empty() {
+        return needs("on_time", "jobs");
+    }
+    let is_known =
+        |name: &&String| GOALS.contains(&name.as_str()) || apps > 0 && name.starts_with('/');
+    match expect.after_each_fault.keys().find(|name| !is_known(name)) {
+        None => Ok(()),
+        Some(name) => Err(format!(
+            "after_each_fault: '{name}' is not an app of the workload `apps`, such as /shop, and \
+             not a goal: {}",
+            GOALS.join(", ")
+        )),
+    }
 }
 
 fn check_counts(scenario: &Scenario) -> Result<(), String> {

@@ -44,7 +44,7 @@ pub fn apply<T: Serialize + DeserializeOwned>(
     merge(&mut value, settings)?;
     serde_json::from_value(value).map_err(|error| BadSetting {
         line: settings.line(),
-        message: error.to_string(),
+        message: crate::parser::plain(&error.to_string()),
     })
 }
 

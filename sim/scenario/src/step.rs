@@ -2,7 +2,7 @@
 //! a certain time or on a condition.
 
 use super::entry::StepEntry;
-use super::{Cluster, MastersStep, OperatorStep, Partition, Release, Target};
+use super::{AppStep, Cluster, MastersStep, Misbehave, OperatorStep, Partition, Release, Target};
 use crate::units::Span;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -17,6 +17,8 @@ pub struct Step {
     pub trigger: Trigger,
     /// How much later the step is executed than its trigger says.
     pub after: Duration,
+    /// The longest further delay. Each run draws its own.
+    pub jitter: Duration,
     /// Whether and how the step is repeated.
     pub repeat: Option<Repeat>,
     /// How long the fault lasts. If absent, it lasts until everything is healed.
@@ -121,6 +123,10 @@ pub enum Action {
     Operator(OperatorStep),
     /// Masters are added, removed or replaced.
     Masters(MastersStep),
+    /// Apps or jobs are deployed, scaled or rolled back.
+    Apps(AppStep),
+    /// Frameworks break the rules of the scheduler API.
+    Misbehave(Misbehave),
 }
 
 impl Step {
@@ -149,7 +155,7 @@ impl Step {
         let repeats = self.repeat.map_or(Duration::ZERO, |repeat| {
             repeat.every * repeat.times.unwrap_or(1).max(1)
         });
-        at + self.after + lasts + repeats
+        at + self.after + self.jitter + lasts + repeats
     }
 }
 
@@ -178,7 +184,10 @@ impl Action {
             Action::ClockJump(_) => "clock_jump",
             Action::ClockDrift(_) => "clock_drift",
             Action::Append(_) => "append",
-            Action::Scale(_) => "scale",
+            Action::Scale(_) | Action::Apps(AppStep::Scale(..)) => "scale",
+            Action::Apps(AppStep::Deploy(_)) => "deploy",
+            Action::Apps(AppStep::RollBack(_)) => "roll_back",
+            Action::Misbehave(_) => "misbehave",
             Action::Teardown(_) => "teardown",
             Action::Stop(_) => "stop",
             Action::Shutdown(_) => "shutdown",
@@ -187,7 +196,9 @@ impl Action {
         }
     }
 
-    fn targets(&self) -> Vec<&Target> {
+    /// All targets that the action names.
+    #[must_use]
+    pub fn targets(&self) -> Vec<&Target> {
         match self {
             Action::Crash(target)
             | Action::PowerCut(target)
@@ -213,7 +224,8 @@ impl Action {
             Action::Scale(scale) => vec![&scale.service],
             Action::Operator(operator) => Vec::from_iter(operator.target()),
             Action::Masters(masters) => Vec::from_iter(masters.target()),
-            Action::Heal | Action::Release(_) => Vec::new(),
+            Action::Misbehave(step) => vec![&step.of],
+            Action::Heal | Action::Release(_) | Action::Apps(_) => Vec::new(),
         }
     }
 }
@@ -372,8 +384,7 @@ pub struct AppendStep {
 }
 
 /// Changes how many instances a service runs.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug)]
 pub struct Scale {
     /// The service, by the name of its scheduler.
     pub service: Target,

@@ -79,6 +79,48 @@ impl<'de> Deserialize<'de> for Span {
     }
 }
 
+/// One duration, or the shortest and the longest one, as in `[5s, 10s]`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SpanRange(pub Duration, pub Duration);
+
+impl SpanRange {
+    /// Draws a duration in this range.
+    pub fn draw(self, rng: &mut tepui_core::rng::Rng) -> Duration {
+        rng.between(self.0, self.1)
+    }
+}
+
+struct SpanRangeVisitor;
+
+impl<'de> Visitor<'de> for SpanRangeVisitor {
+    type Value = SpanRange;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a duration such as 5s, or a range such as [5s, 10s]")
+    }
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<SpanRange, E> {
+        let duration = parse_duration(text).map_err(E::custom)?;
+        Ok(SpanRange(duration, duration))
+    }
+    fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<SpanRange, A::Error> {
+        let mut next = || seq.next_element::<Span>();
+        match (next()?, next()?) {
+            (Some(low), Some(high)) if low <= high && next()?.is_none() => {
+                Ok(SpanRange(low.0, high.0))
+            }
+            _ => Err(de::Error::custom(
+                "a range has two durations, the shorter one first: [5s, 10s]",
+            )),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for SpanRange {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SpanRange, D::Error> {
+        deserializer.deserialize_any(SpanRangeVisitor)
+    }
+}
+
 /// Formats a duration briefly, such as `1.5s` or `3min`.
 #[must_use]
 pub fn show_duration(duration: Duration) -> String {

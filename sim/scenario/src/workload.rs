@@ -1,6 +1,6 @@
 //! What the frameworks and clients of a cluster do.
 
-use super::Settings;
+use super::{Apps, Jobs, Settings};
 use crate::units::Span;
 use serde::Deserialize;
 use std::num::NonZeroU32;
@@ -10,6 +10,10 @@ use std::time::Duration;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Workload {
+    /// Your own apps, from Marathon's files. A scenario has at most one such entry.
+    Apps(Apps),
+    /// Your own jobs, from Chronos' files. A scenario has at most one such entry.
+    Jobs(Jobs),
     /// Keeps a number of instances running.
     Service(Service),
     /// Runs jobs to their end.
@@ -24,6 +28,8 @@ pub enum Workload {
     Replicated(ReplicatedScheduler),
     /// Appends values to the log of a cluster of kind `log`.
     Append(Append),
+    /// A scheduler in any language, which connects to `tepui sim serve`.
+    Outside(Outside),
 }
 
 /// The settings that frameworks of all kinds have.
@@ -219,6 +225,31 @@ impl ReplicatedScheduler {
     }
 }
 
+/// A scheduler that runs as a real process.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Outside {
+    /// The name of its node, for faults. If absent, it is `outside`.
+    pub name: String,
+    /// Exactly this many of its tasks must run at the end.
+    pub running: Option<u64>,
+    /// No more of its tasks may run at any time.
+    pub running_at_most: Option<u64>,
+    /// It must have received `TASK_FINISHED` for exactly this many tasks at the end.
+    pub finished: Option<u64>,
+}
+
+impl Default for Outside {
+    fn default() -> Self {
+        Outside {
+            name: String::from("outside"),
+            running: None,
+            running_at_most: None,
+            finished: None,
+        }
+    }
+}
+
 /// Clients of the log.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -239,7 +270,7 @@ const fn one() -> u32 {
     1
 }
 
-const fn three() -> NonZeroU32 {
+pub(crate) const fn three() -> NonZeroU32 {
     NonZeroU32::MIN.saturating_add(2)
 }
 
@@ -290,6 +321,17 @@ pub fn numbered(name: &str, count: u32) -> Vec<String> {
 }
 
 impl Workload {
+    /// The name in `leader of NAME`, if this entry is a scheduler with several instances.
+    #[must_use]
+    pub fn replicated_name(&self) -> Option<&str> {
+        match self {
+            Workload::Replicated(own) => Some(own.name()),
+            Workload::Apps(apps) => Some(&apps.name),
+            Workload::Jobs(jobs) => Some(&jobs.name),
+            _ => None,
+        }
+    }
+
     /// The names of the frameworks of this entry, which are also the names of their nodes.
     #[must_use]
     pub fn framework_names(&self) -> Vec<String> {
@@ -300,7 +342,10 @@ impl Workload {
             Workload::Reserver(reserver) => numbered(&reserver.name, reserver.frameworks),
             Workload::Scheduler(own) => numbered(own.name(), own.frameworks),
             Workload::Replicated(own) => numbered(own.name(), own.instances.get()),
+            Workload::Apps(apps) => numbered(&apps.name, apps.schedulers.get()),
+            Workload::Jobs(jobs) => numbered(&jobs.name, jobs.schedulers.get()),
             Workload::Append(_) => Vec::new(),
+            Workload::Outside(outside) => vec![outside.name.clone()],
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod jobs;
 mod ledger;
+pub mod own;
 mod services;
 
 use tepui_sim::framework::Schedulers;

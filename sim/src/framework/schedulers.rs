@@ -2,16 +2,20 @@
 
 use super::{Framework, OwnPromises, Simulated, Start};
 use crate::replicated::{ReplicatedLogic, Users};
-use crate::scenario::{self, BadSetting, Settings, nearest};
+use crate::scenario::{self, Apps, BadSetting, Jobs, Scenario, Settings, nearest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use tepui_core::scheduler::RecoverError;
 
 type Build = Arc<dyn Fn(Start<'_>) -> Result<Box<dyn Framework>, RecoverError> + Send + Sync>;
 type Configure<T> = Arc<dyn Fn(&Settings) -> Result<T, BadSetting> + Send + Sync>;
+
+/// Reads the definitions of a workload and of its steps. Their files are relative to the folder.
+pub type Reader<T> = fn(&Scenario, &T, &Path) -> Result<ReplicatedLogic, BadSetting>;
 
 /// The logic of another crate's scheduler, with the settings of a scenario.
 #[derive(Clone)]
@@ -63,6 +67,7 @@ impl fmt::Debug for OwnLogic {
 pub struct Schedulers {
     known: BTreeMap<String, Configure<OwnLogic>>,
     replicated: BTreeMap<String, Configure<ReplicatedLogic>>,
+    pub(crate) readers: Option<(Reader<Apps>, Reader<Jobs>)>,
     command: Option<&'static str>,
 }
 
@@ -101,6 +106,14 @@ impl Schedulers {
             Ok(ReplicatedLogic::new::<U>(settings))
         };
         self.replicated.insert(name.to_owned(), Arc::new(configure));
+        self
+    }
+
+    /// Enables the workloads `apps` and `jobs`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_definitions(mut self, apps: Reader<Apps>, jobs: Reader<Jobs>) -> Schedulers {
+        self.readers = Some((apps, jobs));
         self
     }
 

@@ -1,6 +1,6 @@
 //! What simulated users can see and do.
 
-use super::{Erased, Group};
+use super::{Erased, Group, Program};
 use crate::clock::Clock;
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
@@ -27,7 +27,13 @@ pub struct Process {
     pub hostname: String,
     /// The value of [`Context::now`] when it started.
     pub started: Duration,
-    pub(crate) host: NodeIndex,
+    /// How much later than `started` its program begins.
+    #[doc(hidden)]
+    pub delay: Duration,
+    /// The node of its agent.
+    #[doc(hidden)]
+    pub host: NodeIndex,
+    pub(crate) program: Option<Arc<Program>>,
     pub(crate) executor: NodeIndex,
     pub(crate) serial: u64,
 }
@@ -46,15 +52,18 @@ pub(crate) enum Action {
     Violate(&'static str, String),
     Note(String),
     Probe(&'static str),
+    Program(TaskId, Program),
+    Gauge(String, u64),
+    Occur(&'static str),
 }
 
 /// The users' view of the simulated world, for a scheduler with the logic `L`.
 #[derive(Debug)]
 pub struct Context<'a, L> {
-    world: &'a World,
-    group: &'a Group,
+    pub(super) world: &'a World,
+    pub(super) group: &'a Group,
     next_request: u64,
-    actions: Vec<Action>,
+    pub(super) actions: Vec<Action>,
     logic: PhantomData<L>,
 }
 

@@ -128,6 +128,10 @@ impl Group {
         self.processes.insert(process.task.task_id.clone(), process);
     }
 
+    pub(crate) fn process_mut(&mut self, task_id: &TaskId) -> Option<&mut Process> {
+        self.processes.get_mut(task_id)
+    }
+
     pub(crate) fn remove_process(&mut self, task_id: &TaskId) -> Option<Process> {
         self.processes.remove(task_id)
     }

@@ -15,11 +15,13 @@
 mod context;
 mod group;
 mod instance;
+mod programs;
 mod users;
 
 pub use context::{Context, Process};
 pub use group::Group;
 pub use instance::{Instance, InstanceSpec};
+pub use programs::{Cue, Finding, Program};
 pub use users::{AnswerOf, OutputOf, ReplicatedLogic, RequestOf, Users};
 
 pub(crate) use context::Action;

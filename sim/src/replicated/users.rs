@@ -1,7 +1,7 @@
 //! The simulated users of a replicated scheduler.
 
 use super::context::{Action, Context, Process};
-use super::{Erased, Instance, InstanceSpec};
+use super::{Cue, Erased, Finding, Instance, InstanceSpec};
 use crate::world::World;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -83,6 +83,28 @@ pub trait Users: fmt::Debug + Sized + 'static {
     /// healing while an instance leads. The run passes once this is `None`, together with the
     /// cluster's other goals.
     fn missing(&self, cx: &Context<'_, Self::Logic>) -> Option<String>;
+
+    /// For Tepui's own users: the run reports something.
+    #[doc(hidden)]
+    fn on_cue(&mut self, cx: &mut Context<'_, Self::Logic>, cue: Cue<'_>) {}
+
+    /// For Tepui's own users: describes the app if too few of its instances serve.
+    #[doc(hidden)]
+    fn shortfall(&self, cx: &Context<'_, Self::Logic>, app: &str) -> Option<String> {
+        None
+    }
+
+    /// For Tepui's own users: the results of their demands, at the end of the run.
+    #[doc(hidden)]
+    fn findings(&self, cx: &Context<'_, Self::Logic>) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// For Tepui's own users: their share of a count that scenarios can bound.
+    #[doc(hidden)]
+    fn count(&self, name: &str) -> u64 {
+        0
+    }
 }
 
 /// What the users are informed of. Each variant stands for a method of [`Users`].
@@ -96,6 +118,7 @@ pub(crate) enum Happening<'a> {
     ProcessStart(&'a Process),
     ProcessEnd(&'a Process, Option<i32>),
     Healed,
+    Cue(Cue<'a>),
 }
 
 /// [`Users`] of any logic.
@@ -103,6 +126,9 @@ pub(crate) trait AnyUsers: fmt::Debug {
     fn start(&self, spec: &InstanceSpec, rng: &Rng, now: Now) -> Box<dyn Instance>;
     fn inform(&mut self, world: &World, group: usize, what: Happening<'_>) -> Vec<Action>;
     fn missing(&self, world: &World, group: usize) -> Option<String>;
+    fn shortfall(&self, world: &World, group: usize, app: &str) -> Option<String>;
+    fn findings(&self, world: &World, group: usize) -> Vec<Finding>;
+    fn count(&self, name: &str) -> u64;
 }
 
 impl<U: Users> AnyUsers for U {
@@ -130,12 +156,25 @@ impl<U: Users> AnyUsers for U {
             Happening::ProcessStart(process) => self.on_process_start(cx, process),
             Happening::ProcessEnd(process, status) => self.on_process_end(cx, process, status),
             Happening::Healed => self.on_healed(cx),
+            Happening::Cue(cue) => self.on_cue(cx, cue),
         }
         context.into_actions()
     }
 
     fn missing(&self, world: &World, group: usize) -> Option<String> {
         Users::missing(self, &Context::new(world, group))
+    }
+
+    fn shortfall(&self, world: &World, group: usize, app: &str) -> Option<String> {
+        Users::shortfall(self, &Context::new(world, group), app)
+    }
+
+    fn findings(&self, world: &World, group: usize) -> Vec<Finding> {
+        Users::findings(self, &Context::new(world, group))
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        Users::count(self, name)
     }
 }
 

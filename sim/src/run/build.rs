@@ -7,8 +7,11 @@ use crate::framework::{Known, LogicSpec};
 use crate::machine::Spec;
 use crate::node::Role;
 use crate::observe::{Observer, Timeline};
+use crate::scenario::Workload;
 use crate::time::SimTime;
 use crate::world::World;
+use std::collections::BTreeSet;
+use tepui_core::model::AgentInfo;
 use tepui_core::rng::Rng;
 
 pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
@@ -45,8 +48,7 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
             }
         }
     }
-    for spec in &plan.agents {
-        let name = spec.info.hostname.clone();
+    for (spec, name) in plan.agents.iter().zip(agent_names(plan, &world)) {
         let spec = Spec::Agent(Box::new(spec.clone()));
         world.add_node(&name, Role::Agent, spec, clock(&name));
     }
@@ -80,6 +82,23 @@ pub(super) fn world(plan: &Plan, seed: u64, options: Options) -> World {
         world.start(node);
     }
     world
+}
+
+/// An agent's node has its host name. If another node has that name too, the port is added.
+fn agent_names(plan: &Plan, world: &World) -> Vec<String> {
+    let masters = world.nodes.iter().map(|node| node.name.clone());
+    let schedulers = plan.scenario.workload.iter();
+    let mut shared: BTreeSet<String> = (schedulers.flat_map(Workload::framework_names)).collect();
+    shared.extend(masters);
+    let infos = plan.agents.iter().map(|spec| &spec.info);
+    let first_port = plan.agents.first().map(|spec| spec.info.port);
+    let further = infos.clone().filter(|info| Some(info.port) != first_port);
+    shared.extend(further.map(|info| info.hostname.clone()));
+    let name = |info: &AgentInfo| match shared.contains(&info.hostname) {
+        true => format!("{}:{}", info.hostname, info.port),
+        false => info.hostname.clone(),
+    };
+    infos.map(name).collect()
 }
 
 fn draw_clock(plan: &Plan, root: &Rng, name: &str) -> Clock {

@@ -4,6 +4,7 @@ use super::{Run, Undo};
 use crate::disk::Loss;
 use crate::net::{NodeFilter, Rule, RuleAction};
 use crate::node::{NodeIndex, Process, Role};
+use crate::replicated::Cue;
 use crate::scenario::{
     Action, AppendStep, ClockDrift, ClockJump, Disk, Scale, Script, Step, Target,
 };
@@ -69,7 +70,12 @@ impl Run<'_> {
             Action::Shutdown(target) => {
                 self.tell(target, "shut down for good:", &Delivery::Shutdown)
             }
-            Action::Operator(step) => self.on_operator_step(step),
+            Action::Operator(step) => self.on_operator_step(step, self.steps[index].aimless_since),
+            Action::Apps(_) => {
+                self.world.cue(Cue::Step(index));
+                true
+            }
+            Action::Misbehave(step) => self.misbehave(step, lasts),
             Action::Masters(step) => self.on_masters_step(step),
         }
     }

@@ -3,15 +3,18 @@
 
 mod access;
 mod build;
+mod demands;
 mod faults;
 mod goals;
 mod lives;
 mod masters;
+mod misbehaviour;
 mod network_faults;
 mod omitted;
 mod operators;
 mod orphans;
 mod outcome;
+mod paced;
 mod plan;
 mod random;
 mod relay;
@@ -26,10 +29,12 @@ mod wording;
 mod workload;
 
 pub use outcome::{Judged, Outcome, Verdict};
+pub use paced::Pacer;
 pub use plan::Plan;
 
 use crate::net::{Cut, RuleKey};
 use crate::node::NodeIndex;
+use crate::replicated::Cue;
 use crate::scenario::{Core, OperatorStep};
 use crate::time::SimTime;
 use crate::world::World;
@@ -64,6 +69,7 @@ enum Undo {
     Resume(Vec<NodeIndex>),
     EndRule(RuleKey),
     MendDisk(Vec<NodeIndex>),
+    Behave(Vec<NodeIndex>),
     Renew(NodeIndex),
     Drift(NodeIndex),
     Quiet,
@@ -107,6 +113,12 @@ enum Planned {
     Unmake(AgentId, ResourceOperation),
     /// An operator searches for frameworks without a scheduler.
     Orphans,
+    /// The next exchange with a scheduler outside of the simulator.
+    Pace,
+    /// The next calls of a framework that floods the leader.
+    Flood(NodeIndex),
+    /// The check of a bound, by its place in `after_each_fault`, for the fault at this time.
+    Bound(usize, SimTime),
     /// Nothing: this was executed already, and its index can be used again.
     Spent,
 }
@@ -121,6 +133,9 @@ pub struct Run<'a> {
     free: Vec<u32>,
     steps: Vec<steps::StepState<'a>>,
     healing: bool,
+    /// When the last phase begins.
+    healed_at: SimTime,
+    bounds: demands::Bounds,
     clients: workload::Clients,
     operators: operators::Operators,
     masters: masters::Masters,
@@ -130,6 +145,7 @@ pub struct Run<'a> {
     kinds: BTreeMap<&'static str, u64>,
     /// Nodes whose clocks drift far, and their normal drift.
     drifted: BTreeMap<NodeIndex, i32>,
+    pacer: Option<Box<dyn Pacer>>,
 }
 
 impl<'a> Run<'a> {
@@ -146,6 +162,8 @@ impl<'a> Run<'a> {
             free: Vec::new(),
             steps: steps::StepState::all(&plan.scenario),
             healing: false,
+            healed_at: SimTime::ZERO + plan.scenario.heals_at(),
+            bounds: demands::Bounds::default(),
             clients: workload::Clients::default(),
             operators: operators::Operators::default(),
             masters: masters::Masters::default(),
@@ -153,6 +171,7 @@ impl<'a> Run<'a> {
             converged_at: None,
             kinds: BTreeMap::new(),
             drifted: BTreeMap::new(),
+            pacer: None,
         };
         for name in &plan.active {
             run.announce(&format!("in this run: {name}"));
@@ -166,12 +185,21 @@ impl<'a> Run<'a> {
     /// Executes the whole run. Returns its result, and the cluster at the end.
     #[must_use]
     pub fn finish(mut self) -> (Outcome, World) {
-        let heals_at = SimTime::ZERO + self.plan.scenario.heals_at();
-        self.advance(heals_at);
+        let heals = self.plan.scenario.liveness.heal;
+        if heals {
+            self.advance(self.healed_at);
+        } else {
+            self.await_steps(self.healed_at);
+            self.healed_at = self.world.now;
+        }
         if self.world.observer.violations().is_empty() {
-            self.heal();
-            self.converge(heals_at);
+            if heals {
+                self.heal();
+            }
+            self.world.heal_groups();
+            self.converge(self.healed_at);
             if self.converged_at.is_some() {
+                self.await_bounds();
                 self.hold_steady();
             }
         }
@@ -215,6 +243,7 @@ impl<'a> Run<'a> {
     fn on_planned(&mut self, index: u32) {
         let what = std::mem::replace(&mut self.planned[index as usize], Planned::Spent);
         self.free.push(index);
+        let faults = self.world.counts.faults;
         match what {
             Planned::Step(index) => self.on_step(index),
             Planned::Random(kind) => self.on_random(kind),
@@ -231,14 +260,21 @@ impl<'a> Run<'a> {
             Planned::Operator(order) => self.ask(order),
             Planned::Masters => self.ask_for_masters(),
             Planned::Orphans => self.end_orphans(),
+            Planned::Pace => self.on_pace(),
             what @ (Planned::Down(_)
             | Planned::Up(_)
             | Planned::Reactivate(_)
             | Planned::Unmake(..)
             | Planned::Revoke(_)
             | Planned::NoQuota(_)) => self.undo_request(what),
+            Planned::Flood(node) => self.flood(node),
+            Planned::Bound(place, fault) => self.check_bound(place, fault),
             Planned::Spent => unreachable!("a step is planned once"),
         }
+        if self.world.counts.faults > faults {
+            self.plan_bounds();
+        }
+        self.world.cue(Cue::Network);
     }
 
     /// Heals everything: ends partitions, resumes stopped processes, and starts dead processes
@@ -267,7 +303,8 @@ impl<'a> Run<'a> {
         }
         self.put_in_order();
         self.restore_lives();
-        self.world.heal_groups();
+        self.behave(self.world.misbehaving.keys().copied().collect());
+        self.world.cue(Cue::Network);
     }
 
     /// The nodes that must stay dead after the healing. With `core: majority`, these are the dead

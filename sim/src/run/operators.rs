@@ -2,7 +2,7 @@
 //! final answer.
 
 use super::{Planned, Run, wording};
-use crate::machine::SimNode;
+use crate::machine::{SimNode, Spec};
 use crate::node::NodeIndex;
 use crate::scenario::{OperatorStep, Target};
 use crate::time::SimTime;
@@ -14,10 +14,13 @@ use tepui_core::log::Ballot;
 use tepui_core::message::operator::{
     Amount, Answer, QuotaConfig, Refusal, Request, RequestId, WeightConfig,
 };
-use tepui_core::model::{MachineId, Unavailability, Window};
+use tepui_core::model::{AgentInfo, MachineId, Unavailability, Window};
 
 /// How long an operator waits before it repeats a request that has no final answer.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long a step waits for running agents that the registry does not have.
+const REGISTRATION_TAKES: Duration = Duration::from_secs(10);
 
 /// The scheduled duration of a maintenance. The machines come back earlier or later, when the
 /// operator ends the maintenance.
@@ -102,11 +105,25 @@ pub(super) struct Operators {
     pub(super) aside: BTreeSet<AgentId>,
     pub(super) down: BTreeSet<NodeIndex>,
     pub(super) quotas: BTreeSet<String>,
+    /// The agents that steps have drained, and not reactivated.
+    drained: BTreeSet<NodeIndex>,
 }
 
 impl Run<'_> {
     /// Checks that all requests of operators have a final answer.
     pub(super) fn operators_are_done(&self) -> Result<(), String> {
+        // Without a healing the run ends early, perhaps before a drain has killed anything.
+        let is_early = !self.plan.scenario.liveness.heal;
+        let is_used = |node: &&NodeIndex| !self.world.node(**node).host.containers.is_empty();
+        if let Some(node) = self
+            .operators
+            .drained
+            .iter()
+            .find(is_used)
+            .filter(|_| is_early)
+        {
+            return Err(format!("{} is not drained yet", self.names(&[*node])));
+        }
         match self.operators.orders.values().next() {
             None => Ok(()),
             Some(order) => {
@@ -124,8 +141,8 @@ impl Run<'_> {
     }
 
     /// Executes a step that requests something as an operator. Returns `false` if its target
-    /// selects no node.
-    pub(super) fn on_operator_step(&mut self, step: &OperatorStep) -> bool {
+    /// selects no node. `since` is the time of the first such attempt.
+    pub(super) fn on_operator_step(&mut self, step: &OperatorStep, since: Option<SimTime>) -> bool {
         match step {
             OperatorStep::Quota(quota) => {
                 let (guarantee, limit) = (amounts(&quota.guarantee), amounts(&quota.limit));
@@ -140,17 +157,20 @@ impl Run<'_> {
             }
             OperatorStep::Drain(target, config) => {
                 let config = *config;
-                self.order_for(target, |agent_id| Request::DrainAgent { agent_id, config })
+                self.order_for(target, since, |agent_id| Request::DrainAgent {
+                    agent_id,
+                    config,
+                })
             }
-            OperatorStep::Deactivate(target) => {
-                self.order_for(target, |agent_id| Request::DeactivateAgent { agent_id })
-            }
-            OperatorStep::Reactivate(target) => {
-                self.order_for(target, |agent_id| Request::ReactivateAgent { agent_id })
-            }
-            OperatorStep::MarkGone(target) => {
-                self.order_for(target, |agent_id| Request::MarkAgentGone { agent_id })
-            }
+            OperatorStep::Deactivate(target) => self.order_for(target, since, |agent_id| {
+                Request::DeactivateAgent { agent_id }
+            }),
+            OperatorStep::Reactivate(target) => self.order_for(target, since, |agent_id| {
+                Request::ReactivateAgent { agent_id }
+            }),
+            OperatorStep::MarkGone(target) => self.order_for(target, since, |agent_id| {
+                Request::MarkAgentGone { agent_id }
+            }),
             OperatorStep::Maintenance(target) => self.with_nodes(target, |run, nodes| {
                 run.operators.schedule.clear();
                 run.schedule(&nodes, run.world.now, MAINTENANCE_LASTS);
@@ -179,34 +199,68 @@ impl Run<'_> {
         found
     }
 
-    /// Sends a request for each agent of a target. Returns `false` if the target selects no agent,
-    /// or if the leader's registry does not have all of them.
-    fn order_for(&mut self, target: &Target, request: impl Fn(AgentId) -> Request) -> bool {
+    /// Sends a request for each agent of a target that the leader's registry has. Returns `false`
+    /// if it has none of them, or if the step waits for others to register.
+    fn order_for(
+        &mut self,
+        target: &Target,
+        since: Option<SimTime>,
+        request: impl Fn(AgentId) -> Request,
+    ) -> bool {
         let nodes = self.resolve(target);
-        let agents = self.agent_ids(&nodes);
-        if nodes.is_empty() || agents.len() < nodes.len() {
+        let ids = self.registered(&nodes);
+        let missing = nodes.iter().zip(&ids).filter(|(_, id)| id.is_none());
+        let missing: Vec<NodeIndex> = missing.map(|(node, _)| *node).collect();
+        let may_register = since.is_none_or(|since| self.world.now < since + REGISTRATION_TAKES)
+            && missing.iter().any(|node| self.world.node(*node).is_up());
+        if missing.len() == nodes.len() || may_register {
             return false;
         }
-        for agent_id in agents {
-            self.order(Want::Ask(request(agent_id)));
+        if !missing.is_empty() {
+            let names = self.names(&missing);
+            self.announce(&format!("left out, because not registered: {names}"));
+        }
+        for (node, agent_id) in nodes.into_iter().zip(ids) {
+            let Some(request) = agent_id.map(&request) else {
+                continue;
+            };
+            match request {
+                Request::DrainAgent { .. } => drop(self.operators.drained.insert(node)),
+                Request::ReactivateAgent { .. } => drop(self.operators.drained.remove(&node)),
+                _ => {}
+            }
+            self.order(Want::Ask(request));
         }
         true
     }
+
     /// The ids of these agents in the leader's registry. Agents that it does not have are left out.
     pub(super) fn agent_ids(&self, nodes: &[NodeIndex]) -> Vec<AgentId> {
+        self.registered(nodes).into_iter().flatten().collect()
+    }
+
+    /// For each node, its id in the leader's registry.
+    fn registered(&self, nodes: &[NodeIndex]) -> Vec<Option<AgentId>> {
         let Some(registry) = self.leader().and_then(|leader| self.world.registry(leader)) else {
-            return Vec::new();
+            return vec![None; nodes.len()];
         };
         let unreachable = registry.unreachable().iter();
         let unreachable = unreachable.map(|(id, u)| (id, &u.admission));
         let known: Vec<_> = registry.admitted().iter().chain(unreachable).collect();
         let find = |node: &NodeIndex| {
-            let name = &self.world.node(*node).name;
-            let mut known = known.iter();
-            let found = known.find(|(_, admission)| admission.info.hostname == *name);
+            let own = self.agent_info(*node)?;
+            let is_own = |info: &AgentInfo| info.hostname == own.hostname && info.port == own.port;
+            let found = known.iter().find(|(_, admission)| is_own(&admission.info));
             found.map(|(id, _)| AgentId::clone(id))
         };
-        nodes.iter().filter_map(find).collect()
+        nodes.iter().map(find).collect()
+    }
+
+    fn agent_info(&self, node: NodeIndex) -> Option<&AgentInfo> {
+        match &self.world.node(node).spec {
+            Spec::Agent(spec) => Some(&spec.info),
+            _ => None,
+        }
     }
 
     pub(super) fn set_quota(&mut self, role: &str, guarantees: Vec<Amount>, limits: Vec<Amount>) {
@@ -255,7 +309,9 @@ impl Run<'_> {
 
     fn machines_of(&self, nodes: &[NodeIndex]) -> Vec<MachineId> {
         let machine = |node: &NodeIndex| MachineId {
-            hostname: self.world.node(*node).name.clone(),
+            hostname: (self.agent_info(*node))
+                .map_or(&self.world.node(*node).name, |info| &info.hostname)
+                .clone(),
             ip: String::new(),
         };
         nodes.iter().map(machine).collect()

@@ -12,6 +12,7 @@ use crate::net::NetworkConfig;
 use crate::scenario::{
     self, AgentGroup, Agents, Bad, BadSetting, Kind, Scenario, Settings, Target, Variant, Workload,
 };
+use std::collections::BTreeMap;
 use std::path::Path;
 use tepui_core::ids::MasterId;
 use tepui_core::model::{AgentInfo, MasterInfo};
@@ -130,6 +131,7 @@ impl Plan {
         for entry in &scenario.workload {
             match entry {
                 Workload::Replicated(entry) => replicated.push(builder.replicated(entry)?),
+                Workload::Apps(_) | Workload::Jobs(_) => replicated.push(builder.defined(entry)?),
                 entry => builder.frameworks(entry, &mut frameworks)?,
             }
         }
@@ -273,6 +275,7 @@ impl Builder<'_> {
                 count: *count,
                 resources: None,
                 attributes: None,
+                hostname: None,
             }],
         };
         let mut specs = Vec::new();
@@ -302,6 +305,21 @@ impl Builder<'_> {
                     info,
                 });
             }
+        }
+        let mut on_host: BTreeMap<String, u16> = BTreeMap::new();
+        for (number, hostname) in cluster.hostnames() {
+            specs[number as usize - 1].info.hostname = hostname;
+        }
+        // Masters distinguish the agents of one host by their ports.
+        for spec in specs
+            .iter_mut()
+            .filter(|_| matches!(cluster.agents, Agents::Groups(_)))
+        {
+            let earlier = on_host.entry(spec.info.hostname.clone()).or_default();
+            let port = spec.info.port.checked_add(*earlier);
+            spec.info.port =
+                port.ok_or_else(|| self.bad("hostname", "too many agents share it"))?;
+            *earlier += 1;
         }
         Ok(specs)
     }

@@ -53,7 +53,9 @@ impl Run<'_> {
             return;
         };
         let until = random.until.map(|span| SimTime::ZERO + span.0);
-        if self.healing || until.is_some_and(|until| self.world.now >= until) {
+        // Without a healing, random faults still end when the last phase begins.
+        let is_over = self.healing || self.world.now > self.healed_at;
+        if is_over || until.is_some_and(|until| self.world.now >= until) {
             return;
         }
         let (kind, rate) = random.rates()[index];

@@ -130,7 +130,10 @@ impl Run<'_> {
             Workload::Reserver(r) => &r.framework.role,
             Workload::Scheduler(s) => &s.framework.role,
             Workload::Replicated(r) => &r.framework.role,
+            Workload::Apps(apps) => &apps.role,
+            Workload::Jobs(jobs) => &jobs.role,
             Workload::Append(_) => unreachable!("a log has no frameworks"),
+            Workload::Outside(_) => unreachable!("a plan has no such entry"),
         });
         let roles: BTreeSet<&String> = roles.filter(|role| *role != "*").collect();
         let place = self.world.streams.faults.below(roles.len().max(1) as u64);

@@ -21,6 +21,10 @@ impl Run<'_> {
         let Some(lasts) = self.plan.scenario.liveness.steady else {
             return;
         };
+        if !self.plan.scenario.liveness.heal {
+            // Faults that remain may still have effects, so only the demands are checked.
+            return self.advance(self.world.now + lasts.0);
+        }
         // If the cluster has only two masters, the leader's lease would end after four lost
         // datagrams in a row.
         self.world.net.config.loss = Chance::NEVER;

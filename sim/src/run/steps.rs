@@ -28,6 +28,8 @@ pub(super) struct StepState<'a> {
     pub occurred: u64,
     /// How often the step was executed.
     pub done: u32,
+    /// When the `for` of its last execution is over.
+    pub ends_at: SimTime,
     /// Since when the target of the step has selected no node.
     pub aimless_since: Option<SimTime>,
     /// The first message rule that the step created.
@@ -53,6 +55,7 @@ impl<'a> StepState<'a> {
                 waits: matches!(step.trigger, Trigger::When(_)),
                 occurred: 0,
                 done: 0,
+                ends_at: SimTime::ZERO,
                 aimless_since: None,
                 rule: None,
                 left_to_restart: 0,
@@ -67,10 +70,33 @@ impl Run<'_> {
         for index in 0..self.steps.len() {
             let step = self.steps[index].step;
             if let Trigger::At(at) = step.trigger {
-                self.plan(SimTime::ZERO + at + step.after, Planned::Step(index));
+                let at = SimTime::ZERO + at + self.delay_of(step);
+                self.plan(at, Planned::Step(index));
             }
         }
         self.world.observer.watched = self.steps.iter().any(|state| state.waits);
+    }
+
+    fn delay_of(&mut self, step: &Step) -> Duration {
+        let faults = &mut self.world.streams.faults;
+        faults.between(step.after, step.after + step.jitter)
+    }
+
+    /// Advances until every step has happened and is over, but at most up to `until`.
+    pub(super) fn await_steps(&mut self, until: SimTime) {
+        let is_over = |state: &StepState<'_>, now: SimTime| {
+            let times = state.step.repeat.map_or(Some(1), |repeat| repeat.times);
+            let has_happened = times.is_some_and(|times| state.done >= times);
+            has_happened && state.left_to_restart == 0 && state.ends_at <= now
+        };
+        while self.world.now < until && self.world.observer.violations().is_empty() {
+            let now = self.world.now;
+            let is_random = self.plan.scenario.random.is_some();
+            if !is_random && self.steps.iter().all(|state| is_over(state, now)) {
+                return;
+            }
+            self.advance((now + super::LOOK_EVERY).min(until));
+        }
     }
 
     /// Called when something happened that a step may wait for.
@@ -86,7 +112,8 @@ impl Run<'_> {
                 && self.is_met(index, condition, occurrence)
             {
                 self.steps[index].waits = false;
-                self.plan(self.world.now + step.after, Planned::Step(index));
+                let at = self.world.now + self.delay_of(step);
+                self.plan(at, Planned::Step(index));
             }
         }
     }
@@ -127,6 +154,7 @@ impl Run<'_> {
             return;
         }
         state.done += 1;
+        state.ends_at = now + step.lasts.unwrap_or_default();
         let done = state.done;
         self.world.counts.faults += u64::from(state.list == FAULTS);
         *self.kinds.entry(step.action.name()).or_default() += 1;
@@ -200,6 +228,7 @@ impl Run<'_> {
                     self.world.start(node);
                 }
             }
+            Undo::Behave(nodes) => self.behave(nodes),
             Undo::Renew(node) => self.renew(node),
             Undo::Drift(node) => self.end_drift(node),
             Undo::Quiet => {

@@ -24,12 +24,7 @@ impl Run<'_> {
                 let all = self.followers();
                 self.draw(all, 1)
             }
-            Target::Named(name) => {
-                let named = self.world.indices();
-                named
-                    .filter(|node| self.world.node(*node).name == *name)
-                    .collect()
-            }
+            Target::Named(name) => self.world.named(name),
             Target::Random(count, role) => {
                 let all = self.all(*role);
                 self.draw(all, *count as usize)

@@ -207,6 +207,20 @@ pub enum Delivery {
         /// The task.
         task_id: TaskId,
     },
+    /// A task that is about to start must be monitored.
+    Watch {
+        /// The task.
+        task_id: TaskId,
+        /// Its health check and its time limit.
+        watch: Box<tepui_core::executor::Watch>,
+    },
+    /// An executor's health check has ended.
+    Checked {
+        /// The task.
+        task_id: TaskId,
+        /// Why the check has failed, if it has.
+        failure: Option<&'static str>,
+    },
     /// A task's process has ended.
     ProcessExited {
         /// The task.

@@ -4,8 +4,11 @@ use super::{Delivery, Payload, World};
 use crate::host::{STUBBORN_LABEL, TaskProcess, script_of};
 use crate::machine::SimNode;
 use crate::node::NodeIndex;
+use crate::replicated::{Cue, Happening, Program};
+use crate::time::SimTime;
 use std::sync::Arc;
-use tepui_core::executor::{Effect, Input};
+use std::time::Duration;
+use tepui_core::executor::{CheckKind, Effect, Input, Watch};
 use tepui_core::ids::TaskId;
 use tepui_core::machine::Machine as _;
 use tepui_core::message::executor::Event;
@@ -16,8 +19,9 @@ const TERMINATED: i32 = 143;
 const KILLED: i32 = 137;
 
 impl World {
-    pub(super) fn step_executor(&mut self, index: NodeIndex, delivery: Delivery) {
-        let input = match delivery {
+    /// `None` if the delivery is about a process that has ended.
+    fn executor_input(&mut self, index: NodeIndex, delivery: Delivery) -> Option<Input> {
+        Some(match delivery {
             Delivery::Tick => Input::Tick,
             Delivery::Connected { peer } => Input::Connected { peer },
             Delivery::Disconnected { peer } => Input::Disconnected { peer },
@@ -34,10 +38,7 @@ impl World {
             }
             Delivery::ProcessStarted { task_id } => {
                 let executor = self.executor_mut(index);
-                let Some(process) = executor.processes.get_mut(&task_id) else {
-                    return;
-                };
-                process.has_started = true;
+                executor.processes.get_mut(&task_id)?.has_started = true;
                 let agent = executor.agent;
                 let pid = self.nodes[agent.slot()].host.next_pid();
                 Input::ProcessStarted { task_id, pid }
@@ -50,7 +51,7 @@ impl World {
                 let executor = self.executor_mut(index);
                 let known = executor.processes.get(&task_id);
                 if known.is_none_or(|process| process.serial != serial) {
-                    return;
+                    return None;
                 }
                 executor.processes.remove(&task_id);
                 let framework = executor.launch.framework_id.clone();
@@ -64,7 +65,24 @@ impl World {
                     message: String::new(),
                 }
             }
+            Delivery::Watch { task_id, watch } => Input::Watch {
+                task_id,
+                watch: *watch,
+            },
+            Delivery::Checked { task_id, failure } => Input::Checked {
+                task_id,
+                kind: CheckKind::Health,
+                passed: failure.is_none(),
+                seen: Arc::default(),
+                cause: failure.unwrap_or_default().into(),
+            },
             other => unreachable!("nobody sends {other:?} to an executor"),
+        })
+    }
+
+    pub(super) fn step_executor(&mut self, index: NodeIndex, delivery: Delivery) {
+        let Some(input) = self.executor_input(index, delivery) else {
+            return;
         };
         let node = &mut self.nodes[index.slot()];
         let now = node.clock.read(self.now);
@@ -109,8 +127,9 @@ impl World {
             }
             Effect::Start { task } => self.start_process(index, &task),
             Effect::Signal { task_id, force } => self.signal(index, &task_id, force),
-            // Simulated executors fetch no files and run no health checks.
-            Effect::Cancel { .. } | Effect::Check { .. } => {}
+            Effect::Check { task_id, .. } => self.check_health(index, task_id),
+            // Simulated executors fetch no files.
+            Effect::Cancel { .. } => {}
             Effect::Exit => self.end_container(index, Some(0)),
         }
     }
@@ -133,25 +152,59 @@ impl World {
         let host = executor.agent;
         self.observer
             .on_process_start(self.now, (index, host), &framework, &task.task_id);
-        self.report_process_start((index, host), framework, task, serial);
-        let started = self.now + self.hosts.spawn + self.lateness();
+        let delay = self.hosts.spawn + self.lateness();
+        self.report_process_start((index, host), framework, task, serial, delay);
+        let started = self.now + delay;
         let task_id = task.task_id.clone();
+        let mut exit = (script.runs_for).map(|after| (started + after, script.exit_code.into()));
+        if let Some((_, program)) = self.program_of(index, &task_id) {
+            exit = (program.exit).map(|(at, status)| (SimTime::ZERO + at, status));
+            if program.watch != Watch::default() {
+                let (task_id, watch) = (task_id.clone(), Box::new(program.watch.clone()));
+                self.plan_local(self.now, index, Delivery::Watch { task_id, watch });
+            }
+        }
         let start = Delivery::ProcessStarted {
             task_id: task_id.clone(),
         };
         self.plan_local(started, index, start);
-        if let Some(runs_for) = script.runs_for {
+        if let Some((at, status)) = exit {
             let end = Delivery::ProcessExited {
                 task_id,
                 serial,
-                status: i32::from(script.exit_code),
+                status,
             };
-            self.plan_local(started + runs_for, index, end);
+            self.plan_local(at, index, end);
         }
     }
 
+    /// The scheduler of a task and its program, if the scheduler's users have set one.
+    fn program_of(&mut self, index: NodeIndex, task_id: &TaskId) -> Option<(usize, Arc<Program>)> {
+        let framework_id = self.executor_mut(index).launch.framework_id.clone();
+        let group = self.group_with(&framework_id)?;
+        let process = self.groups[group].processes().get(task_id)?;
+        Some((group, process.program.clone()?))
+    }
+
+    fn check_health(&mut self, index: NodeIndex, task_id: TaskId) {
+        let Some((_, program)) = self.program_of(index, &task_id) else {
+            return;
+        };
+        let (takes, failure) = match self.now.since(SimTime::ZERO) {
+            now if now >= program.healthy.end => (program.check_timeout, Some("timed out")),
+            now if now < program.healthy.start => (Duration::ZERO, Some("connection refused")),
+            _ => (Duration::ZERO, None),
+        };
+        let at = self.now + self.hosts.spawn + takes;
+        self.plan_local(at, index, Delivery::Checked { task_id, failure });
+    }
+
     fn signal(&mut self, index: NodeIndex, task_id: &TaskId, force: bool) {
-        let at = self.now + self.hosts.die;
+        let mut at = self.now + self.hosts.die;
+        if let Some((group, program)) = self.program_of(index, task_id) {
+            at = if force { at } else { at + program.stops_after };
+            self.inform_users(group, Happening::Cue(Cue::Signalled(task_id)));
+        }
         let Some(process) = self.executor_mut(index).processes.get_mut(task_id) else {
             return;
         };

@@ -62,6 +62,7 @@ impl World {
         match effect {
             Effect::Connect { peer, address } => self.dial(index, peer, &address),
             Effect::Close { peer } => self.close_stream(index, peer),
+            Effect::ToMaster { message, .. } if self.omits(index, &message.call) => {}
             Effect::ToMaster { peer, message } => {
                 self.observer.on_scheduler_call(self.now, index, &message);
                 self.send_stream(index, peer, Payload::SchedulerToMaster(message));

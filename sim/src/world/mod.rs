@@ -2,6 +2,7 @@
 
 mod agent_node;
 mod bounds;
+mod conduct;
 mod deliver;
 mod event;
 mod executor_node;
@@ -25,13 +26,14 @@ use event::map_payload;
 use crate::disk::DiskConfig;
 use crate::hash::TraceHash;
 use crate::host::HostConfig;
-use crate::machine::SimNode;
+use crate::machine::{SimNode, Spec};
 use crate::net::{Network, NetworkConfig};
 use crate::node::{Node, NodeIndex, Process, Role};
 use crate::observe::Observer;
 use crate::queue::Queue;
 use crate::record::Recorder;
 use crate::replicated::Group;
+use crate::scenario::Misbehaviour;
 use crate::slab::Slab;
 use crate::time::SimTime;
 use std::collections::BTreeMap;
@@ -99,6 +101,7 @@ pub struct World {
     pub streams: Streams,
     /// The limits that end a run without progress.
     pub bounds: Bounds,
+    pub(crate) misbehaving: BTreeMap<NodeIndex, Misbehaviour>,
     queue: Queue<Event>,
     payloads: Slab<Payload>,
     deliveries: Slab<Delivery>,
@@ -145,6 +148,7 @@ impl World {
                 workload: root.fork("workload"),
             },
             bounds: Bounds::default(),
+            misbehaving: BTreeMap::new(),
             queue: Queue::default(),
             payloads: Slab::default(),
             deliveries: Slab::default(),
@@ -221,6 +225,25 @@ impl World {
     /// All nodes of the run, by index.
     pub fn indices(&self) -> impl Iterator<Item = NodeIndex> + use<> {
         (0..self.nodes.len() as u32).map(NodeIndex)
+    }
+
+    /// The node with this name, or the agents with this host name. `agent-3` is the third agent.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Vec<NodeIndex> {
+        let number = name.strip_prefix("agent-").filter(|n| !n.starts_with('0'));
+        let number = number.and_then(|number| number.parse::<u32>().ok());
+        // The agents follow the masters.
+        let slot = number.map(|number| self.masters.len() + number as usize - 1);
+        if let Some(slot) = slot
+            && (self.nodes.get(slot)).is_some_and(|node| node.role == Role::Agent)
+        {
+            return vec![NodeIndex(slot as u32)];
+        }
+        let has_it = |index: &NodeIndex| match &self.node(*index).spec {
+            Spec::Agent(spec) => spec.info.hostname == name,
+            _ => self.node(*index).name == name,
+        };
+        self.indices().filter(has_it).collect()
     }
 
     /// The nodes of the masters. Master 1 is the first of them.

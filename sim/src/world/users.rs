@@ -2,7 +2,8 @@
 
 use super::{Delivery, Event, World};
 use crate::node::NodeIndex;
-use crate::replicated::{Action, Due, Erased, Group, Happening, Process};
+use crate::observe::Occurrence;
+use crate::replicated::{Action, Cue, Due, Erased, Group, Happening, Process};
 use crate::time::SimTime;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,13 @@ impl World {
         for group in 0..self.groups.len() {
             self.groups[group].on_healed();
             self.inform_users(group, Happening::Healed);
+        }
+    }
+
+    /// Reports something to all users.
+    pub(crate) fn cue(&mut self, cue: Cue<'_>) {
+        for group in 0..self.groups.len() {
+            self.inform_users(group, Happening::Cue(cue));
         }
     }
 
@@ -81,6 +89,13 @@ impl World {
             }
             Action::Note(text) => self.observer.timeline.push(self.now, "users".into(), text),
             Action::Probe(name) => self.observer.probe(name),
+            Action::Program(task_id, program) => {
+                if let Some(process) = self.groups[group].process_mut(&task_id) {
+                    process.program = Some(Arc::new(program));
+                }
+            }
+            Action::Gauge(name, value) => self.observer.gauge(self.now, &name, value),
+            Action::Occur(name) => self.observer.occur(Occurrence::Cluster { name, node }),
         }
     }
 
@@ -113,7 +128,7 @@ impl World {
         }
     }
 
-    fn group_with(&self, framework_id: &FrameworkId) -> Option<usize> {
+    pub(super) fn group_with(&self, framework_id: &FrameworkId) -> Option<usize> {
         let mut groups = self.groups.iter();
         groups.position(|group| group.has_framework(framework_id))
     }
@@ -125,6 +140,7 @@ impl World {
         framework_id: FrameworkId,
         task: &Arc<TaskInfo>,
         serial: u64,
+        delay: Duration,
     ) {
         let Some(group) = self.group_with(&framework_id) else {
             return;
@@ -134,7 +150,9 @@ impl World {
             framework_id,
             hostname: self.node(host).name.clone(),
             started: self.now.since(SimTime::ZERO),
+            delay,
             host,
+            program: None,
             executor,
             serial,
         };

@@ -56,7 +56,9 @@ fn the_scenario_of_the_guide_passes() {
 #[test]
 fn every_scenario_passes_and_repeats_itself() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
-    let files = scenarios(&root);
+    let mut files = scenarios(&root);
+    // These need the readers of definitions, so `tepui-definitions` runs them.
+    files.retain(|file| !file.starts_with(root.join("incidents")));
     assert!(files.len() >= 14, "only {} scenarios", files.len());
     let mut failed = Vec::new();
     for file in files {

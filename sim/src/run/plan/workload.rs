@@ -2,14 +2,22 @@
 
 use super::{Builder, Framework};
 use crate::framework::{FrameworkSpec, Known, LogicSpec, reserver};
+use crate::replicated::ReplicatedLogic;
 use crate::run::replicated;
-use crate::scenario::{self, Bad, FrameworkSettings, Workload, numbered};
+use crate::scenario::{self, Bad, BadSetting, FrameworkSettings, Workload, numbered};
+use crate::units::Span;
+use std::num::NonZeroU32;
+use std::path::Path;
+use std::time::Duration;
 use tepui_core::frameworks::batch::{self, Arrivals};
 use tepui_core::frameworks::{TaskTemplate, execute, service};
 use tepui_core::model::{Capabilities, CommandInfo, FrameworkInfo, Label, Wants};
 use tepui_core::resources::{Resources, Role};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler;
+
+/// The default of `tepui service` and `tepui cron`.
+const FAILOVER_TIMEOUT: Span = Span(Duration::from_secs(604_800));
 
 impl Builder<'_> {
     pub(super) fn frameworks(
@@ -24,6 +32,11 @@ impl Builder<'_> {
             Workload::Reserver(r) => (r.name.as_str(), r.frameworks, &r.framework),
             Workload::Scheduler(s) => (s.name(), s.frameworks, &s.framework),
             Workload::Append(_) | Workload::Replicated(_) => return Ok(()),
+            Workload::Apps(_) | Workload::Jobs(_) => return Ok(()),
+            Workload::Outside(outside) => {
+                let why = "an `outside` scheduler needs a port: use `tepui sim serve`";
+                return Err(self.bad(&outside.name, why));
+            }
         };
         for name in numbered(name, count) {
             let logic = match entry {
@@ -32,7 +45,7 @@ impl Builder<'_> {
                 Workload::Execute(execute) => self.execute(&name, execute)?,
                 Workload::Reserver(reserver) => self.reserver(&name, reserver)?,
                 Workload::Scheduler(own) => self.own(&name, own)?,
-                Workload::Append(_) | Workload::Replicated(_) => unreachable!("returned above"),
+                _ => unreachable!("returned above"),
             };
             let spec = FrameworkSpec {
                 config: self.driver(&name, &scheduler::Config::default(), settings)?,
@@ -49,18 +62,48 @@ impl Builder<'_> {
         &self,
         entry: &scenario::ReplicatedScheduler,
     ) -> Result<replicated::Scheduler, Bad> {
-        let name = entry.name();
-        let base = scheduler::replicated::Config::new(name, name);
-        base.validate().map_err(|why| self.bad(name, why))?;
         let logic = self
             .schedulers
             .configure_replicated(&entry.logic, &entry.settings);
+        self.instances(entry.name(), entry.instances, &entry.framework, logic)
+    }
+
+    /// The scheduler of a workload `apps` or `jobs`.
+    pub(super) fn defined(&self, entry: &Workload) -> Result<replicated::Scheduler, Bad> {
+        let Some((read_apps, read_jobs)) = self.schedulers.readers else {
+            let why = "this program cannot read `apps` and `jobs`: use `tepui sim run`";
+            return Err(self.bad("workload", why));
+        };
+        let (all, folder) = (self.scenario, Path::new(self.file).parent());
+        let folder = folder.unwrap_or(Path::new(""));
+        let (name, count, role, logic) = match entry {
+            Workload::Apps(a) => (&a.name, a.schedulers, &a.role, read_apps(all, a, folder)),
+            Workload::Jobs(j) => (&j.name, j.schedulers, &j.role, read_jobs(all, j, folder)),
+            _ => unreachable!("the caller looked"),
+        };
+        let framework = FrameworkSettings {
+            role: role.clone(),
+            failover_timeout: FAILOVER_TIMEOUT,
+            ..FrameworkSettings::default()
+        };
+        self.instances(name, count, &framework, logic)
+    }
+
+    fn instances(
+        &self,
+        name: &str,
+        count: NonZeroU32,
+        framework: &FrameworkSettings,
+        logic: Result<ReplicatedLogic, BadSetting>,
+    ) -> Result<replicated::Scheduler, Bad> {
+        let base = scheduler::replicated::Config::new(name, name);
+        base.validate().map_err(|why| self.bad(name, why))?;
         Ok(replicated::Scheduler {
             name: name.to_owned(),
-            instances: entry.instances.get(),
+            instances: count.get(),
             logic: logic.map_err(|bad| self.bad_setting(name, &bad))?,
-            driver: self.driver(name, &base.driver, &entry.framework)?,
-            info: self.description(name, &entry.framework)?,
+            driver: self.driver(name, &base.driver, framework)?,
+            info: self.description(name, framework)?,
             masters: self.addresses(),
         })
     }

@@ -1,0 +1,40 @@
+//! Reads definitions as the two APIs do, for programs that run no API.
+
+use crate::chronos::{self, Defaults};
+use crate::hints::Hints;
+use crate::marathon;
+use serde_json::Value;
+use std::sync::Arc;
+use tepui_core::time::Wall;
+use tepui_jobs::Job;
+use tepui_services::{Change, Mode, PathId};
+
+/// Reads an app or a group as the change that creates or replaces it.
+///
+/// # Errors
+/// Each invalid field, with its path.
+pub fn app_or_group(definition: &Value) -> Result<Change, String> {
+    let (hints, mode) = (Hints::default(), Mode::Put);
+    let change = match definition.get("apps").or(definition.get("groups")) {
+        Some(_) => marathon::group_change(definition, &PathId::root(), mode, &hints),
+        None => marathon::new_app(definition, &hints).map(|app| Change::Apps {
+            apps: vec![app],
+            mode,
+        }),
+    };
+    change.map_err(|error| {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let details = error.body["details"].as_array().into_iter().flatten();
+        let one = |item: &Value| format!("{}: {}", text(&item["path"]), text(&item["errors"][0]));
+        details.map(one).collect::<Vec<_>>().join("; ")
+    })
+}
+
+/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`.
+///
+/// # Errors
+/// The first invalid field.
+pub fn job(definition: &Value, now: Wall) -> Result<Job, String> {
+    let post = chronos::read_job(definition, &Defaults::default(), now)?;
+    Ok(Arc::unwrap_or_clone(post.job))
+}

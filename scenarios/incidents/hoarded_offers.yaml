@@ -1,0 +1,15 @@
+# What breaks: a framework keeps every offer that it does not use. By default offers never expire.
+# What must hold: an app can still grow.
+cluster:
+  masters: 3
+  agents: 4
+  master: { leading: { offer_timeout: 10s } } # cure
+workload:
+  - service: { name: greedy, instances: 1 }
+  - apps: { definitions: [{ id: /web, cmd: ./web, instances: 2 }] }
+faults:
+  - { at: 10s, misbehave: { of: greedy, how: hoard }, for: 3min }
+operations:
+  - { at: 20s, scale: { app: /web, instances: 6 } }
+expect:
+  after_each_fault: { /web: 1min }

@@ -1,0 +1,23 @@
+# What breaks: the site with all instances of an app is cut off for 20 minutes, and returns.
+# What must hold: its instances are not killed before replacements serve.
+# By default the scheduler forgets an unreachable task at once, and kills it when it returns.
+cluster:
+  masters: 3
+  agents:
+    - { count: 4, attributes: "dc:one" }
+    - { count: 4, attributes: "dc:two" }
+workload:
+  - apps:
+      definitions:
+        - id: /shop
+          cmd: ./shop
+          instances: 4
+          constraints: [[dc, CLUSTER, two]]
+          healthChecks: [{ protocol: MESOS_HTTP, delaySeconds: 0, intervalSeconds: 10 }]
+          unreachableStrategy: { inactiveAfterSeconds: 300, expungeAfterSeconds: 86400 } # cure
+      behave: { /shop: { healthy_after: [10s, 20s] } }
+faults:
+  - { at: 60s, partition: { isolate: dc=two }, for: 20min }
+liveness: { after: 23min, within: 2min }
+expect:
+  serving: { /shop: 4 }

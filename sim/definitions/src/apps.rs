@@ -1,0 +1,244 @@
+//! Prepares the workload `apps`, with its steps and its demands.
+
+use crate::sources::{self, Source};
+use crate::{START, bad, validator};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use tepui_core::resources::Role;
+use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_schedulers::files::app_or_group;
+use tepui_services::{
+    App, AppChange, Change, Config, GroupUpdate, Mode, PathId, Request, Services,
+};
+use tepui_sim::replicated::ReplicatedLogic;
+use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply};
+use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, refusal};
+use tepui_workload::SecretVersions;
+
+/// Reads an app, a group or a list of them.
+///
+/// # Errors
+/// Each field that Marathon's API cannot read. The scheduler's own rules are not checked.
+pub fn apps(json: &Value) -> Result<Vec<App>, String> {
+    let mut all = Vec::new();
+    for json in sources::split(json.clone()) {
+        each_app(&mut app_or_group(&json)?, &mut |app| all.push(app.clone()));
+    }
+    Ok(all)
+}
+
+fn each_app(change: &mut Change, act: &mut dyn FnMut(&mut App)) {
+    fn in_group(group: &mut GroupUpdate, act: &mut dyn FnMut(&mut App)) {
+        group.apps.iter_mut().flatten().for_each(&mut *act);
+        for inner in group.groups.iter_mut().flatten() {
+            in_group(inner, act);
+        }
+    }
+    match change {
+        Change::Group { group, .. } => in_group(group, act),
+        Change::Apps { apps, .. } => {
+            for (_, change) in apps {
+                if let AppChange::Replace(app) = change {
+                    act(Arc::make_mut(app));
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Reads and validates the definitions of one scenario, in the order in which they are listed.
+struct Reader {
+    validator: Services,
+    /// The ids of all apps so far.
+    names: Vec<String>,
+    secrets: BTreeMap<String, u64>,
+}
+
+impl Reader {
+    /// Returns the changes, and the ids of their apps. Single apps are one change, which comes
+    /// last, because a group removes the apps that it does not list.
+    fn read(&mut self, sources: &[Source]) -> Result<(Vec<Change>, Vec<PathId>), String> {
+        let (mut changes, mut ids) = (Vec::new(), Vec::new());
+        let (mut apps, mut singles) = (Vec::new(), Vec::new());
+        for source in sources {
+            let mut change = app_or_group(&source.json).map_err(|why| source.error(&why))?;
+            each_app(&mut change, &mut |app| {
+                ids.push(app.id.clone());
+                let secrets = app.secrets.names().into_iter();
+                (self.secrets).extend(secrets.map(|name| (name.to_owned(), 1)));
+            });
+            match change {
+                Change::Apps { apps: one, .. } => {
+                    apps.extend(one);
+                    singles.push(source);
+                }
+                group => {
+                    self.validate(&group).map_err(|why| source.error(&why))?;
+                    changes.push(group);
+                }
+            }
+        }
+        if !apps.is_empty() {
+            let mode = Mode::Put;
+            changes.push(Change::Apps { apps, mode });
+            self.validate(&changes[changes.len() - 1]).map_err(|why| {
+                // Of several apps, the scheduler names the invalid one by its place in the list.
+                let place = why.strip_prefix("/(").and_then(|why| why.split_once(')'));
+                let place = place.and_then(|(n, why)| Some((n.parse::<usize>().ok()?, why)));
+                match place.and_then(|(n, why)| Some(singles.get(n)?.error(why))) {
+                    Some(error) => error,
+                    None if singles.len() == 1 => singles[0].error(&why),
+                    None => why,
+                }
+            })?;
+        }
+        self.names.extend(ids.iter().map(PathId::to_string));
+        Ok((changes, ids))
+    }
+
+    fn validate(&mut self, change: &Change) -> Result<(), String> {
+        let request = Request::Change {
+            change: change.clone(),
+            force: true,
+            dry_run: false,
+        };
+        let answer = (self.validator).on_request(START, request, &mut Step::default());
+        answer.map(drop).map_err(|error| refusal(&error))
+    }
+
+    /// The id of an app that the scenario names under `key`.
+    fn id(&self, key: &str, name: &str) -> Result<PathId, String> {
+        let id = PathId::parse(name).ok();
+        let id = id.filter(|id| self.names.iter().any(|known| known == id.as_str()));
+        id.ok_or_else(|| sources::unknown(key, name, &self.names))
+    }
+}
+
+/// The behaviour of each app, from the first of `lists` that has one.
+fn behaviours(
+    ids: Vec<PathId>,
+    lists: &[&BTreeMap<String, Behaviour>],
+) -> BTreeMap<PathId, Behaviour> {
+    let entry = |id: PathId| {
+        let mut lists = lists.iter();
+        let found = lists.find_map(|list| sources::behaviour(list, id.as_str()));
+        (id, found.unwrap_or_default())
+    };
+    ids.into_iter().map(entry).collect()
+}
+
+pub(crate) fn logic(
+    scenario: &Scenario,
+    entry: &Apps,
+    folder: &Path,
+) -> Result<ReplicatedLogic, BadSetting> {
+    let settings = apply(&AppSettings::default(), &entry.settings)?;
+    Ok(settings.logic(script(scenario, entry, folder).map_err(bad)?))
+}
+
+fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript, String> {
+    let config = Config {
+        role: Role::new(&entry.role).map_err(|why| format!("role: {why}"))?,
+        ..Config::default()
+    };
+    let mut reader = Reader {
+        validator: validator(&config),
+        names: Vec::new(),
+        secrets: BTreeMap::new(),
+    };
+    let sources = sources::collect(folder, &entry.files, &entry.definitions)?;
+    if let Some(job) = sources.iter().find(|source| source.is_job()) {
+        return Err(job.error("this is a job: list it in the workload `jobs`"));
+    }
+    let (first, ids) = reader.read(&sources)?;
+    let mut script = AppScript {
+        config,
+        agents: scenario.cluster.agents.count() as usize,
+        first,
+        behave: behaviours(ids, &[&entry.behave]),
+        clients_at: entry.clients_at.clone(),
+        ..AppScript::default()
+    };
+    place(scenario, entry, &reader, &mut script)?;
+    for (index, step) in sources::steps(scenario) {
+        let AppStep::Deploy(step) = step else {
+            continue;
+        };
+        let mut sources = sources::collect(folder, &step.files, &step.definitions)?;
+        sources::check_step(scenario, &sources, &step.behave)?;
+        sources.retain(|source| !source.is_job());
+        if !sources.is_empty() {
+            let (changes, ids) = reader.read(&sources)?;
+            let behave = behaviours(ids, &[&step.behave, &entry.behave]);
+            (script.steps).insert(index, AppOrder::Deploy(changes, behave));
+        }
+    }
+    // A step may name an app that a step further down in the file deploys earlier.
+    for (index, step) in sources::steps(scenario) {
+        let order = match step {
+            AppStep::Deploy(_) => continue,
+            AppStep::Scale(app, instances) => AppOrder::Scale(reader.id("scale", app)?, *instances),
+            AppStep::RollBack(app) => AppOrder::RollBack(reader.id("roll_back", app)?),
+        };
+        script.steps.insert(index, order);
+    }
+    sources::check_behave(&entry.behave, &reader.names)?;
+    for (app, least) in &scenario.expect.serving {
+        script.serving.insert(reader.id("serving", app)?, *least);
+    }
+    for app in scenario.expect.bounded_apps() {
+        reader.id("after_each_fault", app)?;
+    }
+    script.secrets = SecretVersions::new(reader.secrets);
+    Ok(script)
+}
+
+/// Checks `placed`, and leaves only the placed instances in the first definitions.
+fn place(
+    scenario: &Scenario,
+    entry: &Apps,
+    reader: &Reader,
+    script: &mut AppScript,
+) -> Result<(), String> {
+    if entry.placed.values().all(Vec::is_empty) {
+        return Ok(());
+    }
+    let agents = scenario.cluster.agent_names();
+    for (app, hosts) in &entry.placed {
+        let agent = |host: &String| match agents.get(host).map(Vec::as_slice) {
+            Some([number]) => Ok(format!("agent-{number}")),
+            Some(_) => Err(format!(
+                "placed: {app}: several agents are on {host}: use agent-N"
+            )),
+            None => {
+                let known: Vec<String> = agents.keys().cloned().collect();
+                Err(sources::unknown(&format!("placed: {app}"), host, &known))
+            }
+        };
+        let hosts = hosts.iter().map(agent).collect::<Result<_, _>>()?;
+        script.placed.insert(reader.id("placed", app)?, hosts);
+    }
+    let (mut apps, mut too_many) = (Vec::new(), None);
+    for change in &mut script.first {
+        each_app(change, &mut |app| {
+            let mut placed = script.placed.get(&app.id).map_or(0, Vec::len) as u32;
+            // For such an app, any number above zero means one instance on each agent.
+            if app.every_agent && placed > 0 {
+                placed = app.instances.max(1);
+            }
+            if placed > app.instances {
+                let (id, count) = (&app.id, app.instances);
+                too_many = Some(format!("placed: {id} has {count} instances, not {placed}"));
+            } else if placed < app.instances {
+                apps.push((app.id.clone(), AppChange::Scale(app.instances)));
+                app.instances = placed;
+            }
+        });
+    }
+    let mode = Mode::Update;
+    script.rest = (!apps.is_empty()).then_some(Change::Apps { apps, mode });
+    too_many.map_or(Ok(()), Err)
+}

@@ -1,0 +1,113 @@
+//! Prepares the workload `jobs`, with its steps and its demands.
+
+use crate::sources::{self, Source};
+use crate::{START, bad, validator};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use tepui_core::frameworks::Script;
+use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_jobs::{Config, Job, Post, Request, Schedule, Trigger};
+use tepui_sim::replicated::ReplicatedLogic;
+use tepui_sim::scenario::{AppStep, BadSetting, Behaviour, Jobs, Scenario, apply};
+use tepui_sim_schedulers::own::{JobScript, JobSettings, JobVersion};
+use tepui_workload::SecretVersions;
+
+/// Reads a job.
+///
+/// # Errors
+/// The first field that Chronos' API cannot read.
+pub fn job(json: &Value) -> Result<Job, String> {
+    let mut job = tepui_schedulers::files::job(json, START.wall)?;
+    // A job without a trigger is due when it is posted, which may be long after the start.
+    if let Trigger::Schedule(schedule) = &mut job.trigger
+        && Ok(&*schedule) == Schedule::once(START.wall).as_ref()
+    {
+        *schedule = Schedule::parse(schedule.text(), "").map_err(|why| why.to_string())?;
+    }
+    Ok(job)
+}
+
+/// Reads jobs, each with its behaviour from the first of `lists` that has one.
+fn read(
+    validator: &mut tepui_jobs::Jobs,
+    sources: &[Source],
+    lists: &[&BTreeMap<String, Behaviour>],
+) -> Result<Vec<JobVersion>, String> {
+    let mut jobs = Vec::new();
+    for source in sources {
+        let job = job(&source.json).map_err(|why| source.error(&why))?;
+        let (name, mut lists) = (&job.name, lists.iter());
+        let how = lists.find_map(|list| sources::behaviour(list, name.as_str()));
+        let how = how.unwrap_or_default();
+        let is_script = !job.command.trim().is_empty() && Script::parse(&job.command).is_ok();
+        if how.runs_for.is_none() && !(job.shell && is_script) {
+            return Err(format!(
+                "the simulator cannot run the command of '{name}': say how long it takes, as in \
+                 `behave: {{ {name}: {{ runs_for: 1min }} }}`"
+            ));
+        }
+        if how.healthy_after.is_some() || how.hangs_after.is_some() || how.never_healthy {
+            return Err(format!(
+                "behave: '{name}' is a job: it has only `runs_for`, `fails` and `stops_after`"
+            ));
+        }
+        jobs.push((Arc::new(job), how));
+    }
+    let posts = jobs.iter().map(|(job, _)| Post::from(Job::clone(job)));
+    let answer = validator.on_request(START, Request::Post(posts.collect()), &mut Step::default());
+    answer.map(|_| jobs).map_err(|error| error.to_string())
+}
+
+pub(crate) fn logic(
+    scenario: &Scenario,
+    entry: &Jobs,
+    folder: &Path,
+) -> Result<ReplicatedLogic, BadSetting> {
+    let settings = apply(&JobSettings::default(), &entry.settings)?;
+    Ok(settings.logic(script(scenario, entry, folder).map_err(bad)?))
+}
+
+fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript, String> {
+    let mut validator = validator(&Config::default());
+    let sources = sources::collect(folder, &entry.files, &entry.definitions)?;
+    if let Some(other) = sources.iter().find(|source| !source.is_job()) {
+        return Err(other.error("a job has a \"name\" and no \"id\": list apps in `apps`"));
+    }
+    let first = read(&mut validator, &sources, &[&entry.behave])?;
+    let mut steps = BTreeMap::new();
+    for (index, step) in sources::steps(scenario) {
+        let AppStep::Deploy(step) = step else {
+            continue;
+        };
+        let mut sources = sources::collect(folder, &step.files, &step.definitions)?;
+        sources::check_step(scenario, &sources, &step.behave)?;
+        sources.retain(Source::is_job);
+        if !sources.is_empty() {
+            let lists = [&step.behave, &entry.behave];
+            steps.insert(index, read(&mut validator, &sources, &lists)?);
+        }
+    }
+    let all = first.iter().chain(steps.values().flatten());
+    let all: Vec<&Job> = all.map(|(job, _)| &**job).collect();
+    let names: Vec<String> = all.iter().map(|job| job.name.to_string()).collect();
+    sources::check_behave(&entry.behave, &names)?;
+    let mut on_time = BTreeMap::new();
+    for (name, within) in &scenario.expect.on_time {
+        let job = all.iter().find(|job| job.name.as_str() == name);
+        let job = job.ok_or_else(|| sources::unknown("on_time", name, &names))?;
+        if job.trigger.schedule().is_none() {
+            return Err(format!("on_time: '{name}' has no schedule"));
+        }
+        on_time.insert(job.name.clone(), within.0);
+    }
+    let secrets = all.iter().flat_map(|job| job.secrets.names());
+    let secrets = SecretVersions::new(secrets.map(|name| (name.to_owned(), 1)).collect());
+    Ok(JobScript {
+        first,
+        steps,
+        secrets,
+        on_time,
+    })
+}

@@ -1,0 +1,156 @@
+//! Collects the definitions of a workload or a step, and finds their behaviours.
+
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use tepui_sim::scenario::{Action, AppStep, Behaviour, Scenario, Workload, nearest};
+use tepui_sim::units::Chance;
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// One app, group or job.
+pub(crate) struct Source {
+    /// Its file or its place in the scenario, for errors.
+    pub origin: String,
+    pub json: Value,
+}
+
+impl Source {
+    /// As for `tepui run`, a job has a name and no id.
+    pub fn is_job(&self) -> bool {
+        self.json.get("id").is_none() && self.json.get("name").is_some()
+    }
+
+    pub fn error(&self, why: &str) -> String {
+        format!("{}: {why}", self.origin)
+    }
+}
+
+/// The definitions in a document. It may be a list, or an answer of `GET /v2/apps`.
+pub(crate) fn split(mut json: Value) -> Vec<Value> {
+    // A group without an id would be the root, and would remove all other apps.
+    if json.get("id").is_none() && json.get("groups").is_none() {
+        let inner = ["apps", "app"]
+            .into_iter()
+            .find(|key| json.get(key).is_some());
+        json = inner.map(|key| json[key].take()).unwrap_or(json);
+    }
+    match json {
+        Value::Array(items) => items,
+        one => vec![one],
+    }
+}
+
+fn read(path: &Path) -> Result<Value, String> {
+    let mut bytes = Vec::new();
+    let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
+    let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
+    match read.map_err(|error| format!("cannot be read: {error}"))? as u64 {
+        0..=FILE_BYTES_MAX => tepui_base::json_file::parse(&bytes),
+        _ => Err("it is over the limit of 64 MiB".into()),
+    }
+}
+
+/// The definitions of `files`, which are relative to `folder`, and then the inline ones.
+pub(crate) fn collect(
+    folder: &Path,
+    files: &[String],
+    inline: &[Value],
+) -> Result<Vec<Source>, String> {
+    let mut documents = Vec::new();
+    for path in files.iter().map(|file| folder.join(file)) {
+        let origin = path.display().to_string();
+        let json = read(&path).map_err(|why| format!("{origin}: {why}"))?;
+        documents.push((origin, json));
+    }
+    documents.extend(inline.iter().map(|one| ("definitions".into(), one.clone())));
+    let mut sources = Vec::new();
+    for (origin, json) in documents {
+        for json in split(json) {
+            let name = json.get("id").or(json.get("name"));
+            let origin = name.map_or(origin.clone(), |name| format!("{origin}: {name}"));
+            sources.push(Source { origin, json });
+        }
+    }
+    Ok(sources)
+}
+
+/// The steps for apps and jobs, by their index in the scenario.
+pub(crate) fn steps(scenario: &Scenario) -> impl Iterator<Item = (usize, &AppStep)> {
+    let steps = scenario.steps().enumerate();
+    steps.filter_map(|(index, step)| match &step.action {
+        Action::Apps(step) => Some((index, step)),
+        _ => None,
+    })
+}
+
+/// Checks that the scenario has a scheduler for each definition of a step, and that each key of
+/// `behave` names something in it.
+pub(crate) fn check_step(
+    scenario: &Scenario,
+    sources: &[Source],
+    behave: &BTreeMap<String, Behaviour>,
+) -> Result<(), String> {
+    if sources.is_empty() {
+        return Err("`deploy` needs `files` or `definitions`".into());
+    }
+    let mut names = Vec::new();
+    for source in sources {
+        let is_job = source.is_job();
+        let runs_it = |entry: &Workload| match entry {
+            Workload::Apps(_) => !is_job,
+            Workload::Jobs(_) => is_job,
+            _ => false,
+        };
+        if !scenario.workload.iter().any(runs_it) {
+            let key = if is_job { "jobs" } else { "apps" };
+            return Err(source.error(&format!("add `{key}: {{}}` to the workload")));
+        }
+        let error = |why: String| source.error(&why);
+        match is_job {
+            true => names.push(crate::job(&source.json).map_err(error)?.name.to_string()),
+            false => {
+                let apps = crate::apps(&source.json).map_err(error)?;
+                names.extend(apps.iter().map(|app| app.id.to_string()));
+            }
+        }
+    }
+    check_behave(behave, &names)
+}
+
+/// The keys of `behave` that apply to an app or a job, the nearest first.
+fn keys(name: &str) -> impl Iterator<Item = &str> {
+    let groups = name.rmatch_indices('/').map(|(end, _)| &name[..end.max(1)]);
+    [name].into_iter().chain(groups).chain(["*"])
+}
+
+pub(crate) fn behaviour(behave: &BTreeMap<String, Behaviour>, name: &str) -> Option<Behaviour> {
+    keys(name).find_map(|key| behave.get(key)).copied()
+}
+
+/// Checks that each entry is complete, and applies to one of `names`.
+pub(crate) fn check_behave(
+    behave: &BTreeMap<String, Behaviour>,
+    names: &[String],
+) -> Result<(), String> {
+    let known = names.iter().flat_map(|name| keys(name)).chain(["*"]);
+    let known: std::collections::BTreeSet<&str> = known.collect();
+    for (key, behaviour) in behave {
+        if !known.contains(key.as_str()) {
+            return Err(unknown("behave", key, names));
+        }
+        if behaviour.fails != Chance::NEVER && behaviour.runs_for.is_none() {
+            return Err(format!("behave: {key}: `fails` needs `runs_for: 10s`"));
+        }
+    }
+    Ok(())
+}
+
+/// The error for a name under `key` that is not one of `names`.
+pub(crate) fn unknown(key: &str, name: &str, names: &[String]) -> String {
+    let near = nearest(name, names.iter().map(String::as_str));
+    let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+    format!("{key}: '{name}' is not defined{hint}")
+}

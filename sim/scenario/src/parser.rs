@@ -1,0 +1,70 @@
+//! The limits of the YAML parser, and its errors in the user's words.
+
+use serde_saphyr::Options;
+
+/// Keys, values, lists and mappings together.
+const VALUES_MAX: usize = 5_000_000;
+
+const WHOLE: &str = "a whole number from 0 on, without a unit";
+
+/// The parser's words, and ours.
+const WORDS: [(&str, &str); 12] = [
+    (
+        "cannot deserialize null into string; use Option<String>",
+        "a value is missing: write one, or remove its key",
+    ),
+    (
+        ", set DuplicateKeyPolicy in Options if acceptable",
+        ": write it once",
+    ),
+    ("duplicate mapping key", "repeated key"),
+    (
+        "expected mapping start",
+        "expected keys, as in { key: value }",
+    ),
+    ("expected sequence start", "expected a list, as in [a, b]"),
+    ("expected sequence end", "the list has too many entries"),
+    ("expected string scalar", "expected a single value"),
+    (
+        "externally tagged enum expected scalar or mapping",
+        "expected one name or one key, not a list",
+    ),
+    (
+        "expected end of mapping after enum variant value",
+        "an entry has one key: begin the next entry with `-`",
+    ),
+    ("invalid boolean", "expected true or false"),
+    ("invalid floating point", "expected a number"),
+    ("a nonzero u32", "a number from 1 on"),
+];
+
+pub(crate) fn options() -> Options {
+    let mut options = Options::default();
+    if let Some(budget) = &mut options.budget {
+        budget.max_nodes = VALUES_MAX;
+        // A list or a mapping has an event for its start, and one for its end.
+        budget.max_events = 2 * VALUES_MAX + 10;
+    }
+    options
+}
+
+/// Replaces the names of Rust's types and of the parser's parts.
+pub(crate) fn plain(message: &str) -> String {
+    if message.contains("budget breached") || message.contains("alias replay") {
+        return format!(
+            "the scenario is over a limit: {VALUES_MAX} values, 64 levels, or too many aliases"
+        );
+    }
+    let mut text = message.to_owned();
+    for (theirs, ours) in WORDS {
+        text = text.replace(theirs, ours);
+    }
+    let unsigned = ["u8", "u16", "u32", "u64", "usize"].map(|name| (name, WHOLE));
+    let others = [("i32", "a whole number"), ("f64", "a number")];
+    for (name, ours) in unsigned.into_iter().chain(others) {
+        for verb in ["invalid", "expected"] {
+            text = text.replace(&format!("{verb} {name}"), &format!("expected {ours}"));
+        }
+    }
+    text
+}

@@ -1,0 +1,184 @@
+//! Executes the steps that change apps, and measures their deployments.
+
+use super::{AppOrder, AppUsers, Context};
+use crate::own::requests::Answered;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_services::{AppChange, Change, Error, Mode, PathId, Reply, Services};
+use tepui_sim::replicated::Finding;
+use tepui_sim::units::show_duration;
+
+/// So many results of steps are listed. A step may be repeated without end.
+const FINDINGS_MAX: usize = 100;
+
+/// What a request belongs to.
+#[derive(Debug)]
+pub(super) enum Label {
+    Start,
+    /// The last one of [`Changes::open`].
+    Step,
+}
+
+/// A step whose deployment has not ended.
+#[derive(Debug)]
+struct Open {
+    /// Such as `deploy /shop`.
+    name: String,
+    since: Duration,
+    apps: BTreeSet<PathId>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// The steps that wait for earlier requests, by their index, and since when.
+    pub due: VecDeque<(usize, Duration)>,
+    open: Vec<Open>,
+    pub done: u64,
+    pub longest: Duration,
+    pub findings: Vec<Finding>,
+}
+
+impl Changes {
+    pub fn is_deploying(&self, app: &PathId) -> bool {
+        self.open.iter().any(|open| open.apps.contains(app))
+    }
+
+    fn record(&mut self, cx: &mut Context<'_>, demand: String, found: String, is_broken: bool) {
+        cx.note(|| format!("{demand}: {found}"));
+        cx.gauge("deployments".into(), self.open.len());
+        // The first failure is kept in any case, because it decides the verdict.
+        let is_first = is_broken && self.findings.iter().all(|one| one.broken_at.is_none());
+        if is_first || self.findings.len() < FINDINGS_MAX {
+            self.findings.push(Finding {
+                demand,
+                found,
+                broken_at: is_broken.then(|| cx.now()),
+            });
+        }
+    }
+}
+
+fn one_app(id: &PathId, change: AppChange) -> Change {
+    let (apps, mode) = (vec![(id.clone(), change)], Mode::Update);
+    Change::Apps { apps, mode }
+}
+
+/// What `tepui rollback` requests.
+fn roll_back(cx: &Context<'_>, leader: &Services, id: &PathId) -> Option<Change> {
+    if let Some(deployment) = leader.app(id)?.deployment {
+        return Some(Change::Rollback(deployment));
+    }
+    let version = leader.app_history(cx.leader_now()?, id)?.rollback_to?;
+    Some(one_app(id, AppChange::Revert(version)))
+}
+
+impl AppUsers {
+    /// Call this while no request is open.
+    pub(super) fn proceed_with_steps(&mut self, cx: &mut Context<'_>, leader: &Services) {
+        if self.changes.open.is_empty() && self.changes.due.is_empty() {
+            return;
+        }
+        let running = leader.deployments();
+        let locked = running.iter().flat_map(|view| &view.deployment.apps);
+        let locked: BTreeSet<PathId> = locked.map(|app| app.id.clone()).collect();
+        let is_done = |open: &mut Open| open.apps.is_disjoint(&locked);
+        for open in Vec::from_iter(self.changes.open.extract_if(.., is_done)) {
+            let took = cx.now() - open.since;
+            self.changes.done += 1;
+            self.changes.longest = self.changes.longest.max(took);
+            let found = format!("done after {}", show_duration(took));
+            self.changes.record(cx, open.name, found, false);
+            cx.occur("deployment-done");
+        }
+        while self.start.is_done()
+            && self.requests.is_empty()
+            && let Some((index, since)) = self.changes.due.pop_front()
+        {
+            self.begin_step(cx, leader, index, since);
+        }
+    }
+
+    fn begin_step(&mut self, cx: &mut Context<'_>, leader: &Services, i: usize, since: Duration) {
+        let script = Arc::clone(&self.script);
+        let (verb, apps, changes) = match &script.steps[&i] {
+            AppOrder::Deploy(changes, behave) => {
+                self.programs.on_deploy(leader, &script, behave);
+                ("deploy", behave.keys().collect(), changes.clone())
+            }
+            AppOrder::Scale(id, instances) => {
+                let change = one_app(id, AppChange::Scale(*instances));
+                ("scale", vec![id], vec![change])
+            }
+            AppOrder::RollBack(id) => {
+                let change = roll_back(cx, leader, id);
+                ("roll_back", vec![id], Vec::from_iter(change))
+            }
+        };
+        let name = match apps[..] {
+            [] => verb.to_owned(),
+            [app] => format!("{verb} {app}"),
+            [app, ..] => format!("{verb} {app} and {} more", apps.len() - 1),
+        };
+        if changes.is_empty() {
+            let found = "refused: no other definition of the app has served".into();
+            return self.changes.record(cx, name, found, true);
+        }
+        let apps: BTreeSet<PathId> = apps.into_iter().cloned().collect();
+        let is_cancelled = |open: &mut Open| !open.apps.is_disjoint(&apps);
+        let cancelled = Vec::from_iter(self.changes.open.extract_if(.., is_cancelled));
+        cx.note(|| name.clone());
+        self.changes.open.push(Open { name, since, apps });
+        cx.gauge("deployments".into(), self.changes.open.len());
+        for open in cancelled {
+            let found = format!("superseded after {}", show_duration(cx.now() - open.since));
+            self.changes.record(cx, open.name, found, false);
+        }
+        for change in changes {
+            self.send(cx, Label::Step, change);
+        }
+    }
+
+    pub(super) fn on_answered(&mut self, cx: &mut Context<'_>, one: Answered<Services, Label>) {
+        if let Some(leader) = cx.leader() {
+            self.serving.on_changed(leader);
+        }
+        let is_step = matches!(one.label, Label::Step);
+        let why = match one.answer {
+            // The first attempt of this rollback has ended the deployment.
+            Ok(Err(Error::NoDeployment(_))) if one.was_repeated => None,
+            Ok(Err(error)) => Some(refusal(&error)),
+            Err(why) => Some(why),
+            Ok(Ok(reply)) => {
+                // A group's deployment also has the apps that it removes.
+                if let (Reply::Changed(changed), true) = (reply, is_step)
+                    && let Some(open) = self.changes.open.last_mut()
+                {
+                    let apps = changed.deployment.apps.iter();
+                    open.apps.extend(apps.map(|app| app.id.clone()));
+                }
+                None
+            }
+        };
+        if let Some(why) = why {
+            let is_last = is_step && self.requests.is_empty();
+            let name = self.changes.open.last().filter(|_| is_step);
+            let name = name.map_or("deploy".into(), |open| open.name.clone());
+            self.changes.open.pop_if(|_| is_last);
+            (self.changes).record(cx, name, format!("refused: {why}"), true);
+        } else if is_step && self.requests.is_empty() {
+            cx.occur("deployment-started");
+        }
+    }
+}
+
+/// Why the scheduler has refused a request, with each broken rule.
+#[must_use]
+pub fn refusal(error: &Error) -> String {
+    let Error::Invalid(problems) = error else {
+        return error.to_string();
+    };
+    let problems = problems.iter().take(10);
+    let problems = problems.map(|problem| format!("{}: {}", problem.path, problem.message));
+    problems.collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,264 @@
+//! The users of a scenario's own apps.
+
+mod changes;
+mod programs;
+mod serving;
+mod start;
+
+pub use changes::refusal;
+
+use super::Agenda;
+use super::requests::{RETRY, Requests};
+use changes::{Changes, Label};
+use programs::Programs;
+use serde::{Deserialize, Serialize};
+use serving::Serving;
+use start::Start;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_core::model::{FrameworkInfo, TaskState};
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_services::{
+    Answer, Change, Config, Event, Output, PathId, ProbeResult, Request, Services,
+};
+use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
+use tepui_sim::scenario::Behaviour;
+use tepui_workload::SecretVersions;
+
+type Context<'a> = tepui_sim::replicated::Context<'a, Services>;
+
+/// What a scenario says about its apps. All of it was checked.
+#[derive(Debug, Default)]
+pub struct AppScript {
+    /// The scheduler's settings.
+    pub config: Config,
+    /// How many agents the cluster has.
+    pub agents: usize,
+    /// The first definitions. With `placed`, each app has only its placed instances here.
+    pub first: Vec<Change>,
+    /// Gives the apps their other instances, once the placed ones serve.
+    pub rest: Option<Change>,
+    /// The agent of each placed instance.
+    pub placed: BTreeMap<PathId, Vec<String>>,
+    /// How the programs of the first definitions behave.
+    pub behave: BTreeMap<PathId, Behaviour>,
+    /// The steps, by their index in the scenario.
+    pub steps: BTreeMap<usize, AppOrder>,
+    /// The secrets that the definitions name.
+    pub secrets: SecretVersions,
+    /// How many instances must serve.
+    pub serving: BTreeMap<PathId, u32>,
+    /// The node from which instances must be reached.
+    pub clients_at: Option<String>,
+}
+
+/// One step.
+#[derive(Debug)]
+pub enum AppOrder {
+    /// The changes, and the apps that they define, each with the behaviour of its new version.
+    Deploy(Vec<Change>, BTreeMap<PathId, Behaviour>),
+    /// Sets the number of an app's instances.
+    Scale(PathId, u32),
+    /// Undoes an app's open deployment, or else its last change.
+    RollBack(PathId),
+}
+
+/// The settings of the scheduler that a scenario may change.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct AppSettings {
+    min_uptime: Duration,
+    drain: Duration,
+    launch_timeout: Duration,
+    #[serde(skip)]
+    script: Arc<AppScript>,
+}
+
+impl Default for AppSettings {
+    fn default() -> AppSettings {
+        let config = Config::default();
+        AppSettings {
+            min_uptime: config.min_uptime,
+            drain: config.drain,
+            launch_timeout: config.launch_timeout,
+            script: Arc::default(),
+        }
+    }
+}
+
+impl AppSettings {
+    /// The scheduler with these settings, and the users who follow `script`.
+    #[must_use]
+    pub fn logic(mut self, mut script: AppScript) -> ReplicatedLogic {
+        script.config.min_uptime = self.min_uptime;
+        script.config.drain = self.drain;
+        script.config.launch_timeout = self.launch_timeout;
+        self.script = Arc::new(script);
+        ReplicatedLogic::new::<AppUsers>(self)
+    }
+}
+
+#[derive(Debug)]
+enum Due {
+    /// The next look whether the agents of placed instances have registered.
+    Start,
+    /// The process becomes healthy, or hangs.
+    Health(TaskId),
+    /// A probe of the leader of this term times out.
+    Timeout(u64, ProbeResult),
+}
+
+#[derive(Debug)]
+struct AppUsers {
+    script: Arc<AppScript>,
+    rng: Rng,
+    agenda: Agenda<Due>,
+    requests: Requests<Services, Label>,
+    start: Start,
+    changes: Changes,
+    programs: Programs,
+    serving: Serving,
+}
+
+impl AppUsers {
+    fn plan(&mut self, cx: &mut Context<'_>, wait: Duration, due: Due) {
+        cx.wake_after(wait, self.agenda.add(due));
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>, label: Label, change: Change) {
+        let request = Request::Change {
+            change,
+            force: true,
+            dry_run: false,
+        };
+        self.requests.push(cx, label, request);
+    }
+
+    /// Call this when a request or a deployment may have ended.
+    fn proceed(&mut self, cx: &mut Context<'_>) {
+        if let Some(leader) = cx.leader().filter(|_| self.requests.is_empty()) {
+            self.proceed_with_start(cx, leader);
+            self.proceed_with_steps(cx, leader);
+        }
+    }
+}
+
+impl Users for AppUsers {
+    type Logic = Services;
+    type Settings = AppSettings;
+
+    fn new(settings: &AppSettings, rng: Rng) -> AppUsers {
+        AppUsers {
+            script: Arc::clone(&settings.script),
+            rng,
+            agenda: Agenda::new(Due::Start),
+            requests: Requests::new(),
+            start: Start::default(),
+            changes: Changes::default(),
+            programs: Programs::default(),
+            serving: Serving::default(),
+        }
+    }
+
+    fn config(&self) -> Config {
+        self.script.config.clone()
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        super::describe(info);
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        match self.agenda.take(token) {
+            Some(Due::Start) => self.begin(cx),
+            Some(Due::Health(task_id)) => self.recount(cx, &task_id, "hangs"),
+            Some(Due::Timeout(term, result)) => drop(cx.request_in(term, Request::Probed(result))),
+            None => {
+                debug_assert_eq!(token, RETRY);
+                self.requests.send(cx);
+            }
+        }
+    }
+
+    fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        if let Some(answered) = self.requests.on_answer(cx, id, result) {
+            self.on_answered(cx, answered);
+            self.proceed(cx);
+        }
+    }
+
+    fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
+        match output {
+            Output::Probe(probe) => self.probe(cx, term, probe),
+            Output::Event(_, Event::Status { task, .. }) if task.reported == TaskState::Staging => {
+                self.programs.on_launch(&task);
+            }
+            Output::Event(_, Event::DeploymentSucceeded(_)) => self.proceed(cx),
+            Output::Event(..) => {}
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
+        cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
+        self.requests.on_leader(cx);
+        // The earlier leader may have stored the end of a deployment, and not reported it.
+        self.proceed(cx);
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        self.start_program(cx, process);
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
+        let what = match status {
+            Some(status) => format!("exits with status {status}"),
+            None => "ends with its container or its host".into(),
+        };
+        self.stop_serving(cx, &process.task.task_id, &what);
+        self.serving.forget(&process.task.task_id);
+    }
+
+    fn on_cue(&mut self, cx: &mut Context<'_>, cue: Cue<'_>) {
+        match cue {
+            Cue::Step(index) if self.script.steps.contains_key(&index) => {
+                self.changes.due.push_back((index, cx.now()));
+                self.proceed(cx);
+            }
+            Cue::Signalled(task_id) => self.stop_serving(cx, task_id, "receives SIGTERM"),
+            Cue::Network if self.script.clients_at.is_some() => {
+                for task_id in cx.processes().keys() {
+                    self.recount(cx, task_id, "is cut off from the clients");
+                }
+            }
+            Cue::Step(_) | Cue::Network => {}
+        }
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        let is_idle = self.requests.is_empty() && self.changes.due.is_empty();
+        (self.start.missing(cx))
+            .or_else(|| (!is_idle).then(|| "a change has not been accepted yet".into()))
+            .or_else(|| self.serving.unsettled(cx))
+    }
+
+    fn shortfall(&self, cx: &Context<'_>, app: &str) -> Option<String> {
+        self.serving.shortfall(cx, &PathId::parse(app).ok()?)
+    }
+
+    fn findings(&self, cx: &Context<'_>) -> Vec<Finding> {
+        let placed = (!self.script.placed.is_empty()).then(|| self.start.finding(cx));
+        let changes = self.changes.findings.iter().cloned();
+        let serving = self.serving.findings(cx, &self.script.serving);
+        placed.into_iter().chain(changes).chain(serving).collect()
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        match name {
+            "deployments" => self.changes.done,
+            "deployment_ms" => self.changes.longest.as_millis() as u64,
+            _ => 0,
+        }
+    }
+}

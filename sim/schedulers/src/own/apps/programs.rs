@@ -1,0 +1,137 @@
+//! Simulates the programs of apps, and answers their checks.
+
+use super::{AppScript, AppUsers, Context, Due};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::executor::HealthPolicy;
+use tepui_core::frameworks::Script;
+use tepui_core::ids::TaskId;
+use tepui_services::{
+    App, CheckId, PathId, Probe, ProbeOutcome, ProbeProtocol, ProbeResult, Request, Response,
+    Services, Task,
+};
+use tepui_sim::replicated::Process;
+use tepui_sim::scenario::Behaviour;
+
+/// Finds the behaviour of each task.
+///
+/// A rollback stores an old definition under a new version, so a behaviour belongs to all
+/// definitions that have the same tasks.
+#[derive(Debug, Default)]
+pub(super) struct Programs {
+    known: BTreeMap<PathId, Vec<(Arc<App>, Behaviour)>>,
+    /// For a definition that is not known yet, if a step has deployed the app.
+    newest: BTreeMap<PathId, Behaviour>,
+    /// The definitions of the tasks whose processes have not started.
+    launched: BTreeMap<TaskId, Arc<App>>,
+}
+
+impl Programs {
+    pub fn on_launch(&mut self, task: &Task) {
+        let app = Arc::clone(&task.definition.app);
+        self.launched.insert(task.id.clone(), app);
+    }
+
+    /// Call this before the new definitions are sent.
+    pub fn on_deploy(
+        &mut self,
+        leader: &Services,
+        script: &AppScript,
+        behave: &BTreeMap<PathId, Behaviour>,
+    ) {
+        for (id, behaviour) in behave {
+            // The present definition may not have started a process yet.
+            if let Some(view) = leader.app(id) {
+                self.behaviour(script, &view.definition.app);
+            }
+            self.newest.insert(id.clone(), *behaviour);
+        }
+    }
+
+    fn behaviour(&mut self, script: &AppScript, app: &Arc<App>) -> Behaviour {
+        let known = self.known.entry(app.id.clone()).or_default();
+        if let Some((_, behaviour)) = known.iter().find(|(other, _)| other.same_tasks(app)) {
+            return *behaviour;
+        }
+        let behaviour = self.newest.get(&app.id).or(script.behave.get(&app.id));
+        let behaviour = behaviour.copied().unwrap_or_default();
+        known.push((Arc::clone(app), behaviour));
+        behaviour
+    }
+}
+
+/// The health check that the agent makes, with its timeout.
+fn agent_check(app: &App, is_placed: bool) -> Option<(HealthPolicy, Duration)> {
+    let mut checks = app.health_checks.iter();
+    let check = checks.find(|check| check.protocol.is_by_agent())?;
+    let policy = HealthPolicy {
+        // A placed instance has run for long.
+        delay: if is_placed {
+            Duration::ZERO
+        } else {
+            check.delay
+        },
+        interval: check.interval,
+        grace: check.grace_period,
+        failures_max: match check.max_consecutive_failures {
+            0 => u32::MAX,
+            count => count,
+        },
+    };
+    Some((policy, check.timeout))
+}
+
+impl AppUsers {
+    pub(super) fn start_program(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let task_id = &process.task.task_id;
+        let app = self.programs.launched.remove(task_id);
+        let app = app.expect("a launch is released together with its event");
+        let behaviour = self.programs.behaviour(&self.script, &app);
+        let script = app.cmd.as_deref().and_then(|line| Script::parse(line).ok());
+        let mut program = crate::own::program(&behaviour, script, process, &mut self.rng);
+        let is_placed = self.start.on_process(&app.id, process);
+        if is_placed {
+            program.healthy.start = cx.now();
+        }
+        if let Some((policy, timeout)) = agent_check(&app, is_placed) {
+            (program.watch.health, program.check_timeout) = (Some(policy), timeout);
+        }
+        for at in [program.healthy.start, program.healthy.end] {
+            if at > cx.now() && at < Duration::MAX {
+                self.plan(cx, at - cx.now(), Due::Health(task_id.clone()));
+            }
+        }
+        self.serving.add(process, &app.id, program.healthy.clone());
+        self.recount(cx, task_id, "starts");
+        cx.run_program(process, program);
+    }
+
+    /// Makes a check for the leader of `term`.
+    pub(super) fn probe(&mut self, cx: &mut Context<'_>, term: u64, probe: Probe) {
+        let (id, now) = (probe.id, cx.now());
+        let healthy = self.serving.healthy(&id.task_id);
+        let Some(healthy) = healthy.filter(|one| now < one.end && cx.reaches(&id.task_id)) else {
+            let outcome = ProbeOutcome::Failed("No answer came in time.".into());
+            let due = Due::Timeout(term, ProbeResult { id, outcome });
+            return self.plan(cx, probe.timeout, due);
+        };
+        let ready = || {
+            let view = cx.leader()?.app(&PathId::of_task(&id.task_id)?)?;
+            let check = view.definition.app.readiness_checks.first()?;
+            check.statuses.first().copied()
+        };
+        let outcome = match probe.protocol {
+            _ if now < healthy.start => ProbeOutcome::Failed("The connection was refused.".into()),
+            ProbeProtocol::Tcp => ProbeOutcome::Connected,
+            ProbeProtocol::Http | ProbeProtocol::Https => ProbeOutcome::Response(Response {
+                status: match id.check {
+                    CheckId::Readiness => ready().unwrap_or(200),
+                    CheckId::Health(_) => 200,
+                },
+                ..Response::default()
+            }),
+        };
+        cx.request_in(term, Request::Probed(ProbeResult { id, outcome }));
+    }
+}

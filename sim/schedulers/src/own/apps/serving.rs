@@ -1,0 +1,210 @@
+//! Counts the instances that really serve, whatever the scheduler assumes.
+
+use super::{AppScript, AppUsers, Context};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_services::{AppView, PathId, Services};
+use tepui_sim::node::NodeIndex;
+use tepui_sim::replicated::{Finding, Process};
+use tepui_sim::units::show_duration;
+
+/// A failure names so many apps.
+const APPS_SHOWN: usize = 3;
+
+#[derive(Debug)]
+struct Instance {
+    app: PathId,
+    host: NodeIndex,
+    healthy: Range<Duration>,
+    is_stopping: bool,
+    serves: bool,
+}
+
+/// What is known about a demand, once enough instances have served.
+#[derive(Debug)]
+struct Watched {
+    fewest: usize,
+    /// The first moment with too few, and what happened then.
+    broken: Option<(Duration, String)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Serving {
+    clients: Option<NodeIndex>,
+    instances: BTreeMap<TaskId, Instance>,
+    counts: BTreeMap<PathId, usize>,
+    watched: BTreeMap<PathId, Watched>,
+    /// The instances of each app as of the last answer, for times without a leader.
+    defined: BTreeMap<PathId, usize>,
+}
+
+fn wanted(view: &AppView) -> usize {
+    let app = &view.definition.app;
+    if !app.every_agent || app.instances == 0 {
+        return app.instances as usize;
+    }
+    let tasks = view.tasks.values();
+    let reachable = tasks.filter(|task| task.unreachable_since.is_none());
+    reachable.count().max(1)
+}
+
+/// What `tepui why` says about an app, after a full stop.
+fn why(cx: &Context<'_>, id: &PathId) -> String {
+    let leader = cx.leader().zip(cx.leader_now());
+    let Some((leader, now)) = leader else {
+        return ". The scheduler has no leader.".into();
+    };
+    let why = leader.why(now, id);
+    why.map_or(String::new(), |why| format!(". {why}"))
+}
+
+impl Serving {
+    pub fn begin(&mut self, cx: &mut Context<'_>, script: &AppScript) {
+        self.clients = script.clients_at.as_ref().and_then(|name| cx.node(name));
+        for app in script.behave.keys() {
+            cx.gauge(format!("serving {app}"), 0);
+        }
+    }
+
+    pub fn add(&mut self, process: &Process, app: &PathId, healthy: Range<Duration>) {
+        let instance = Instance {
+            app: app.clone(),
+            host: process.host,
+            healthy,
+            is_stopping: false,
+            serves: false,
+        };
+        (self.instances).insert(process.task.task_id.clone(), instance);
+    }
+
+    pub fn forget(&mut self, task_id: &TaskId) {
+        self.instances.remove(task_id);
+    }
+
+    pub fn on_changed(&mut self, leader: &Services) {
+        let apps = leader.apps(&PathId::root()).into_iter();
+        let entry = |view: AppView| (view.definition.app.id.clone(), wanted(&view));
+        self.defined = apps.map(entry).collect();
+    }
+
+    /// When the task's process answers; `None` if it does not run.
+    pub fn healthy(&self, task_id: &TaskId) -> Option<Range<Duration>> {
+        Some(self.instances.get(task_id)?.healthy.clone())
+    }
+
+    fn count(&self, app: &PathId) -> usize {
+        self.counts.get(app).copied().unwrap_or(0)
+    }
+
+    /// Describes the app if fewer instances serve than it should have.
+    pub fn shortfall(&self, cx: &Context<'_>, id: &PathId) -> Option<String> {
+        let view = cx.leader().and_then(|leader| leader.app(id));
+        let wanted = view.as_ref().map(wanted);
+        let (count, wanted) = (self.count(id), wanted.or(self.defined.get(id).copied())?);
+        (count < wanted).then(|| format!("{count} of {wanted} of {id} serve{}", why(cx, id)))
+    }
+
+    /// Describes the apps that are not as they are defined.
+    pub fn unsettled(&self, cx: &Context<'_>) -> Option<String> {
+        let leader = cx.leader()?;
+        let views = leader.apps(&PathId::root());
+        let describe = |count: &dyn Fn(&AppView) -> usize| {
+            let one = |view: &AppView| {
+                let (id, count, wanted) = (&view.definition.app.id, count(view), wanted(view));
+                let deployment = match view.deployment {
+                    Some(_) => ", and its deployment is not done",
+                    None if count < wanted => "",
+                    None => return None,
+                };
+                let why = why(cx, id);
+                // The apps that have finished their part are not the cause.
+                (count < wanted || !why.is_empty())
+                    .then(|| format!("{id}: {count} of {wanted} instances serve{deployment}{why}"))
+            };
+            let found: Vec<String> = views.iter().filter_map(one).take(APPS_SHOWN).collect();
+            (!found.is_empty()).then(|| found.join(" "))
+        };
+        // A task that the scheduler has given up may still serve, but will be killed. This count
+        // visits every task, so it is made only when nothing else is missing.
+        let lasting = |view: &AppView| {
+            let tasks = view.tasks.values().filter(|task| task.is_serving());
+            let instances = tasks.filter_map(|task| self.instances.get(&task.id));
+            instances.filter(|instance| instance.serves).count()
+        };
+        describe(&|view| self.count(&view.definition.app.id))
+            .or_else(|| describe(&lasting))
+            .or_else(|| {
+                (leader.statistics().deployments > 0).then(|| "a deployment is not done".into())
+            })
+    }
+
+    pub fn findings(&self, cx: &Context<'_>, demands: &BTreeMap<PathId, u32>) -> Vec<Finding> {
+        let finding = |(id, least): (&PathId, &u32)| {
+            let (broken_at, found) = match self.watched.get(id) {
+                None => {
+                    let found = format!("{least} instances of {id} never served{}", why(cx, id));
+                    (Some(cx.now()), found)
+                }
+                Some(Watched { fewest, broken }) => match broken {
+                    Some((at, what)) => (Some(*at), format!("{what}; at worst {fewest}")),
+                    None => (None, format!("never fewer than {fewest}")),
+                },
+            };
+            Finding {
+                demand: format!("serving: {id} {least}"),
+                found,
+                broken_at,
+            }
+        };
+        demands.iter().map(finding).collect()
+    }
+}
+
+impl AppUsers {
+    pub(super) fn stop_serving(&mut self, cx: &mut Context<'_>, task_id: &TaskId, what: &str) {
+        if let Some(instance) = self.serving.instances.get_mut(task_id) {
+            instance.is_stopping = true;
+            self.recount(cx, task_id, what);
+        }
+    }
+
+    /// Finds out whether a task serves now. `what` is the cause if it has stopped serving.
+    pub(super) fn recount(&mut self, cx: &mut Context<'_>, task_id: &TaskId, what: &str) {
+        let (serving, now) = (&mut self.serving, cx.now());
+        let Some(instance) = serving.instances.get_mut(task_id) else {
+            return;
+        };
+        let is_reached = (serving.clients).is_none_or(|node| cx.are_linked(node, instance.host));
+        let serves = is_reached && !instance.is_stopping && instance.healthy.contains(&now);
+        if std::mem::replace(&mut instance.serves, serves) == serves {
+            return;
+        }
+        let (app, host) = (&instance.app, cx.name_of(instance.host));
+        let count = serving.counts.entry(app.clone()).or_default();
+        *count = if serves { *count + 1 } else { *count - 1 };
+        let count = *count;
+        cx.gauge(format!("serving {app}"), count);
+        if !serves {
+            cx.note(|| format!("{task_id} on {host} {what}: {count} of {app} serve"));
+        } else if self.changes.is_deploying(app) {
+            cx.note(|| format!("{task_id} on {host} is healthy: {count} of {app} serve"));
+            cx.occur("new-instance-serves");
+        }
+        let Some(least) = self.script.serving.get(app).map(|least| *least as usize) else {
+            return;
+        };
+        if let Some(watched) = serving.watched.get_mut(app) {
+            watched.fewest = watched.fewest.min(count);
+            if count < least && watched.broken.is_none() {
+                let at = show_duration(now);
+                let found = format!("{count} of {app} serve at {at}, when a task on {host} {what}");
+                watched.broken = Some((now, found));
+            }
+        } else if count >= least {
+            let (fewest, broken) = (count, None);
+            (serving.watched).insert(app.clone(), Watched { fewest, broken });
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Sends the first definitions, and puts the placed instances on their agents.
+//!
+//! The real scheduler launches them. It first receives only the placed instances, so that no other
+//! instance takes their room.
+
+use super::{AppUsers, Context, Due, Label};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::words::counted;
+use tepui_services::{PathId, Request, Services};
+use tepui_sim::node::NodeIndex;
+use tepui_sim::replicated::{Finding, Process};
+
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// How long the first definitions wait for agents without placed instances, which may be down.
+const BOOT_TAKES: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    /// The agents of placed instances have not all registered.
+    #[default]
+    Waiting,
+    Placing,
+    /// The apps receive their other instances.
+    Growing,
+    Done,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Start {
+    phase: Phase,
+    /// How many placed instances have not started on each agent. No entry is empty or zero.
+    left: BTreeMap<PathId, BTreeMap<NodeIndex, usize>>,
+    /// The first instance that started on another agent.
+    misplaced: Option<(Duration, String)>,
+}
+
+impl Start {
+    pub fn is_done(&self) -> bool {
+        self.phase == Phase::Done
+    }
+
+    /// Returns whether the process is a placed instance.
+    pub fn on_process(&mut self, app: &PathId, process: &Process) -> bool {
+        let Some(hosts) = self.left.get_mut(app) else {
+            return false;
+        };
+        // After a failover the scheduler chooses the agents itself.
+        let host = match hosts.contains_key(&process.host) {
+            true => process.host,
+            false => {
+                let found = format!(
+                    "{app} starts on {}, because a fault came before `when: apps-placed`",
+                    process.hostname
+                );
+                self.misplaced.get_or_insert((process.started, found));
+                *hosts.keys().next().expect("no entry is empty")
+            }
+        };
+        hosts.entry(host).and_modify(|left| *left -= 1);
+        hosts.retain(|_, left| *left > 0);
+        if hosts.is_empty() {
+            self.left.remove(app);
+        }
+        true
+    }
+
+    pub fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        let Some((app, hosts)) = self.left.first_key_value() else {
+            return (!self.is_done()).then(|| "the first definitions are not deployed yet".into());
+        };
+        let (host, count) = hosts.first_key_value().expect("no entry is empty");
+        let why = match self.phase {
+            Phase::Waiting => "not all agents of placed instances have registered",
+            _ => "that agent must offer their cpus, mem, disk and ports to the scheduler's role",
+        };
+        let (count, host) = (counted(count, "placed instance"), cx.name_of(*host));
+        Some(format!("{app}: {count} did not start on {host}: {why}"))
+    }
+
+    pub fn finding(&self, cx: &Context<'_>) -> Finding {
+        let missing = self.missing(cx).map(|found| (cx.now(), found));
+        let (broken_at, found) = self.misplaced.clone().or(missing).unzip();
+        Finding {
+            demand: "placed".into(),
+            found: found.unwrap_or_else(|| "all served on their agents".into()),
+            broken_at,
+        }
+    }
+}
+
+impl AppUsers {
+    pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
+        let script = Arc::clone(&self.script);
+        if cx.now().is_zero() {
+            self.serving.begin(cx, &script);
+            for (app, names) in &script.placed {
+                for host in names.iter().filter_map(|name| cx.node(name)) {
+                    let hosts = self.start.left.entry(app.clone()).or_default();
+                    *hosts.entry(host).or_default() += 1;
+                }
+            }
+        }
+        let mut hosts = self.start.left.values().flat_map(BTreeMap::keys);
+        let is_booting = cx.now() < BOOT_TAKES && cx.usable_agents().len() < script.agents;
+        if is_booting || hosts.any(|host| cx.agent_id(*host).is_none()) {
+            return self.plan(cx, LOOK_EVERY, Due::Start);
+        }
+        let by_id = |(app, hosts): (&PathId, &BTreeMap<NodeIndex, usize>)| {
+            let agents = hosts.iter();
+            let agents = agents.filter_map(|(host, n)| Some((cx.agent_id(*host)?.clone(), *n)));
+            (app.clone(), agents.collect())
+        };
+        let request = Request::Prescribe(self.start.left.iter().map(by_id).collect());
+        self.requests.push(cx, Label::Start, request);
+        for change in &script.first {
+            self.send(cx, Label::Start, change.clone());
+        }
+        self.start.phase = Phase::Placing;
+    }
+
+    /// Call this while no request is open.
+    pub(super) fn proceed_with_start(&mut self, cx: &mut Context<'_>, leader: &Services) {
+        if self.start.phase == Phase::Placing && self.start.left.is_empty() {
+            if !self.script.placed.is_empty() && leader.statistics().deployments > 0 {
+                return;
+            }
+            self.start.phase = Phase::Growing;
+            if let Some(change) = self.script.rest.clone() {
+                return self.send(cx, Label::Start, change);
+            }
+        }
+        if self.start.phase == Phase::Growing {
+            self.start.phase = Phase::Done;
+            cx.gauge("deployments".into(), 0);
+            cx.gauge("placed".into(), 1);
+            cx.occur("apps-placed");
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! The users of a scenario's own jobs.
+
+use super::Agenda;
+use super::requests::Requests;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tepui_core::frameworks::Script;
+use tepui_core::ids::TaskId;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::rng::Rng;
+use tepui_core::scheduler::replicated::Failure;
+use tepui_core::time::Wall;
+use tepui_core::words::counted;
+use tepui_jobs::{
+    Answer, Config, Job, JobName, JobStatus, Jobs, Outcome, Output, Post, Request, Waiting,
+    format_utc,
+};
+use tepui_sim::replicated::{Cue, Finding, Process, ReplicatedLogic, Users};
+use tepui_sim::scenario::Behaviour;
+use tepui_sim::units::show_duration;
+use tepui_workload::SecretVersions;
+
+type Context<'a> = tepui_sim::replicated::Context<'a, Jobs>;
+
+/// A job's definition, and how its program behaves.
+pub type JobVersion = (Arc<Job>, Behaviour);
+
+/// What a scenario says about its jobs. All of it was checked.
+#[derive(Debug, Default)]
+pub struct JobScript {
+    /// The first definitions.
+    pub first: Vec<JobVersion>,
+    /// The jobs that steps deploy, by the index of the step in the scenario.
+    pub steps: BTreeMap<usize, Vec<JobVersion>>,
+    /// The secrets that the definitions name.
+    pub secrets: SecretVersions,
+    /// How long after each due time a run must have started.
+    pub on_time: BTreeMap<JobName, Duration>,
+}
+
+/// The settings of the scheduler that a scenario may change.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct JobSettings {
+    retry_delay: Duration,
+    #[serde(skip)]
+    script: Arc<JobScript>,
+}
+
+impl Default for JobSettings {
+    fn default() -> JobSettings {
+        JobSettings {
+            retry_delay: Config::default().retry_delay,
+            script: Arc::default(),
+        }
+    }
+}
+
+impl JobSettings {
+    /// The scheduler with these settings, and the users who follow `script`.
+    #[must_use]
+    pub fn logic(mut self, script: JobScript) -> ReplicatedLogic {
+        self.script = Arc::new(script);
+        ReplicatedLogic::new::<JobUsers>(self)
+    }
+}
+
+#[derive(Debug)]
+enum Due {
+    Start,
+    /// The window of the next due time in [`Window::next`] may have ended.
+    Window(JobName),
+}
+
+/// The state of one demand of `on_time`.
+#[derive(Debug, Default)]
+struct Window {
+    /// The job as it was when it was last posted. Its calendar has the due times.
+    posted: Option<Arc<JobStatus>>,
+    /// The first due time that was not checked.
+    next: Option<Wall>,
+    /// The unchecked due times for which a process has started.
+    started: BTreeSet<Wall>,
+    kept: u64,
+    missed: u64,
+    first_miss: Option<(Duration, String)>,
+}
+
+#[derive(Debug)]
+struct JobUsers {
+    script: Arc<JobScript>,
+    retry_delay: Duration,
+    rng: Rng,
+    agenda: Agenda<Due>,
+    /// Each is labelled with the jobs that it posts.
+    requests: Requests<Jobs, Vec<JobName>>,
+    jobs: BTreeMap<JobName, JobVersion>,
+    windows: BTreeMap<JobName, Window>,
+    refused: Option<Finding>,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+/// The due time and the job in `ct:DUE:NUMBER:NAME:ARGUMENTS`.
+fn run_of(task_id: &TaskId) -> Option<(Wall, &str)> {
+    let mut parts = task_id.as_str().split(':');
+    Some((Wall(parts.nth(1)?.parse().ok()?), parts.nth(1)?))
+}
+
+/// What the scheduler says about a due time that has not started.
+fn why(cx: &Context<'_>, name: &str, due: Wall) -> String {
+    let Some((leader, status)) = cx.leader().and_then(|all| Some((all, all.job(name)?))) else {
+        return "the scheduler has no leader".into();
+    };
+    let mut history = status.history();
+    match history.find(|record| (record.due..=record.last_due).contains(&due)) {
+        Some(record) => record.outcome.to_string(),
+        None => {
+            let reasons = leader.why_waiting(name).into_iter();
+            let reasons = reasons.filter(|why| !matches!(why, Waiting::DueTime(_)));
+            Vec::from_iter(reasons.take(2).map(|why| why.to_string())).join("; ")
+        }
+    }
+}
+
+impl JobUsers {
+    fn post(&mut self, cx: &mut Context<'_>, jobs: &[JobVersion]) {
+        let mut posts = Vec::new();
+        for (job, behaviour) in jobs {
+            let version = (Arc::clone(job), *behaviour);
+            self.jobs.insert(job.name.clone(), version);
+            posts.push(Post::from(Job::clone(job)));
+        }
+        let names = posts.iter().map(|post| post.job.name.clone()).collect();
+        self.requests.push(cx, names, Request::Post(posts));
+    }
+
+    /// Takes the due times from the job that was just posted.
+    fn watch(&mut self, cx: &mut Context<'_>, status: &Arc<JobStatus>) {
+        let name = &status.job().name;
+        let Some(window) = self.windows.get_mut(name) else {
+            return;
+        };
+        let open = status.runs().iter().filter(|run| run.cause.is_scheduled());
+        let first = open.map(|run| run.due).chain(status.next_run()).next();
+        // A due time of the earlier definition is still checked, if it has passed.
+        let earlier = window.next.filter(|due| *due <= cx.wall());
+        let is_first = window.posted.replace(Arc::clone(status)).is_none();
+        window.next = earlier.or(if is_first { first } else { status.next_run() });
+        self.check_window(cx, name);
+    }
+
+    fn check_window(&mut self, cx: &mut Context<'_>, name: &JobName) {
+        let within = self.script.on_time[name];
+        let window = self.windows.get_mut(name).expect("it has a demand");
+        while let Some(due) = window.next {
+            let left = due.0 + within.as_millis() as i64 - cx.wall().0;
+            if left > 0 {
+                let token = self.agenda.add(Due::Window(name.clone()));
+                return cx.wake_after(Duration::from_millis(left.unsigned_abs()), token);
+            }
+            if window.started.remove(&due) {
+                window.kept += 1;
+            } else {
+                window.missed += 1;
+                let (at, why) = (format_utc(due), why(cx, name.as_str(), due));
+                let found = format!("the run of {name} at {at} has not started in time: {why}");
+                cx.note(|| found.clone());
+                window.first_miss.get_or_insert((cx.now(), found));
+            }
+            let mut later = window.posted.iter().flat_map(|status| status.next_runs());
+            window.next = later.find(|next| *next > due);
+        }
+    }
+}
+
+impl Users for JobUsers {
+    type Logic = Jobs;
+    type Settings = JobSettings;
+
+    fn new(settings: &JobSettings, rng: Rng) -> JobUsers {
+        let names = settings.script.on_time.keys();
+        JobUsers {
+            script: Arc::clone(&settings.script),
+            retry_delay: settings.retry_delay,
+            rng,
+            agenda: Agenda::new(Due::Start),
+            requests: Requests::new(),
+            jobs: BTreeMap::new(),
+            windows: (names.map(|name| (name.clone(), Window::default()))).collect(),
+            refused: None,
+            counts: BTreeMap::new(),
+        }
+    }
+
+    fn config(&self) -> Config {
+        Config {
+            retry_delay: self.retry_delay,
+            ..Config::default()
+        }
+    }
+
+    fn describe(&self, info: &mut FrameworkInfo) {
+        super::describe(info);
+    }
+
+    fn on_wake(&mut self, cx: &mut Context<'_>, token: u64) {
+        match self.agenda.take(token) {
+            Some(Due::Start) => self.post(cx, &Arc::clone(&self.script).first),
+            Some(Due::Window(name)) => self.check_window(cx, &name),
+            None => self.requests.send(cx),
+        }
+    }
+
+    fn on_answer(&mut self, cx: &mut Context<'_>, id: u64, result: Result<Answer, Failure>) {
+        // Without a leader the due times cannot be read, so the post is repeated.
+        let result = result.and_then(|one| cx.leader().map(|_| one).ok_or(Failure::UnknownOutcome));
+        let Some(answered) = self.requests.on_answer(cx, id, result) else {
+            return;
+        };
+        let answer = answered.answer;
+        let answer = answer.and_then(|answer| answer.map_err(|error| error.to_string()));
+        // The report of an asynchronous job has no label. Its run may have ended before.
+        if let (Err(why), Some(name)) = (answer, answered.label.first()) {
+            self.refused.get_or_insert(Finding {
+                demand: format!("deploy {name}"),
+                found: format!("refused: {why}"),
+                broken_at: Some(cx.now()),
+            });
+        }
+        for name in &answered.label {
+            if let Some(status) = cx.leader().and_then(|leader| leader.job(name.as_str())) {
+                self.watch(cx, status);
+            }
+        }
+    }
+
+    fn on_output(&mut self, _: &mut Context<'_>, _: u64, output: Output) {
+        if let Output::Ended { record, .. } = output {
+            let names: &[&str] = match record.outcome {
+                Outcome::Succeeded => &["job_runs"],
+                Outcome::Failed => &["job_runs", "job_runs_failed"],
+                Outcome::Missed(_) => &["job_runs_missed"],
+                Outcome::Skipped(_) => &[],
+            };
+            for name in names {
+                *self.counts.entry(name).or_default() += record.count;
+            }
+        }
+    }
+
+    fn on_leader(&mut self, cx: &mut Context<'_>, term: u64) {
+        cx.request_in(term, Request::Secrets(self.script.secrets.clone()));
+        self.requests.on_leader(cx);
+    }
+
+    fn on_process_start(&mut self, cx: &mut Context<'_>, process: &Process) {
+        let (due, name) = run_of(&process.task.task_id).expect("the scheduler has made the id");
+        let (job, behaviour) = &self.jobs[name];
+        let script = Script::parse(&job.command).ok();
+        let mut program = super::program(behaviour, script, process, &mut self.rng);
+        program.watch.completion = job.time_limit;
+        cx.run_program(process, program);
+        if let Some(window) = self.windows.get_mut(name) {
+            window.started.insert(due);
+        }
+    }
+
+    fn on_process_end(&mut self, cx: &mut Context<'_>, process: &Process, status: Option<i32>) {
+        let task_id = process.task.task_id.clone();
+        let is_async = run_of(&task_id).is_some_and(|(_, name)| self.jobs[name].0.is_async);
+        if let Some(status) = status.filter(|_| is_async) {
+            let request = Request::Complete { task_id, status };
+            self.requests.push(cx, Vec::new(), request);
+        }
+    }
+
+    fn on_cue(&mut self, cx: &mut Context<'_>, cue: Cue<'_>) {
+        if let Cue::Step(index) = cue
+            && let Some(jobs) = Arc::clone(&self.script).steps.get(&index)
+        {
+            cx.note(|| format!("deploy {}", counted(&jobs.len(), "job")));
+            self.post(cx, jobs);
+        }
+    }
+
+    fn missing(&self, cx: &Context<'_>) -> Option<String> {
+        if !self.requests.is_empty() {
+            return Some("a job has not been accepted yet".into());
+        }
+        let leader = cx.leader()?;
+        let is_late = |why: &Waiting| {
+            matches!(
+                why,
+                Waiting::Offer(_) | Waiting::Master | Waiting::Start { .. }
+            )
+        };
+        let mut active = leader.jobs().filter(|status| !status.runs().is_empty());
+        active.find_map(|status| {
+            let name = &status.job().name;
+            let mut reasons = leader.why_waiting(name.as_str()).into_iter();
+            let why = reasons.find(is_late)?;
+            Some(format!("a run of {name} waits. {why}"))
+        })
+    }
+
+    fn findings(&self, cx: &Context<'_>) -> Vec<Finding> {
+        let finding = |(name, window): (&JobName, &Window)| {
+            // A run that has started is on time, even if its window is still open.
+            let is_open = |due: &&Wall| window.next.is_some_and(|next| **due >= next);
+            let kept = window.kept + window.started.iter().filter(is_open).count() as u64;
+            let (broken_at, found) = match &window.first_miss {
+                Some((at, what)) => {
+                    let all = kept + window.missed;
+                    (Some(*at), format!("{what} ({} of {all})", window.missed))
+                }
+                None if kept == 0 => {
+                    let found = "no run was due in time: a run begins at 2026-01-01T00:00:00Z";
+                    (Some(cx.now()), found.into())
+                }
+                None => (None, format!("{} started in time", counted(&kept, "run"))),
+            };
+            let within = show_duration(self.script.on_time[name]);
+            Finding {
+                demand: format!("on_time: {name} {within}"),
+                found,
+                broken_at,
+            }
+        };
+        let windows = self.windows.iter().map(finding);
+        self.refused.iter().cloned().chain(windows).collect()
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        self.counts.get(name).copied().unwrap_or(0)
+    }
+}

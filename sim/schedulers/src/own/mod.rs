@@ -1,0 +1,77 @@
+//! Users who run a scenario's own apps and jobs with the real schedulers. They send the
+//! definitions and the steps, simulate the programs, and check the scenario's demands.
+//!
+//! `tepui-definitions` reads the files, and prepares an [`AppScript`] and a [`JobScript`].
+
+mod apps;
+mod jobs;
+mod requests;
+
+pub use apps::{AppOrder, AppScript, AppSettings, refusal};
+pub use jobs::{JobScript, JobSettings, JobVersion};
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::executor::Watch;
+use tepui_core::frameworks::Script;
+use tepui_core::model::FrameworkInfo;
+use tepui_core::rng::Rng;
+use tepui_sim::replicated::{Process, Program};
+use tepui_sim::scenario::Behaviour;
+
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
+
+/// Draws what one process does. `script` is its command, if the simulator can read that.
+fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut Rng) -> Program {
+    let start = process.started + process.delay;
+    let exit = match how.runs_for {
+        Some(range) => Some((range.draw(rng), i32::from(how.fails.draw(rng)))),
+        None => script.and_then(|script| Some((script.runs_for?, script.exit_code.into()))),
+    };
+    let healthy_from = match how.healthy_after {
+        _ if how.never_healthy => Duration::MAX,
+        Some(range) => start + range.draw(rng),
+        None => start + HEALTHY_AFTER,
+    };
+    let hangs_at = how.hangs_after.map(|range| start + range.draw(rng));
+    Program {
+        exit: exit.map(|(after, status)| (start.saturating_add(after), status)),
+        healthy: healthy_from..hangs_at.unwrap_or(Duration::MAX),
+        stops_after: how.stops_after.draw(rng),
+        watch: Watch::default(),
+        check_timeout: Duration::ZERO,
+    }
+}
+
+/// Adds the capabilities with which `tepui service` and `tepui cron` subscribe.
+fn describe(info: &mut FrameworkInfo) {
+    info.capabilities.gpu_resources = true;
+    info.capabilities.multi_role = true;
+    info.capabilities.reservation_refinement = true;
+}
+
+/// What is to be done at each wake, by its token.
+#[derive(Debug)]
+struct Agenda<T> {
+    last: u64,
+    due: BTreeMap<u64, T>,
+}
+
+impl<T> Agenda<T> {
+    /// `first` is due at the start of the run.
+    fn new(first: T) -> Agenda<T> {
+        let due = BTreeMap::from([(0, first)]);
+        Agenda { last: 0, due }
+    }
+
+    /// Returns the token for the wake.
+    fn add(&mut self, what: T) -> u64 {
+        self.last += 1;
+        self.due.insert(self.last, what);
+        self.last
+    }
+
+    fn take(&mut self, token: u64) -> Option<T> {
+        self.due.remove(&token)
+    }
+}

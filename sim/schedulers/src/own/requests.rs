@@ -1,0 +1,88 @@
+//! Sends requests in order, and repeats each until a leader has answered it.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+use tepui_core::scheduler::replicated::{Failure, Replicated};
+use tepui_sim::replicated::Context;
+
+/// The token of the wake at which [`Requests::send`] must be called again.
+pub(super) const RETRY: u64 = u64::MAX;
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// The requests that have no answer yet, each with the caller's label `T`.
+#[derive(Debug)]
+pub(super) struct Requests<L: Replicated, T> {
+    waiting: VecDeque<(T, L::Request)>,
+    /// The id under which the first one was sent.
+    sent: Option<u64>,
+    /// Whether an earlier attempt of the first one may have had its effect.
+    is_repeated: bool,
+}
+
+/// The final answer to a request.
+pub(super) struct Answered<L: Replicated, T> {
+    pub label: T,
+    /// `Err` if the scheduler's store is full.
+    pub answer: Result<L::Answer, String>,
+    pub was_repeated: bool,
+}
+
+impl<L: Replicated, T> Requests<L, T> {
+    pub fn new() -> Requests<L, T> {
+        Requests {
+            waiting: VecDeque::new(),
+            sent: None,
+            is_repeated: false,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub fn push(&mut self, cx: &mut Context<'_, L>, label: T, request: L::Request) {
+        self.waiting.push_back((label, request));
+        self.send(cx);
+    }
+
+    pub fn send(&mut self, cx: &mut Context<'_, L>) {
+        let Some((_, request)) = self.waiting.front().filter(|_| self.sent.is_none()) else {
+            return;
+        };
+        // A replaced leader that is paused would hold the request, and all behind it.
+        match cx.term().filter(|_| cx.is_subscribed()) {
+            Some(term) => self.sent = Some(cx.request_in(term, request.clone())),
+            None => cx.wake_after(RETRY_AFTER, RETRY),
+        }
+    }
+
+    /// Call this for each new leader. The earlier one may never answer.
+    pub fn on_leader(&mut self, cx: &mut Context<'_, L>) {
+        self.is_repeated |= self.sent.take().is_some();
+        self.send(cx);
+    }
+
+    /// Returns `None` if the request is sent again, or is not one of these.
+    pub fn on_answer(
+        &mut self,
+        cx: &mut Context<'_, L>,
+        id: u64,
+        result: Result<L::Answer, Failure>,
+    ) -> Option<Answered<L, T>> {
+        self.sent.take_if(|sent| *sent == id)?;
+        if let Err(failure) = &result
+            && !matches!(failure, Failure::Full { .. })
+        {
+            self.is_repeated |= *failure == Failure::UnknownOutcome;
+            cx.wake_after(RETRY_AFTER, RETRY);
+            return None;
+        }
+        let (label, _) = self.waiting.pop_front()?;
+        self.send(cx);
+        Some(Answered {
+            label,
+            answer: result.map_err(|failure| failure.to_string()),
+            was_repeated: std::mem::take(&mut self.is_repeated),
+        })
+    }
+}

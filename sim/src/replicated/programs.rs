@@ -1,0 +1,110 @@
+//! What the users of a scenario's own apps and jobs exchange with the run. This is not a part of
+//! the API for authors.
+
+use super::{Action, Context, Process};
+use crate::machine::SimNode;
+use crate::node::NodeIndex;
+use std::ops::Range;
+use std::time::Duration;
+use tepui_core::executor::Watch;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::scheduler::replicated::Replicated;
+use tepui_core::time::Now;
+
+/// What one process does, in place of its command. Moments are values of [`Context::now`].
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// When it exits by itself, and its status.
+    pub exit: Option<(Duration, i32)>,
+    /// When it answers. Before that, checks fail at once; afterwards they time out.
+    pub healthy: Range<Duration>,
+    /// The time from SIGTERM until it exits.
+    pub stops_after: Duration,
+    /// The health check and the time limit that its executor applies.
+    pub watch: Watch,
+    /// The timeout of that health check.
+    pub check_timeout: Duration,
+}
+
+/// Something that the run reports to the users.
+#[derive(Clone, Copy, Debug)]
+pub enum Cue<'a> {
+    /// The step with this index in [`Scenario::steps`](crate::scenario::Scenario::steps) is due.
+    Step(usize),
+    /// The task's process has received a signal.
+    Signalled(&'a TaskId),
+    /// A partition may have begun or ended.
+    Network,
+}
+
+/// The result of one demand.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// What was demanded, such as `serving: /shop 4`.
+    pub demand: String,
+    /// What happened.
+    pub found: String,
+    /// The first moment at which the demand was broken.
+    pub broken_at: Option<Duration>,
+}
+
+impl<'a, L: Replicated> Context<'a, L> {
+    /// Sets what a process does. Call this when it starts.
+    #[doc(hidden)]
+    pub fn run_program(&mut self, process: &Process, program: Program) {
+        let task_id = process.task.task_id.clone();
+        self.actions.push(Action::Program(task_id, program));
+    }
+
+    /// Sets the value of a gauge.
+    #[doc(hidden)]
+    pub fn gauge(&mut self, name: String, value: usize) {
+        self.actions.push(Action::Gauge(name, value as u64));
+    }
+
+    /// Reports one of the occurrences that steps can wait for.
+    #[doc(hidden)]
+    pub fn occur(&mut self, name: &'static str) {
+        self.actions.push(Action::Occur(name));
+    }
+
+    /// What the clocks of [`Self::leader`] show.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leader_now(&self) -> Option<Now> {
+        let (node, _) = self.group.leader(self.world)?;
+        Some(self.world.node(node).clock.read(self.world.now))
+    }
+
+    /// The first node with this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<NodeIndex> {
+        self.world.named(name).first().copied()
+    }
+
+    /// The name of a node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name_of(&self, node: NodeIndex) -> &'a str {
+        &self.world.node(node).name
+    }
+
+    /// The id of an agent that has registered.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agent_id(&self, node: NodeIndex) -> Option<&'a AgentId> {
+        match &self.world.node(node).machine {
+            Some(SimNode::Agent(agent)) => agent.agent_id(),
+            _ => None,
+        }
+    }
+
+    /// Whether no partition separates two nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_linked(&self, one: NodeIndex, other: NodeIndex) -> bool {
+        let partitions = &self.world.net.partitions;
+        !partitions.blocks(one, other) && !partitions.blocks(other, one)
+    }
+}

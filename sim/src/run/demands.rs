@@ -1,0 +1,118 @@
+//! Demands that are checked while faults last: the bounds after each fault, and those that the
+//! users of apps and jobs check.
+
+use super::goals::Goal;
+use super::{Judged, Planned, Run};
+use crate::observe::Witness;
+use crate::replicated::Finding;
+use crate::scenario::GOALS;
+use crate::time::SimTime;
+use crate::units::show_duration;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::words::counted;
+
+/// The state of the bounds of `expect.after_each_fault`.
+#[derive(Debug, Default)]
+pub(super) struct Bounds {
+    last_fault: Option<SimTime>,
+    /// By the place of a bound in the scenario: how often it held.
+    held: BTreeMap<usize, u64>,
+    /// The same for its first failure.
+    broken: BTreeMap<usize, (Duration, String)>,
+}
+
+impl Run<'_> {
+    /// Plans the checks for a fault that begins now.
+    pub(super) fn plan_bounds(&mut self) {
+        let now = self.world.now;
+        if self.bounds.last_fault.replace(now) == Some(now) {
+            return;
+        }
+        let bounds = self.plan.scenario.expect.after_each_fault.values();
+        for (place, within) in bounds.enumerate() {
+            self.plan(now + within.0, Planned::Bound(place, now));
+        }
+    }
+
+    pub(super) fn check_bound(&mut self, place: usize, fault: SimTime) {
+        // A later fault has begun the time again.
+        if self.bounds.last_fault != Some(fault) {
+            return;
+        }
+        let mut names = self.plan.scenario.expect.after_each_fault.keys();
+        let name = names.nth(place).expect("the check was planned for it");
+        let Some(missing) = self.shortfall(name) else {
+            *self.bounds.held.entry(place).or_default() += 1;
+            return;
+        };
+        let [now, fault] = [self.world.now, fault].map(|at| at.since(SimTime::ZERO));
+        let (after, fault) = (show_duration(now - fault), show_duration(fault));
+        let found = format!("{after} after the fault at {fault}: {missing}");
+        self.bounds.broken.entry(place).or_insert((now, found));
+    }
+
+    /// What a goal or an app lacks now.
+    fn shortfall(&mut self, name: &str) -> Option<String> {
+        let Some(name) = GOALS.iter().find(|goal| **goal == name) else {
+            let mut groups = self.world.groups.iter().enumerate();
+            return groups.find_map(|(i, group)| group.users().shortfall(&self.world, i, name));
+        };
+        let mut goals = [Goal {
+            name,
+            within: None,
+            reached: None,
+            missing: String::new(),
+            too_late: false,
+        }];
+        self.check_goals(&mut goals, self.world.now);
+        let [goal] = goals;
+        goal.reached.is_none().then_some(goal.missing)
+    }
+
+    /// Continues the run until the bounds of the last fault are checked.
+    pub(super) fn await_bounds(&mut self) {
+        let longest = self.plan.scenario.expect.after_each_fault.values().max();
+        if let Some((fault, within)) = self.bounds.last_fault.zip(longest) {
+            self.advance(fault + within.0 + super::SETTLE);
+        }
+    }
+
+    /// The results of all demands.
+    pub(super) fn demands(&self) -> Vec<Judged> {
+        let groups = self.world.groups.iter().enumerate();
+        let of_users = groups.flat_map(|(i, group)| group.users().findings(&self.world, i));
+        let bounds = self.plan.scenario.expect.after_each_fault.iter();
+        let bounds = bounds.enumerate().map(|(place, (name, within))| {
+            let end = self.world.now.since(SimTime::ZERO);
+            let (broken_at, found) = match self.bounds.broken.get(&place) {
+                Some((at, found)) => (Some(*at), found.clone()),
+                None => match self.bounds.held.get(&place) {
+                    Some(times) => (None, format!("held after {}", counted(times, "fault"))),
+                    None => (Some(end), "no fault happened so long before the end".into()),
+                },
+            };
+            Finding {
+                demand: format!("after_each_fault: {name} {}", show_duration(within.0)),
+                found,
+                broken_at,
+            }
+        });
+        let judged = |finding: Finding| Judged {
+            expectation: finding.demand,
+            held: finding.broken_at.is_none(),
+            events: Vec::from_iter(finding.broken_at.map(|at| Witness {
+                at: SimTime::ZERO + at,
+                text: "first broken".into(),
+            })),
+            found: finding.found,
+        };
+        of_users.chain(bounds).map(judged).collect()
+    }
+
+    /// One of the counts that the users of apps and jobs keep.
+    pub(super) fn count_of_users(&self, name: &str) -> u64 {
+        let groups = self.world.groups.iter();
+        groups.map(|group| group.users().count(name)).sum()
+    }
+}
