@@ -28,7 +28,7 @@ const GROUPS: [(&str, &str); 9] = [
         "Security",
         "login whoami secret principal token who-can audit hosts authority security",
     ),
-    ("Plan and rehearse", "plan sim"),
+    ("Plan and rehearse", "rehearse plan sim"),
     ("Your terminal", "context completion man"),
 ];
 

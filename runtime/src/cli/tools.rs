@@ -15,6 +15,8 @@ pub(super) enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Try a change on a simulated copy of the cluster. The cluster itself is only read.
+    Rehearse(Box<tepui_rehearse::Flags>),
     /// Plan capacity: what really fits, what is stranded, what can be switched off.
     #[command(disable_help_flag = true)]
     Plan {
@@ -27,12 +29,31 @@ pub(super) enum Command {
 /// Runs the simulator or the planner.
 pub(super) fn run(command: Command) -> ExitCode {
     match command {
-        Command::Sim { arguments } => {
-            let schedulers = tepui_definitions::schedulers();
-            tepui_sim::cli::run_watched(arguments, &schedulers, &process::watch_interrupts)
-        }
+        Command::Sim { arguments } => sim(arguments),
+        Command::Rehearse(flags) => tepui_rehearse::run(&flags),
         Command::Plan { arguments } => tepui_plan_cli::cli::run(arguments, &ask_master),
     }
+}
+
+/// Runs `tepui sim`. What needs ports or processes is in packages above the simulator.
+fn sim(arguments: Vec<OsString>) -> ExitCode {
+    let (schedulers, watch) = (tepui_definitions::schedulers(), &process::watch_interrupts);
+    if let Some(code) = tepui_real::run(&arguments, &schedulers) {
+        return code;
+    }
+    match arguments.first().and_then(|word| word.to_str()) {
+        Some("serve") => tepui_serve::run(arguments.into_iter().skip(1), &schedulers, watch),
+        _ => tepui_sim::cli::run_described(arguments, &schedulers, watch, describe_sim),
+    }
+}
+
+fn describe_sim(command: clap::Command) -> clap::Command {
+    let real = clap::Arg::new("real").long("real");
+    let real = real.help("Also run one file with one seed on real processes, and compare the runs");
+    let real = real.action(clap::ArgAction::SetTrue);
+    let command = command.mut_subcommand("run", |run| run.arg(real));
+    let about = "Answer the scheduler API on a real port, from a simulated cluster";
+    command.subcommand(clap::Command::new("serve").about(about))
 }
 
 /// Requests a page of the leader. `from` has any of the forms that `--master` takes, or is the name

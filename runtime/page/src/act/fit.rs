@@ -1,7 +1,7 @@
 //! Whether a change fits, by the planner's arithmetic. The order of events is not considered:
 //! `tepui rehearse` simulates that.
 
-use crate::model::{Agent, AgentState, Amounts, Cluster, Task};
+use crate::model::{Agent, AgentState, Amounts, Cluster, Task, host_alone};
 use crate::text::counted;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -205,7 +205,7 @@ fn machine(agent: &Agent, all: &Amounts, is_closed: bool) -> Machine {
     let attributes = agent.attributes.iter();
     Machine {
         name: agent.id.to_string(),
-        hostname: agent.hostname.to_string(),
+        hostname: host_alone(&agent.hostname).to_owned(),
         capacity: Capacity {
             cpu_milli: all.cpu_milli,
             memory_mib: all.memory_mib,

@@ -2,7 +2,7 @@
 
 use super::{Act, MachineName, TaskName};
 use crate::html::{link, mib, of_cpus};
-use crate::model::{Agent, Amounts, Cluster, Framework};
+use crate::model::{Agent, Amounts, Cluster, Framework, host_alone};
 use crate::query::start;
 use crate::text::counted;
 use crate::time::span;
@@ -279,13 +279,11 @@ fn drain(
     if let Some(verdict) = super::fit::elsewhere(&agents, cluster) {
         preview.say_fit(verdict);
         let drains = agents.iter().map(|agent| {
+            let host = host_alone(&agent.hostname);
+            // The name of a host stands for all its agents.
             let all = cluster.agents().values();
-            let is_unique = all.filter(|one| one.hostname == agent.hostname).count() == 1;
-            let name = if is_unique {
-                &agent.hostname
-            } else {
-                &agent.id
-            };
+            let is_alone = all.filter(|one| host_alone(&one.hostname) == host).count() == 1;
+            let name = if is_alone { host } else { &agent.id };
             format!("--drain={name}")
         });
         preview.rehearse = ["rehearse".into()].into_iter().chain(drains).collect();

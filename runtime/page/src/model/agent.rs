@@ -2,6 +2,7 @@ use super::Amounts;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// What the executors of one agent really use with their tasks, by framework and executor id.
@@ -125,6 +126,15 @@ pub struct Agent {
     pub pings_missed: u32,
     /// When a drain must be over, if the operator set a time.
     pub drain_ends_at: Option<Moment>,
+}
+
+/// The host of an agent, without the port that is shown if it has no name.
+#[must_use]
+pub fn host_alone(shown: &str) -> &str {
+    let parts = shown.rsplit_once(':');
+    let host = parts.map(|(host, _)| host);
+    host.filter(|host| host.parse::<IpAddr>().is_ok())
+        .unwrap_or(shown)
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

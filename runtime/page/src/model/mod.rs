@@ -14,7 +14,7 @@ mod sandboxes;
 mod task;
 mod tasks;
 
-pub use agent::{Agent, AgentState, Executor, Measured, Volume};
+pub use agent::{Agent, AgentState, Executor, Measured, Volume, host_alone};
 pub use amounts::{Amounts, milli};
 pub use cluster::{About, Cluster, Totals};
 pub use failures::{Failing, Failures};

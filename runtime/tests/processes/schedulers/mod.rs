@@ -9,6 +9,7 @@ mod jepsen;
 mod marathon;
 mod masters;
 mod pages;
+mod rehearse;
 
 use crate::support::cluster::Cluster;
 use std::path::PathBuf;

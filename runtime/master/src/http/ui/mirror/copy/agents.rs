@@ -166,11 +166,3 @@ pub fn gone(id: &str, since: Wall, texts: &mut Texts) -> Agent {
         ..described(&info, texts)
     }
 }
-
-/// The host of an agent, without the port that is shown if it has no name.
-pub fn host_alone(shown: &str) -> &str {
-    let parts = shown.rsplit_once(':');
-    let host = parts.map(|(host, _)| host);
-    host.filter(|host| host.parse::<IpAddr>().is_ok())
-        .unwrap_or(shown)
-}

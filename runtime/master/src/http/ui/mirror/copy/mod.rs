@@ -5,10 +5,11 @@ mod frameworks;
 mod masters;
 mod tasks;
 
-pub use agents::{agent, gone, host_alone, missing};
+pub use agents::{agent, gone, missing};
 pub use frameworks::{ended_framework, framework, offer, offers};
 pub use masters::{maintenance, masters, without_leader};
 pub use tasks::task;
+pub use tepui_page::model::host_alone;
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,0 +1,235 @@
+//! Rehearsals on saved copies.
+
+use crate::{Flags, copy, rehearse};
+use clap::Parser;
+use serde_json::{Value, json};
+use std::ffi::OsString;
+use std::process::ExitCode;
+use tempfile::TempDir;
+use tepui_base::cli::Failure;
+
+/// Saved from a real cluster, and never changed: later releases must read it. There are four agents
+/// with 4 CPUs in two racks. `/shop` has four instances with 2.5 CPUs, `/api` has one in each rack,
+/// and the job `backup` can run on `127.0.0.14` only.
+const VERSION_1: &str = include_str!("copy_version_1.json");
+
+#[derive(Parser)]
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// A folder with `copy.json`.
+struct Folder(TempDir);
+
+impl Folder {
+    fn with(edit: impl FnOnce(&mut Value)) -> Folder {
+        let folder = Folder(TempDir::new().unwrap());
+        let mut copy = serde_json::from_str(VERSION_1).unwrap();
+        edit(&mut copy);
+        folder.write("copy.json", &copy);
+        folder
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    fn write(&self, name: &str, value: &Value) {
+        std::fs::write(self.path(name), value.to_string()).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    /// The exit code and the output. `@` stands for the folder.
+    fn run(&self, words: &str) -> (u8, String) {
+        let runs = if words.contains("--runs") {
+            ""
+        } else {
+            "--runs 2 "
+        };
+        let words = format!("rehearse --from @copy.json {runs}{words}");
+        let words = words
+            .split(' ')
+            .map(|word| word.replace('@', &self.path("")));
+        let mut out = String::new();
+        let say = &mut |line: &str| out += &format!("{line}\n");
+        match rehearse(&Arguments::parse_from(words).flags, say, &|_| {}) {
+            Ok(code) => (code, out),
+            Err(failure) => (failure.code, failure.message),
+        }
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &str, code: u8, parts: &[&str]) {
+        let (found, out) = self.run(words);
+        assert_eq!(found, code, "{out}");
+        for part in parts {
+            assert!(out.contains(part), "no '{part}' in:\n{out}");
+        }
+    }
+
+    fn repeat(&self, name: &str) -> ExitCode {
+        let words = ["run", &self.path(name), "--seeds", "1..2"].map(OsString::from);
+        tepui_sim::cli::run_with(&tepui_definitions::schedulers(), words)
+    }
+}
+
+fn shop(least: f64) -> Value {
+    json!({
+        "id": "/shop", "cmd": "serve --key=hunter2", "cpus": 2.5, "mem": 256, "instances": 4,
+        "env": { "PASSWORD": "hunter2" }, "labels": { "token": "hunter2" },
+        "fetch": [{ "uri": "https://user:hunter2@example.com/a" }],
+        "healthChecks": [{ "protocol": "HTTP", "path": "/?key=hunter2", "intervalSeconds": 2 }],
+        "upgradeStrategy": { "minimumHealthCapacity": least },
+    })
+}
+
+#[test]
+fn an_upgrade_without_room_gets_remedies_and_its_scenario_fails_too() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(1.0));
+    let parts = [
+        "Goes wrong: the change of /shop is not over after 5 min",
+        "minimumHealthCapacity to 0.75",
+        "Add 1 agent like",
+    ];
+    let words = "@shop.json --within 5min --scenario @s.yaml --html @s.html";
+    folder.expect(words, 1, &parts);
+    assert_eq!(folder.repeat("s.yaml"), ExitCode::from(4));
+    assert!(folder.read("s.html").contains(parts[0]));
+    assert!(!(folder.read("s.yaml") + &folder.read("s.html")).contains("hunter2"));
+}
+
+#[test]
+fn an_upgrade_that_fits_is_answered_first_and_the_same_on_any_number_of_cores() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(0.75));
+    let parts = [
+        "So far: Fits. At least 3 of 4 instances of /shop serve in all 4 runs",
+        "\nFits. At least 3 of 4 instances of /shop serve in all 6 runs, and it is done after",
+    ];
+    folder.expect("@shop.json --runs 6 --scenario @s.yaml", 0, &parts);
+    assert_eq!(folder.repeat("s.yaml"), ExitCode::SUCCESS);
+    let (_, json) = folder.run("@shop.json --json --jobs 1");
+    assert_eq!(json, folder.run("@shop.json --json --jobs 3").1);
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["verdict"], "fits");
+    assert_eq!(json["run"]["apps"][0]["least_serving"], 3);
+    folder.expect(
+        "@shop.json --at-least /shop=4",
+        1,
+        &["only 3 of 4 instances"],
+    );
+}
+
+#[test]
+fn new_versions_that_do_not_work_go_wrong() {
+    let folder = Folder::with(|_| {});
+    folder.write("shop.json", &shop(0.75));
+    folder.expect(
+        "@shop.json --never-healthy --within 5min",
+        1,
+        &["is not over"],
+    );
+    // This deployment is done before the first crash.
+    folder.expect("--restart /api --crashes-after 1min", 1, &["of /api serve"]);
+    folder.expect(
+        "--restart /api --crashes-after 0s --within 5min",
+        1,
+        &["is not over"],
+    );
+}
+
+/// Gives each agent 8 CPUs.
+fn with_room(copy: &mut Value) {
+    for agent in crate::strip::items_at(copy, "/slaves") {
+        let all = crate::strip::items_at(agent, "/unreserved_resources_full");
+        let cpus = all.iter_mut().find(|one| one["name"] == "cpus").unwrap();
+        cpus["scalar"]["value"] = 8.into();
+    }
+}
+
+#[test]
+fn each_host_is_lost_and_jobs_that_need_it_are_found() {
+    let folder = Folder::with(with_room);
+    let parts = ["with 1 of 4 losses: 127.0.0.14.", "backup"];
+    folder.expect("--lose-any host --runs 100 --within 5min", 1, &parts);
+    folder.expect("--drain 127.0.0.11", 0, &["Fits."]);
+    folder.expect(
+        "--lose rack=r1 --within 5min",
+        1,
+        &["/api: 1 of 2 instances serve"],
+    );
+}
+
+#[test]
+fn a_loss_in_the_middle_of_a_change_is_shown_alone_if_that_is_enough() {
+    let words = "--restart /api --lose 127.0.0.11 --within 5min";
+    let parts = [
+        "Goes wrong: the loss of 127.0.0.11 is not over",
+        "is not needed for that",
+    ];
+    Folder::with(|_| {}).expect(words, 1, &parts);
+    Folder::with(with_room).expect(words, 0, &["Fits."]);
+}
+
+#[test]
+fn tasks_that_are_not_simulated_count_for_the_quota() {
+    let folder = Folder::with(|copy| {
+        copy["roles"] = json!([{ "name": "web", "quota": { "limit": { "cpus": 12 } } }]);
+        for framework in crate::strip::items_at(copy, "/frameworks") {
+            framework["roles"] = json!(["web"]);
+            let tasks = crate::strip::items_at(framework, "/tasks").iter_mut();
+            tasks.for_each(|task| task["role"] = "web".into());
+        }
+    });
+    let app = |count: u32| json!({ "id": "new", "cmd": "x", "cpus": 0.5, "instances": count });
+    folder.write("two.json", &app(2));
+    folder.expect("@two.json", 0, &["Fits."]);
+    folder.write("three.json", &app(3));
+    let parts = ["Set instances to 2", "Lift the limit of role web"];
+    folder.expect("@three.json --within 5min", 1, &parts);
+}
+
+#[test]
+fn bad_input_is_refused() {
+    let folder = Folder::with(|_| {});
+    folder.expect("--scale /nothing=1", 3, &["there is no app /nothing"]);
+    folder.expect("--drain rack=r9", 3, &["no machine has rack=r9"]);
+    folder.expect("--scale /api=60000", 2, &["at most 50000 instances"]);
+    folder.expect("--scale /api=1 --never-healthy", 2, &["use --restart"]);
+    folder.write(
+        "bad.json",
+        &json!({ "id": "/a", "cmd": "x", "cpus": "many" }),
+    );
+    folder.expect("@bad.json", 2, &["bad.json", "cpus"]);
+    let later = Folder::with(|copy| copy["tepui_copy"] = 2.into());
+    later.expect("--restart /api", 2, &["version 2"]);
+    let other = Folder::with(|copy| *copy = json!([]));
+    other.expect("--restart /api", 2, &["no copy of a cluster"]);
+}
+
+#[test]
+fn a_copy_has_its_version_and_no_values_that_could_be_secret() {
+    let mut state: Value = serde_json::from_str(VERSION_1).unwrap();
+    state["flags"] = json!({ "zk": "hunter2" });
+    let task = &mut crate::strip::items_at(&mut state, "/frameworks")[0]["tasks"];
+    *task = json!([{ "id": "a", "labels": [{ "key": "token", "value": "hunter2" }] }]);
+    let job = json!({ "name": "j", "command": "hunter2", "arguments": ["hunter2"] });
+    let get = &mut |path: &str| {
+        let page = match path.split('?').next() {
+            Some("/tepui/v1/apps") => json!({ "items": [{ "definition": shop(1.0) }] }),
+            Some("/tepui/v1/jobs") => json!({ "items": [{ "definition": job }] }),
+            _ => state.clone(),
+        };
+        Ok::<_, Failure>(page.to_string().into_bytes())
+    };
+    let (copy, _) = copy::take(get, ["", ""]).unwrap();
+    assert_eq!(copy["tepui_copy"], 1);
+    assert_eq!(copy["slaves"], state["slaves"]);
+    assert_eq!(copy["apps"]["items"][0]["definition"]["cpus"], 2.5);
+    assert!(!copy.to_string().contains("hunter2"), "{copy}");
+}

@@ -1,0 +1,236 @@
+//! The answer and its assumptions, as sentences.
+
+use crate::change::Change;
+use crate::runs::{Played, Serving, Wrong};
+use crate::scenario::{jobs, simulated};
+use crate::twin::Twin;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tepui_core::words::by_number;
+use tepui_page::text::{counted, ended};
+
+/// At most this many apps or hosts are named one by one.
+const NAMED: usize = 5;
+
+/// As in `40 s` or `2 min 5 s`.
+pub fn time(time: Duration) -> String {
+    let seconds = time.as_secs_f64().round() as u64;
+    match (seconds / 60, seconds % 60) {
+        (0, _) if time.as_millis() % 1000 >= 50 && seconds < 3 => {
+            format!("{:.1} s", time.as_secs_f64())
+        }
+        (0 | 1, _) => format!("{seconds} s"),
+        (minutes, 0) => format!("{minutes} min"),
+        (minutes, seconds) => format!("{minutes} min {seconds} s"),
+    }
+}
+
+fn between([least, most]: [Duration; 2]) -> String {
+    match [time(least), time(most)] {
+        [least, most] if least == most => most,
+        [least, most] => format!("{least} to {most}"),
+    }
+}
+
+fn some(names: &[&str]) -> String {
+    match names.len().saturating_sub(NAMED) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names[..NAMED].join(", ")),
+    }
+}
+
+/// The app of a run with the smallest share of instances that served all the time.
+pub fn weakest(run: &Played) -> Option<(&String, &Serving, u32)> {
+    let sized = run
+        .apps
+        .iter()
+        .map(|(id, one)| (id, one, one.before.min(one.wanted)));
+    let sized = sized.filter(|(.., size)| *size > 0);
+    sized.min_by_key(|(_, one, size)| share(one.least, *size))
+}
+
+/// In millionths.
+pub fn share(part: u32, all: u32) -> u64 {
+    u64::from(part.min(all)) * 1_000_000 / u64::from(all)
+}
+
+/// The answer if all runs went well. `worst` is one of them.
+pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
+    let [median, longest] = times.map(time);
+    let which = match runs {
+        1 => "the only run".to_owned(),
+        _ => format!("all {}", counted(runs, "run")),
+    };
+    let done = match median == longest {
+        true => format!("done after {median}"),
+        false => format!("done after {median} (at most {longest})"),
+    };
+    let Some((id, serving, size)) = weakest(worst) else {
+        return format!("Fits. In {which}, it is {done}.");
+    };
+    let (least, all) = (serving.least.min(size), counted(size, "instance"));
+    let serve = by_number(&least, "serves", "serve");
+    format!("Fits. At least {least} of {all} of {id} {serve} in {which}, and it is {done}.")
+}
+
+/// What happens in the run of a seed, as in `the loss of web-7, 12 s into the change of /shop`.
+pub fn what(change: &Change, seed: u64) -> String {
+    let mut names: Vec<&str> = change.after.keys().map(|id| &**id).collect();
+    names.extend(change.job.iter().filter_map(|job| job["name"].as_str()));
+    let mut parts = Vec::from_iter(
+        change
+            .deploys()
+            .then(|| format!("the change of {}", some(&names))),
+    );
+    let [_, drain, loss] = change.times(seed);
+    let drained = Some(&change.drain).filter(|hosts| !hosts.machines.is_empty());
+    for (word, hosts, after) in [("drain", drained, drain), ("loss", change.lost(seed), loss)] {
+        parts.extend(hosts.map(|hosts| match parts.is_empty() {
+            true => format!("the {word} of {}", hosts.name),
+            false => format!("the {word} of {} after {}", hosts.name, time(after)),
+        }));
+    }
+    parts.join(" with ")
+}
+
+/// The answer about a run that went wrong.
+pub fn goes_wrong(change: &Change, run: &Played, wrong: &Wrong) -> String {
+    let what = what(change, run.seed);
+    match wrong {
+        Wrong::Broken(why) => format!("The simulation failed in {what}: {}", ended(why)),
+        Wrong::NotDone(why) => {
+            let within = time(change.within);
+            format!(
+                "Goes wrong: {what} is not over after {within}. {}",
+                ended(why)
+            )
+        }
+        Wrong::TooFew(id) => {
+            let Serving {
+                least,
+                floor,
+                wanted,
+                short_for,
+                at_end,
+                ..
+            } = run.apps[id];
+            let serve = match least {
+                0 => format!("no instance of {id} serves"),
+                _ => format!(
+                    "only {least} of {wanted} instances of {id} {}, and {floor} must",
+                    by_number(&least, "serves", "serve")
+                ),
+            };
+            let more = if at_end < floor { " or more" } else { "" };
+            format!(
+                "Goes wrong: in {what}, {serve}. That lasts {}{more}.",
+                time(short_for)
+            )
+        }
+    }
+}
+
+/// In how many of the runs, and with which of several losses, it went wrong.
+pub fn how_often(change: &Change, runs: &[Played]) -> String {
+    let failed = || runs.iter().filter(|run| run.wrong.is_some());
+    let text = format!(
+        "{} of {} went wrong",
+        failed().count(),
+        counted(runs.len(), "run")
+    );
+    if change.losses.len() < 2 {
+        return text + ".";
+    }
+    let names: BTreeSet<&str> = failed()
+        .filter_map(|run| Some(&*change.lost(run.seed)?.name))
+        .collect();
+    let tried = change.losses.len().min(runs.len());
+    let (count, names) = (names.len(), some(&Vec::from_iter(names)));
+    format!("{text}, with {count} of {tried} losses: {names}.")
+}
+
+/// What the answer rests on. `run` is the run that is shown, and `runs` is how many there were.
+pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<String> {
+    let (programs, snapshot) = (&change.programs, &twin.snapshot);
+    let mut all = vec![format!(
+        "A program serves {} after its start, and ends {} after SIGTERM (--healthy-after, \
+         --stops-after).",
+        between(programs.healthy_after),
+        between(programs.stops_after)
+    )];
+    if !change.definitions.is_empty() {
+        all.push(match (programs.never_healthy, programs.crashes_after) {
+            (false, None) => "The new version works (--never-healthy, --crashes-after).".into(),
+            (false, Some(times)) => format!("The new version fails after {}.", between(times)),
+            (true, _) => "The new version never serves.".into(),
+        });
+    }
+    let floors = run.apps.iter().filter(|(_, serving)| serving.floor > 0);
+    let floors: Vec<String> = floors
+        .map(|(id, one)| format!("{} of {id}", one.floor))
+        .collect();
+    let serve = match &floors[..] {
+        [] => String::new(),
+        all => format!(
+            ", and {} must serve (--at-least)",
+            some(&Vec::from_iter(all.iter().map(|one| &**one)))
+        ),
+    };
+    all.push(format!(
+        "It must be done within {} (--within){serve}.",
+        time(change.within)
+    ));
+    match change.losses.len() {
+        0 => {}
+        count if count > runs => all.push(format!(
+            "Only the {runs} of {count} losses with the most tasks were tried (--runs)."
+        )),
+        _ => all.push("A lost host never returns, and is not marked gone by an operator.".into()),
+    }
+    let apps = simulated(twin, change, run.seed);
+    let tasks: usize = apps.values().map(|service| service.tasks.len()).sum();
+    let job_runs = jobs(twin, change, run.seed).len();
+    all.push(format!(
+        "Simulated: {}, {} and {}. The other {} keep their resources, and no others start.",
+        counted(snapshot.machines.len(), "agent"),
+        counted(run.apps.len(), "app"),
+        counted(job_runs, "job run"),
+        counted(snapshot.running.len() - tasks, "task"),
+    ));
+    all.push("Masters and schedulers have their default settings, and do not fail.".into());
+    all.extend(doubts(twin, change, run.seed));
+    all
+}
+
+fn doubts(twin: &Twin, change: &Change, seed: u64) -> Vec<String> {
+    let mut all = twin.doubts.clone();
+    let unsettled = twin
+        .apps
+        .iter()
+        .filter(|(_, one)| !matches!(&*one.status, "running" | "suspended"));
+    let unsettled: Vec<&str> = unsettled.map(|(id, _)| &**id).collect();
+    if !unsettled.is_empty() {
+        all.push(format!(
+            "Not all instances of {} serve now. Those that run count as serving, and those that \
+             wait are left out, though they may take room first.",
+            some(&unsettled)
+        ));
+    }
+    let of_apps: BTreeSet<usize> = twin
+        .apps
+        .values()
+        .flat_map(|one| one.tasks.clone())
+        .collect();
+    let running = twin.snapshot.running.iter().enumerate();
+    let others =
+        running.filter(|(at, one)| !of_apps.contains(at) && change.removes(one.machine, seed));
+    match others.count() {
+        0 => {}
+        count => all.push(format!(
+            "Jobs and other frameworks lose {}, and start none again. `tepui plan what-if` shows \
+             whether there is room for that.",
+            counted(count, "task")
+        )),
+    }
+    all
+}
