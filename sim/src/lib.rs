@@ -18,6 +18,8 @@ pub mod clock;
 #[doc(hidden)]
 pub mod disk;
 #[doc(hidden)]
+pub mod explain;
+#[doc(hidden)]
 pub mod framework;
 #[doc(hidden)]
 pub mod hash;

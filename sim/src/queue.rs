@@ -6,6 +6,7 @@
 //! every event moves a few times through contiguous memory, and events of the same time stay in
 //! their order.
 
+use crate::observe::Tracer;
 use crate::time::SimTime;
 use std::collections::VecDeque;
 
@@ -23,6 +24,7 @@ pub struct Queue<E> {
     /// A bit for each bucket that has events.
     occupied: u64,
     count: usize,
+    tracer: Tracer,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,7 @@ impl<E> Default for Queue<E> {
             buckets: std::array::from_fn(empty),
             occupied: 0,
             count: 0,
+            tracer: Tracer::default(),
         }
     }
 }
@@ -55,7 +58,18 @@ impl<E> Queue<E> {
     pub fn push(&mut self, at: SimTime, event: E) {
         assert!(at >= self.last, "time never goes back");
         self.count += 1;
+        self.tracer.with(|trace| trace.story.plan(at.0));
         self.sort_in(at, event);
+    }
+
+    /// Reports the present entries to a tracer, and all later changes.
+    pub(crate) fn trace(&mut self, tracer: &Tracer) {
+        let later = self.buckets.iter().flat_map(|bucket| &bucket.events);
+        let due = self.due.iter().map(|_| self.last);
+        for at in due.chain(later.map(|(at, _)| *at)) {
+            tracer.with(|trace| trace.story.plan(at.0));
+        }
+        self.tracer = tracer.clone();
     }
 
     fn sort_in(&mut self, at: SimTime, event: E) {
@@ -79,6 +93,7 @@ impl<E> Queue<E> {
             self.spread();
         }
         self.count -= 1;
+        self.tracer.with(|trace| trace.story.take());
         self.due.pop_front().map(|event| (self.last, event))
     }
 

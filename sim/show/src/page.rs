@@ -105,6 +105,11 @@ impl Page {
         let _ = writeln!(self.body, "<p><code>{}</code></p>", escape(text));
     }
 
+    /// Adds HTML that the caller has escaped.
+    pub fn markup(&mut self, html: &str) {
+        let _ = writeln!(self.body, "{html}");
+    }
+
     /// Adds a table.
     pub fn table(&mut self, table: &Table) {
         let _ = writeln!(self.body, "<div class=\"wide\">\n{}</div>", table.html());

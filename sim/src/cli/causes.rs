@@ -1,6 +1,7 @@
 //! The failures of many seeds, grouped by cause.
 
 use crate::run::{Outcome, Verdict};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
 /// How many seeds are kept for each cause, to repeat its failure. The smallest ones are kept.
@@ -15,7 +16,7 @@ struct Cause {
 }
 
 /// The failed seeds that have the same cause.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Group {
     /// The verdict of these seeds.
     pub verdict: Option<Verdict>,
@@ -42,27 +43,34 @@ impl Causes {
         let (invariant, found) = first.map_or_else(Default::default, |violation| {
             (violation.invariant.clone(), violation.found.clone())
         });
+        self.add_group(Group {
+            verdict: Some(outcome.verdict),
+            invariant,
+            found,
+            count: 1,
+            seeds: vec![outcome.seed],
+            repeat: outcome.repeat.clone(),
+        })
+    }
+
+    /// Adds failed runs with one cause. Returns `true` if no earlier run failed for it.
+    pub fn add_group(&mut self, mut other: Group) -> bool {
         let cause = Cause {
-            verdict: outcome.verdict,
-            invariant: without_numbers(&invariant),
-            found: without_numbers(&found),
+            verdict: other.verdict.unwrap_or(Verdict::Crash),
+            invariant: without_numbers(&other.invariant),
+            found: without_numbers(&other.found),
         };
         let group = self.0.entry(cause).or_default();
-        if group
-            .seeds
-            .first()
-            .is_none_or(|least| outcome.seed < *least)
-        {
-            group.invariant = invariant;
-            group.found = found;
-            group.repeat.clone_from(&outcome.repeat);
+        let is_new = group.count == 0;
+        // The group keeps the words of its smallest seed.
+        if is_new || other.seeds.first() < group.seeds.first() {
+            std::mem::swap(group, &mut other);
         }
-        group.verdict = Some(outcome.verdict);
-        group.count += 1;
-        let place = group.seeds.partition_point(|seed| *seed < outcome.seed);
-        group.seeds.insert(place, outcome.seed);
+        group.count = group.count.saturating_add(other.count);
+        group.seeds.append(&mut other.seeds);
+        group.seeds.sort_unstable();
         group.seeds.truncate(SEEDS_SHOWN);
-        group.count == 1
+        is_new
     }
 
     /// The causes, the most frequent first.
@@ -71,6 +79,22 @@ impl Causes {
         let mut groups: Vec<&Group> = self.0.values().collect();
         groups.sort_by_key(|group| (u64::MAX - group.count, group.seeds.first().copied()));
         groups
+    }
+}
+
+impl Serialize for Causes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.values())
+    }
+}
+
+impl<'de> Deserialize<'de> for Causes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Causes, D::Error> {
+        let mut causes = Causes::default();
+        for group in Vec::deserialize(deserializer)? {
+            causes.add_group(group);
+        }
+        Ok(causes)
     }
 }
 

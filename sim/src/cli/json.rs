@@ -30,6 +30,7 @@ pub fn line(outcome: &Outcome) -> String {
         "converged_after_s": outcome.converged_after_s,
         "violations": violations,
         "expectations": outcome.judged,
+        "why": Vec::from_iter(outcome.why.iter().map(|why| &why.text)),
         "counts": outcome.counts,
         "probes": outcome.probes,
         "kinds": outcome.kinds,

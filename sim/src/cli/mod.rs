@@ -4,10 +4,18 @@ mod args;
 pub(crate) mod causes;
 mod cpu;
 mod json;
+mod one;
 pub(crate) mod print;
 mod reporter;
 pub(crate) mod seeds;
+mod shards;
+mod shrink;
 mod summary;
+
+pub use args::{Show, exit_code};
+pub use one::run_one;
+
+pub use print::word;
 
 use crate::framework::Schedulers;
 use args::{Arguments, Command, RunArguments};
@@ -44,13 +52,32 @@ pub fn run_watched(
     schedulers: &Schedulers,
     watch_interrupts: WatchInterrupts<'_>,
 ) -> ExitCode {
+    run_described(arguments, schedulers, watch_interrupts, |command| command)
+}
+
+/// As [`run_watched`], for a caller that handles further subcommands and flags itself. `describe`
+/// adds them to the help.
+#[must_use]
+pub fn run_described(
+    arguments: impl IntoIterator<Item = OsString>,
+    schedulers: &Schedulers,
+    watch_interrupts: WatchInterrupts<'_>,
+    describe: fn(clap::Command) -> clap::Command,
+) -> ExitCode {
     let name = std::iter::once(OsString::from("tepui sim"));
-    let command = tepui_show::with_both_spellings(Arguments::command());
+    let command = tepui_show::with_both_spellings(describe(Arguments::command()));
     let matches = command.try_get_matches_from(name.chain(arguments));
     match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
-        Ok(Arguments {
-            command: Command::Run(arguments),
-        }) => run_scenarios(&arguments, schedulers, watch_interrupts),
+        Ok(Arguments { command }) => match command {
+            Command::Run(arguments) => run_scenarios(&arguments, schedulers, watch_interrupts),
+            Command::Shrink(arguments) => shrink::shrink(&arguments, schedulers, watch_interrupts)
+                .map_or_else(refuse, Into::into),
+            Command::Merge(arguments) => shards::merge(&arguments).map_or_else(refuse, Into::into),
+            Command::Schema => {
+                tepui_show::say!("{}", crate::scenario::SCHEMA.trim_end());
+                ExitCode::SUCCESS
+            }
+        },
         Err(error) => {
             // Help goes to standard output, and its exit status is 0.
             let code = u8::try_from(error.exit_code()).unwrap_or(args::EXIT_BAD);
@@ -71,10 +98,12 @@ fn run_scenarios(
     }
     match seeds::run_all(arguments, schedulers, &interrupted) {
         Ok(_) if interrupted.load(Ordering::Relaxed) => ExitCode::from(args::EXIT_INTERRUPTED),
-        Ok(worst) => ExitCode::from(args::exit_code(worst)),
-        Err(message) => {
-            eprintln!("tepui sim: {message}");
-            ExitCode::from(args::EXIT_BAD)
-        }
+        Ok(worst) => ExitCode::from(exit_code(worst)),
+        Err(message) => refuse(message),
     }
+}
+
+fn refuse(message: impl std::fmt::Display) -> ExitCode {
+    eprintln!("tepui sim: {message}");
+    ExitCode::from(args::EXIT_BAD)
 }

@@ -5,7 +5,7 @@ use crate::run::{Outcome, Verdict};
 use crate::units::show_duration;
 use std::time::Duration;
 use tepui_core::words::counted;
-use tepui_show::say;
+use tepui_show::{plain, say};
 
 /// The words for a verdict.
 #[must_use]
@@ -23,7 +23,7 @@ pub const fn word(verdict: Verdict) -> &'static str {
 /// Prints the timeline of one run.
 pub fn timeline(timeline: &Timeline) {
     for line in timeline.lines() {
-        say!("{line}");
+        say!("{}", plain(&line.to_string()));
     }
     if timeline.dropped() > 0 {
         say!("  .. and {}", counted(&timeline.dropped(), "more line"));
@@ -56,12 +56,13 @@ pub fn outcome(outcome: &Outcome) {
         outcome.trace_hash
     );
     if outcome.verdict != Verdict::Passed {
-        failure(outcome);
+        // The explanation that follows has the reasons.
+        failure(outcome, false);
     }
 }
 
 /// Prints why a run failed, and the command that repeats it.
-pub fn failure(outcome: &Outcome) {
+pub fn failure(outcome: &Outcome, with_why: bool) {
     for violation in &outcome.violations {
         say!(
             "  {}s {} {}: {}",
@@ -70,6 +71,9 @@ pub fn failure(outcome: &Outcome) {
             violation.invariant,
             violation.found
         );
+    }
+    for why in outcome.why.iter().filter(|_| with_why) {
+        say!("  why: {}", plain(&why.text));
     }
     say!("  repeat: {}", outcome.repeat);
 }

@@ -38,13 +38,13 @@ impl<'a> Reporter<'a> {
         seeds: &RangeInclusive<u64>,
     ) -> Reporter<'a> {
         let wanted = seeds.end() - seeds.start() + 1;
-        let bar = if arguments.json {
+        let bar = if arguments.show.json {
             ProgressBar::hidden()
         } else {
             progress::bar(file, wanted, "seeds")
         };
         let started = Instant::now();
-        let has_bar = std::io::stderr().is_terminal() && !arguments.json;
+        let has_bar = std::io::stderr().is_terminal() && !arguments.show.json;
         Reporter {
             arguments,
             file,
@@ -78,12 +78,12 @@ impl<'a> Reporter<'a> {
     /// each cause.
     fn report(&mut self, outcome: &Outcome) {
         let is_new_cause = self.summary.add(outcome);
-        if self.arguments.json {
+        if self.arguments.show.json {
             say!("{}", json::line(outcome));
         } else if is_new_cause {
             self.bar.suspend(|| {
                 say!("seed {}: {}", outcome.seed, print::word(outcome.verdict));
-                print::failure(outcome);
+                print::failure(outcome, true);
             });
         }
     }
@@ -116,8 +116,8 @@ impl<'a> Reporter<'a> {
             self.report(&outcome);
         }
         self.bar.finish_and_clear();
-        if !self.arguments.json {
-            let all = self.arguments.verbose;
+        if !self.arguments.show.json {
+            let all = self.arguments.show.verbose;
             self.summary.print(self.file, busy, self.wanted, all);
         }
         self.summary

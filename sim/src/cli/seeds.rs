@@ -3,7 +3,7 @@
 use super::args::RunArguments;
 use super::cpu::Stopwatch;
 use super::reporter::Reporter;
-use super::{json, print};
+use super::{one, shards};
 use crate::framework::Schedulers;
 use crate::run::{Options, Outcome, Plan, Run, Verdict};
 use std::any::Any;
@@ -14,11 +14,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
-use tepui_core::wire;
-use tepui_show::say;
 
 /// The seed that is used if neither the flags nor the scenario set one.
-const SEED: u64 = 1;
+pub(super) const SEED: u64 = 1;
 
 /// How often the main thread checks whether a line with the progress must be printed.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -33,6 +31,14 @@ pub fn run_all(
     schedulers: &Schedulers,
     interrupted: &AtomicBool,
 ) -> Result<Verdict, String> {
+    let show = &arguments.show;
+    let is_filtered = show.from.or(show.until).is_some() || show.node.len() + show.app.len() > 0;
+    if arguments.seeds.is_some() && (is_filtered || show.html.is_some()) {
+        return Err("--html and filters are for one run: use --seed N, not --seeds".into());
+    }
+    if arguments.files.len() > 1 && show.html.is_some() {
+        return Err("--html writes the page of one run: name one scenario".into());
+    }
     let mut plans = Vec::new();
     for file in &arguments.files {
         plans.push(Plan::load_with(file, schedulers).map_err(|bad| bad.to_string())?);
@@ -40,8 +46,8 @@ pub fn run_all(
     let mut worst = Verdict::Passed;
     for plan in &plans {
         let verdict = match &arguments.seeds {
-            Some(seeds) => run_many(plan, arguments, seeds.clone(), interrupted),
-            None => run_one(plan, arguments)?,
+            Some(seeds) => run_many(plan, arguments, seeds, interrupted)?,
+            None => one::run_as_asked(plan, arguments)?,
         };
         worst = worst.max(verdict);
         let is_enough = arguments.until_failure && worst != Verdict::Passed;
@@ -50,47 +56,6 @@ pub fn run_all(
         }
     }
     Ok(worst)
-}
-
-fn run_one(plan: &Plan, arguments: &RunArguments) -> Result<Verdict, String> {
-    let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
-    let options = Options {
-        timeline: !arguments.json,
-        chatty: arguments.verbose && !arguments.json,
-        record: arguments.record.is_some(),
-    };
-    let caught = catch(|| {
-        let (mut outcome, mut world) = Run::new(plan, seed, options).finish();
-        if arguments.twice {
-            check_again(plan, &mut outcome);
-        }
-        let (timeline, entries) = (
-            std::mem::take(&mut world.observer.timeline),
-            world.recorder.take(),
-        );
-        // The process ends after this run. To free a large cluster object by object takes seconds.
-        std::mem::forget(world);
-        (outcome, timeline, entries)
-    });
-    let (outcome, timeline, entries) = match caught {
-        Ok(done) => done,
-        Err(message) => (
-            Outcome::crashed(plan, seed, message),
-            crate::observe::Timeline::default(),
-            Vec::new(),
-        ),
-    };
-    if let Some(path) = &arguments.record {
-        std::fs::write(path, wire::encode(&entries))
-            .map_err(|error| format!("{}: {error}", path.display()))?;
-    }
-    if arguments.json {
-        say!("{}", json::line(&outcome));
-    } else {
-        print::timeline(&timeline);
-        print::outcome(&outcome);
-    }
-    Ok(outcome.verdict)
 }
 
 /// Runs one seed without a timeline. If the code panics, this becomes the verdict.
@@ -106,7 +71,7 @@ pub(crate) fn run_quietly(plan: &Plan, seed: u64, twice: bool) -> Outcome {
 }
 
 /// Runs a seed again, and fails the run if the two traces differ.
-fn check_again(plan: &Plan, outcome: &mut Outcome) {
+pub(super) fn check_again(plan: &Plan, outcome: &mut Outcome) {
     let (again, _) = Run::new(plan, outcome.seed, Options::default()).finish();
     if again.trace_hash != outcome.trace_hash {
         outcome.verdict = Verdict::Crash;
@@ -130,7 +95,7 @@ thread_local! {
 }
 
 /// Runs `work`. If it panics, returns the message of the panic as an error.
-fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: std::sync::Once = std::sync::Once::new();
     HOOK.call_once(|| {
         let usual = panic::take_hook();
@@ -165,9 +130,10 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
 fn run_many(
     plan: &Plan,
     arguments: &RunArguments,
-    seeds: RangeInclusive<u64>,
+    all: &RangeInclusive<u64>,
     interrupted: &AtomicBool,
-) -> Verdict {
+) -> Result<Verdict, String> {
+    let seeds = (arguments.shard).map_or_else(|| Ok(all.clone()), |shard| shard.seeds(all))?;
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.unwrap_or(cores).max(1);
     let next = AtomicU64::new(*seeds.start());
@@ -212,5 +178,11 @@ fn run_many(
         // Drop the receiver now: a worker that waits to send its last outcome would wait for ever.
         drop(receiver);
     });
-    reporter.finish(Duration::from_nanos(busy.load(Ordering::Relaxed)))
+    let busy = Duration::from_nanos(busy.into_inner());
+    let summary = reporter.finish(busy);
+    let worst = summary.worst();
+    if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
+        shards::print(plan, all, shard, summary, busy);
+    }
+    Ok(worst)
 }

@@ -14,6 +14,7 @@ use crate::time::SimTime;
 use crate::units::Chance;
 use std::time::Duration;
 use tepui_core::rng::Rng;
+use tepui_story::State;
 
 /// The normal behaviour of the network, without injected faults.
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +110,8 @@ impl Network {
         let slow = &mut self.slow[node.slot()];
         let (before, after) = (slow.extra > Duration::ZERO, extra > Duration::ZERO);
         slow.extra = extra;
+        let tracer = &self.partitions.tracer;
+        tracer.with(|trace| trace.story.set(State::Slow, node.slot(), after));
         match (before, after) {
             (false, true) => self.slow_count += 1,
             (true, false) => self.slow_count -= 1,

@@ -3,6 +3,7 @@
 //! cluster is.
 
 use crate::node::NodeIndex;
+use crate::observe::Tracer;
 
 /// The most cuts at the same time. A partition in both directions needs two cuts.
 pub const CUTS_MAX: u32 = 128;
@@ -19,6 +20,7 @@ pub struct Partitions {
     unheard: Vec<u128>,
     deaf: Vec<u128>,
     used: u128,
+    pub(crate) tracer: Tracer,
 }
 
 impl Partitions {
@@ -43,6 +45,8 @@ impl Partitions {
         for node in to {
             self.deaf[node.slot()] |= mask;
         }
+        let slots = |nodes: &[NodeIndex]| Vec::from_iter(nodes.iter().map(|node| node.slot()));
+        (self.tracer).with(|trace| trace.story.cut(bit as usize, &slots(from), &slots(to)));
         Some(Cut(bit))
     }
 
@@ -51,6 +55,7 @@ impl Partitions {
         let mask = 1 << cut.0;
         assert!(self.used & mask != 0, "a cut is healed once");
         self.used &= !mask;
+        self.tracer.with(|trace| trace.story.heal(cut.0 as usize));
         for words in [&mut self.unheard, &mut self.deaf] {
             words.iter_mut().for_each(|word| *word &= !mask);
         }
@@ -58,6 +63,7 @@ impl Partitions {
 
     /// Ends all cuts.
     pub fn heal_all(&mut self) {
+        (self.tracer).with(|trace| trace.story.heal_network());
         self.used = 0;
         self.unheard.fill(0);
         self.deaf.fill(0);

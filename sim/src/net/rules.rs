@@ -3,9 +3,11 @@
 
 use crate::kind;
 use crate::node::NodeIndex;
+use crate::observe::Tracer;
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tepui_story::State;
 
 /// What a rule does with a message that it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +81,7 @@ pub struct Rules {
     last: u32,
     /// Rules that have affected a message, including rules that have ended.
     used: BTreeSet<RuleKey>,
+    pub(crate) tracer: Tracer,
 }
 
 impl Rules {
@@ -94,6 +97,10 @@ impl Rules {
     pub fn add(&mut self, rule: Rule) -> RuleKey {
         self.last += 1;
         let key = RuleKey(self.last);
+        (self.tracer).with(|trace| {
+            let made_by = trace.story.current();
+            trace.rules.extend(made_by.map(|event| (key, event)));
+        });
         self.rules.push((key, rule, Vec::new()));
         key
     }
@@ -125,6 +132,15 @@ impl Rules {
                 *count -= 1;
             }
             self.used.insert(*key);
+            self.tracer.with(|trace| {
+                let state = match rule.action {
+                    RuleAction::Drop | RuleAction::Hold => State::Cut,
+                    RuleAction::Delay(_) => State::Slow,
+                    RuleAction::Duplicate => return,
+                };
+                let cause = trace.rules.get(key).copied();
+                trace.story.disturb(state, from.slot(), to.slot(), cause);
+            });
             return Some((*key, rule.action));
         }
         None

@@ -180,7 +180,8 @@ impl Observer {
         };
         *tally += 1;
         self.witness(count, at, node, || notice.to_string());
-        if let ClusterNotice::AgentAdmitted { hostname, .. } = notice {
+        if let ClusterNotice::AgentAdmitted { agent_id, hostname } = notice {
+            self.timeline.alias(hostname, agent_id.as_str());
             self.on_host_admitted(hostname);
         }
     }
@@ -250,9 +251,7 @@ impl Observer {
         if let Some(name) = occurrence {
             self.occur(Occurrence::Cluster { name, node });
         }
-        if self.timeline.enabled() && (loud || self.timeline.chatty()) {
-            self.note(at, node, &notice.to_string());
-        }
+        self.report(at, node, loud, notice);
     }
 
     /// Called when an agent emits a notice about what it does.
@@ -269,9 +268,7 @@ impl Observer {
             N::Refused { .. } => self.probe("agent.refused"),
             _ => {}
         }
-        if self.timeline.enabled() && (loud || self.timeline.chatty()) {
-            self.note(at, node, &notice.to_string());
-        }
+        self.report(at, node, loud, notice);
     }
 
     /// Called when a scheduler emits a notice about what it does.
@@ -306,9 +303,7 @@ impl Observer {
             }
             _ => {}
         }
-        if self.timeline.enabled() && (loud || self.timeline.chatty()) {
-            self.note(at, node, &notice.to_string());
-        }
+        self.report(at, node, loud, notice);
     }
 
     /// Called when a master sends a message to an agent.

@@ -43,6 +43,13 @@ impl Gauge {
 impl Observer {
     /// Reports the present value of a gauge, such as `serving /shop`. Only changes are stored.
     pub fn gauge(&mut self, now: SimTime, name: &str, value: u64) {
+        self.timeline.tracer.with(|trace| {
+            let last = self.gauges.get(name).and_then(|gauge| gauge.points.last());
+            // A demand on a gauge is broken in the event in which it falls.
+            if last.is_some_and(|(_, last)| value < *last) {
+                trace.story.mark(now.0, name);
+            }
+        });
         // Look it up first, so that the name is allocated only once.
         match self.gauges.get_mut(name) {
             Some(gauge) => gauge.set(now, value),

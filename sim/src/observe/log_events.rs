@@ -18,12 +18,17 @@ impl Observer {
     /// Called when a process starts. `first` is whether it is the node's first process.
     pub fn on_start(&mut self, at: SimTime, node: NodeIndex, first: bool) {
         if !first {
+            self.timeline.tracer.with(|trace| {
+                trace.story.restart(at.0, node.slot());
+                trace.timers.insert(node, (None, trace.story.current()));
+            });
             self.note(at, node, "started again");
         }
     }
 
     /// Called when a process has died.
     pub fn on_death(&mut self, at: SimTime, node: NodeIndex) {
+        (self.timeline.tracer).with(|trace| trace.story.die(at.0, node.slot()));
         self.log.on_death(node.slot());
         self.on_pause(node);
         if self.leading.is_some_and(|(leader, _)| leader == node) {
@@ -268,9 +273,10 @@ impl Observer {
             notice,
             Notice::Suspecting { .. } | Notice::CaughtUp { .. } | Notice::LateWriteIgnored { .. }
         );
-        if self.timeline.enabled() && (loud || self.timeline.chatty()) {
-            let text = notice.to_string();
-            self.note(at, node, &text);
+        self.report(at, node, loud, notice);
+        if let Notice::Suspecting { .. } = notice {
+            // It is too frequent for the timeline, but every election begins with it.
+            self.timeline.tracer.with(|trace| trace.story.stress());
         }
     }
 }

@@ -8,11 +8,13 @@ mod log_events;
 mod promises;
 mod scheduler_events;
 mod timeline;
+mod tracer;
 mod witnesses;
 
 pub use gauges::Gauge;
 pub use tepui_scenario::OCCURRENCES;
 pub use timeline::{Line, Timeline};
+pub(crate) use tracer::{Trace, Tracer};
 pub use witnesses::{Witness, Witnesses};
 
 use crate::checker::{
@@ -293,6 +295,7 @@ impl Observer {
             self.by_name.insert(name.to_owned(), index);
         }
         self.names.push((name.to_owned(), role));
+        self.trace_node(NodeIndex(self.names.len() as u32 - 1));
         if role == Role::Master {
             self.log.add_replica();
         }
@@ -301,6 +304,7 @@ impl Observer {
     /// Renames a node. This happens when an executor gets the slot of one that has ended.
     pub fn rename(&mut self, node: NodeIndex, name: &str) {
         name.clone_into(&mut self.names[node.slot()].0);
+        self.trace_node(node);
     }
 
     /// A node's name.
@@ -316,15 +320,11 @@ impl Observer {
 
     /// Adds a line about a node to the timeline.
     pub fn note(&mut self, at: SimTime, node: NodeIndex, text: &str) {
-        if self.timeline.enabled() {
-            let name = self.names[node.slot()].0.clone();
-            self.timeline.push(at, name, text.to_owned());
-        }
+        self.report(at, node, true, &text);
     }
 
     /// Adds a line about the whole cluster to the timeline, such as a fault.
     pub fn announce(&mut self, at: SimTime, text: &str) {
-        self.witness_fault(at, text);
         self.timeline.push(at, String::new(), text.to_owned());
     }
 
@@ -351,6 +351,8 @@ impl Observer {
             self.tallies.failover_ms = self.tallies.failover_ms.max(took);
             let text =
                 || format!("first offer {took} ms after the last leader's last sign of life");
+            let tracer = &self.timeline.tracer;
+            tracer.with(|trace| trace.story.latency("failover", at.0 - since.0));
             self.witness("failover_ms", at, node, text);
             self.witness("failovers", at, node, text);
         }
@@ -406,8 +408,9 @@ impl Observer {
         found: String,
     ) {
         let name = self.name(node).to_owned();
+        (self.timeline.tracer).with(|trace| trace.story.mark(at.0, &found));
         self.timeline
-            .push(at, name.clone(), format!("VIOLATION {invariant}: {found}"));
+            .keep(at, name.clone(), format!("VIOLATION {invariant}: {found}"));
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(Violation {
                 at,

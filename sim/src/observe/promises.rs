@@ -152,9 +152,13 @@ impl Observer {
             name: "process-started",
             node,
         });
-        if self.timeline.chatty() {
-            self.note(at, node, &format!("a process of {framework}/{task} starts"));
-        }
+        let text = format_args!("a process of {framework}/{task} starts");
+        self.report(at, node, false, &text);
+        self.timeline.tracer.with(|trace| {
+            if let Some(launched) = trace.launches.remove(task) {
+                trace.story.latency("launch of a task", at.0 - launched.0);
+            }
+        });
     }
 
     /// Runs the checks that a scheduler of another crate defines for its tasks.
@@ -182,9 +186,8 @@ impl Observer {
     ) {
         self.tasks.on_end(framework, task);
         self.count_process(node, false);
-        if self.timeline.chatty() {
-            self.note(at, node, &format!("the process of {framework}/{task} ends"));
-        }
+        let text = format_args!("the process of {framework}/{task} ends");
+        self.report(at, node, false, &text);
     }
 
     /// Counts the processes on each host. Called when a process starts or ends in the container of

@@ -47,6 +47,7 @@ impl Observer {
     }
 
     fn on_subscribed(&mut self, at: SimTime, node: NodeIndex, framework: &FrameworkId) {
+        (self.timeline).alias(&self.names[node.slot()].0, framework.as_str());
         let before = self.frameworks.insert(node, framework.clone());
         if before.is_some_and(|before| before != *framework) {
             self.probe("scheduler.became-another-framework");
@@ -91,6 +92,13 @@ impl Observer {
         );
         // Users who test their own scheduler need to see why it acts.
         let rare = rare || state.is_over() && self.own_promises.contains_key(&node);
+        if self.timeline.enabled() && !self.timeline.chatty() {
+            let (who, shown) = (&self.names[node.slot()].0, rare.then_some(state));
+            let is_answer = status.reason == Some(Reason::Reconciliation);
+            if self.timeline.is_repeated(who, task, shown) && is_answer {
+                return self.timeline.fold(at, who, task);
+            }
+        }
         if self.timeline.enabled() && (rare || self.timeline.chatty()) {
             // The answer to a reconciliation can repeat the end of a task. The line must say so, or
             // it would look like a second end.
@@ -98,7 +106,9 @@ impl Observer {
                 Some(Reason::Reconciliation) => ", in answer to its question",
                 _ => "",
             };
-            self.note(at, node, &format!("is told that {task} is {state}{why}"));
+            // A tracer has this already, as the input.
+            let text = format!("is told that {task} is {state}{why}");
+            self.timeline.keep(at, self.name(node).to_owned(), text);
         }
     }
 
@@ -156,10 +166,16 @@ impl Observer {
             }
         }
         let few = self.tasks.running_told() < FEW_TASKS;
-        if self.timeline.enabled() && (few || self.timeline.chatty()) {
+        if self.timeline.enabled() {
             for task in tasks {
-                let text = format!("launches {} on agent {}", task.task_id, task.agent_id);
-                self.note(at, node, &text);
+                let (id, agent) = (&task.task_id, &task.agent_id);
+                self.report(
+                    at,
+                    node,
+                    few,
+                    &format_args!("launches {id} on agent {agent}"),
+                );
+                (self.timeline.tracer).with(|trace| trace.launches.extend([(id.clone(), at)]));
             }
         }
     }

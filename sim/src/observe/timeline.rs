@@ -1,7 +1,13 @@
 //! The readable log of a run.
 
+use super::Tracer;
 use crate::time::SimTime;
+use std::collections::BTreeMap;
 use std::fmt;
+use tepui_core::ids::TaskId;
+use tepui_core::model::TaskState;
+use tepui_core::words::counted;
+use tepui_story::Filter;
 
 /// The most lines that are kept. Later lines are only counted.
 const LINES_MAX: usize = 20_000;
@@ -35,6 +41,12 @@ pub struct Timeline {
     chatty: bool,
     lines: Vec<Line>,
     dropped: u64,
+    filter: Filter,
+    /// The state that each scheduler received last for each task, if a line has it.
+    told: BTreeMap<(String, TaskId), TaskState>,
+    /// For each scheduler, the line that counts repeated answers, and their number.
+    folded: BTreeMap<String, (usize, u64)>,
+    pub(crate) tracer: Tracer,
 }
 
 impl Timeline {
@@ -62,9 +74,55 @@ impl Timeline {
         self.enabled
     }
 
-    /// Adds a line.
+    /// Keeps only the lines that the filter selects.
+    pub(crate) fn set_filter(&mut self, filter: Filter) {
+        (self.lines).retain(|line| filter.keeps(line.at.0, &line.who, &line.text));
+        self.filter = filter;
+    }
+
+    /// Lets a filter for a node also select the lines that have its id.
+    pub(super) fn alias(&mut self, name: &str, id: &str) {
+        if self.filter.nodes.iter().any(|node| node == name) {
+            self.filter.nodes.push(id.to_owned());
+        }
+    }
+
+    /// Stores the state of a task that gets a line, or forgets it. Returns whether it is repeated.
+    pub(super) fn is_repeated(&mut self, who: &str, task: &TaskId, of: Option<TaskState>) -> bool {
+        let key = (who.to_owned(), task.clone());
+        match of.filter(|_| self.lines.len() < LINES_MAX && self.told.len() < LINES_MAX) {
+            Some(state) => self.told.insert(key, state) == of,
+            None => self.told.remove(&key).is_some() && of.is_some(),
+        }
+    }
+
+    /// Counts a repeated answer to a reconciliation. All of a scheduler share one line.
+    pub(super) fn fold(&mut self, at: SimTime, who: &str, task: &TaskId) {
+        if !self.filter.keeps(at.0, who, task.as_str()) || self.lines.len() == LINES_MAX {
+            return;
+        }
+        let (place, count) = self.folded.entry(who.to_owned()).or_insert_with(|| {
+            let (who, text) = (who.to_owned(), String::new());
+            self.lines.push(Line { at, who, text });
+            (self.lines.len() - 1, 0)
+        });
+        *count += 1;
+        let (answers, until) = (counted(count, "answer"), at.as_secs_f64());
+        self.lines[*place].text =
+            format!("reconciliation repeats known states: {answers} until {until:.3}s");
+    }
+
+    /// Adds a line about an action from outside of the cluster.
     pub fn push(&mut self, at: SimTime, who: String, text: String) {
-        if !self.enabled {
+        self.tracer.with(|trace| match who.as_str() {
+            "" => trace.story.action(at.0, &text),
+            who => trace.story.action(at.0, &format!("{who}: {text}")),
+        });
+        self.keep(at, who, text);
+    }
+
+    pub(super) fn keep(&mut self, at: SimTime, who: String, text: String) {
+        if !self.enabled || !self.filter.keeps(at.0, &who, &text) {
             return;
         }
         if self.lines.len() < LINES_MAX {

@@ -1,5 +1,5 @@
 //! Collects the events behind counts that a scenario bounds. They show, for example, which task was
-//! restarted, when, and after which fault.
+//! restarted, and when.
 
 use super::Observer;
 use crate::node::NodeIndex;
@@ -18,7 +18,7 @@ pub struct Witness {
     /// When it happened.
     #[serde(rename = "at_s", serialize_with = "seconds")]
     pub at: SimTime,
-    /// What happened, on which node, and after which fault.
+    /// What happened, and on which node.
     pub text: String,
 }
 
@@ -32,7 +32,6 @@ pub struct Witnesses {
     /// The counts that a scenario bounds. Only their events are kept.
     wanted: BTreeSet<String>,
     kept: BTreeMap<&'static str, Vec<Witness>>,
-    last_fault: Option<(SimTime, String)>,
     /// The last task of each instance, and how it ended.
     runs: BTreeMap<(FrameworkId, String), LastRun>,
 }
@@ -56,10 +55,7 @@ impl Witnesses {
         self.wanted.is_empty()
     }
 
-    fn keep(&mut self, count: &'static str, at: SimTime, mut text: String) {
-        if let Some((since, fault)) = &self.last_fault {
-            text.push_str(&format!(" (after {since}s {fault})"));
-        }
+    fn keep(&mut self, count: &'static str, at: SimTime, text: String) {
         let kept = self.kept.entry(count).or_default();
         if kept.len() < KEPT_MAX {
             kept.push(Witness { at, text });
@@ -84,15 +80,11 @@ impl Observer {
         text: impl FnOnce() -> String,
     ) {
         if !self.witnesses.is_idle() && self.witnesses.wanted.contains(count) {
-            let text = format!("{}: {}", self.name(node), text());
+            // The name of an executor is that of its agent, and then its container.
+            let host = self.name(node).split('/').next().unwrap_or_default();
+            let text = format!("{host}: {}", text());
+            (self.timeline.tracer).with(|trace| trace.story.mark(at.0, &text));
             self.witnesses.keep(count, at, text);
-        }
-    }
-
-    /// Records a fault, so that the texts of later events can mention it.
-    pub(super) fn witness_fault(&mut self, at: SimTime, text: &str) {
-        if !self.witnesses.is_idle() {
-            self.witnesses.last_fault = Some((at, text.to_owned()));
         }
     }
 

@@ -1,12 +1,15 @@
 //! Judges a run: computes the verdict, and what was expected and found.
 
+mod spelled;
+mod why;
+
 use super::{Plan, Run};
 use crate::checker::Violation;
 use crate::observe::{Gauge, Tallies, Witness};
 use crate::scenario::COUNTS;
 use crate::units::show_duration;
 use crate::world::NO_PROGRESS;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tepui_core::words::counted;
 
@@ -14,7 +17,7 @@ use tepui_core::words::counted;
 const EVENTS_SHOWN: usize = 10;
 
 /// How a run ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// All invariants held, and all expectations were met.
@@ -81,6 +84,8 @@ pub struct Outcome {
     pub kinds: BTreeMap<&'static str, u64>,
     /// Values that changed during the run, by name.
     pub gauges: BTreeMap<String, Gauge>,
+    /// Why schedulers still wait, if the cluster did not converge.
+    pub why: Vec<why::Why>,
 }
 
 impl Outcome {
@@ -109,12 +114,12 @@ impl Outcome {
             counts: BTreeMap::new(),
             kinds: BTreeMap::new(),
             gauges: BTreeMap::new(),
+            why: Vec::new(),
         }
     }
 }
 
 pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
-    let healed_at = run.plan.scenario.heals_at();
     let mut judged = Vec::new();
     let mut violations = run.world.observer.violations().to_vec();
     judged.push(Judged {
@@ -133,6 +138,7 @@ pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
     judge_probes(run, &mut judged);
     if safe {
         judged.extend(run.omitted());
+        judged.extend(run.demands());
     }
     let as_expected = judged[1..].iter().all(|judged| judged.held);
     let live = judge_goals(run, &mut judged, &mut violations);
@@ -158,10 +164,7 @@ pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
             found: judged.found.clone(),
         }));
     }
-    let since_healing = |at: crate::time::SimTime| {
-        at.since(crate::time::SimTime::ZERO + healed_at)
-            .as_secs_f64()
-    };
+    let since_healing = |at: crate::time::SimTime| at.since(run.healed_at).as_secs_f64();
     Outcome {
         scenario: run.plan.file.clone(),
         repeat: run.plan.repeat(run.seed),
@@ -178,6 +181,7 @@ pub(super) fn judge(run: &mut Run<'_>) -> Outcome {
         probes: run.world.observer.probes.clone(),
         counts,
         kinds: std::mem::take(&mut run.kinds),
+        why: if live { Vec::new() } else { run.why() },
         gauges: run.world.observer.gauges.clone(),
     }
 }
@@ -205,7 +209,7 @@ fn counts(run: &Run<'_>) -> BTreeMap<&'static str, u64> {
         "failovers" => tallies.failovers,
         "failover_ms" => tallies.failover_ms,
         "faults" => run.world.counts.faults,
-        other => unreachable!("{other} is not in the list of counts"),
+        other => run.count_of_users(other),
     };
     COUNTS.iter().map(|name| (*name, value(name))).collect()
 }
@@ -254,7 +258,7 @@ fn judge_least(
 }
 
 fn judge_goals(run: &Run<'_>, judged: &mut Vec<Judged>, violations: &mut Vec<Violation>) -> bool {
-    let healed_at = crate::time::SimTime::ZERO + run.plan.scenario.heals_at();
+    let healed_at = run.healed_at;
     let phase = run.plan.scenario.liveness.within.0;
     let mut all = true;
     for goal in &run.clients.goals {

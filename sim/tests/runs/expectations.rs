@@ -68,7 +68,7 @@ fn a_run_in_which_a_fault_never_happened_does_not_pass() {
 }
 
 #[test]
-fn a_count_that_is_too_high_names_its_events_and_what_came_before() {
+fn a_count_that_is_too_high_names_its_events() {
     let outcome = run("
 faults: [ { at: 20s, power_cut: agent-2 } ]
 liveness: { after: 3min }
@@ -77,7 +77,7 @@ expect: { at_most: { task_restarts: 2 } }");
     let broken = outcome.judged.iter().find(|judged| !judged.held).unwrap();
     assert_eq!(broken.events.len(), 3, "two were allowed: {broken:?}");
     for event in &broken.events {
-        for part in ["web.", " replaces web.", "power cut: agent-2"] {
+        for part in ["web.", " replaces web."] {
             assert!(event.text.contains(part), "{event:?}");
         }
     }

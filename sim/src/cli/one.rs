@@ -1,0 +1,153 @@
+//! Runs one seed, and shows its timeline, its result and its causes.
+
+use super::args::{RunArguments, Show};
+use super::seeds::{SEED, catch, check_again};
+use super::{json, print};
+use crate::explain::{self, Filter};
+use crate::observe::{Timeline, Trace, Tracer};
+use crate::run::{Options, Outcome, Pacer, Plan, Run, Verdict};
+use std::path::Path;
+use std::time::Duration;
+use tepui_core::wire;
+use tepui_show::{say, say_part};
+
+/// Runs one seed, and shows it as the flags request. A run with a pacer is not repeated.
+///
+/// # Errors
+/// When a filter is invalid, or the page cannot be written.
+pub fn run_one(
+    plan: &Plan,
+    seed: u64,
+    show: &Show,
+    pacer: Option<Box<dyn Pacer>>,
+) -> Result<Verdict, String> {
+    run(plan, seed, show, pacer, None)
+}
+
+pub(super) fn run_as_asked(plan: &Plan, arguments: &RunArguments) -> Result<Verdict, String> {
+    let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
+    run(plan, seed, &arguments.show, None, Some(arguments))
+}
+
+fn run(
+    plan: &Plan,
+    seed: u64,
+    show: &Show,
+    pacer: Option<Box<dyn Pacer>>,
+    arguments: Option<&RunArguments>,
+) -> Result<Verdict, String> {
+    let record = arguments.and_then(|arguments| arguments.record.as_ref());
+    let tracer = pacer.as_ref().map(|_| Tracer::new(Trace::default()));
+    let options = Options {
+        timeline: !show.json || tracer.is_some(),
+        chatty: show.verbose && !show.json,
+        record: record.is_some(),
+    };
+    let filter = filter(show)?;
+    let caught = catch(|| {
+        let mut run = Run::new(plan, seed, options).filtered(&filter);
+        if let Some((pacer, tracer)) = pacer.zip(tracer.as_ref()) {
+            run = run.paced(pacer).traced(tracer);
+        }
+        check_nodes(&run, &filter)?;
+        let (mut outcome, mut world) = run.finish();
+        if arguments.is_some_and(|arguments| arguments.twice) {
+            check_again(plan, &mut outcome);
+        }
+        let timeline = std::mem::take(&mut world.observer.timeline);
+        let entries = world.recorder.take();
+        // To free a large cluster object by object takes seconds. A second run needs its memory.
+        if outcome.verdict == Verdict::Passed && show.html.is_none() {
+            std::mem::forget(world);
+        }
+        Ok::<_, String>((outcome, timeline, entries))
+    });
+    let crashed = |text| {
+        Ok((
+            Outcome::crashed(plan, seed, text),
+            Timeline::default(),
+            Vec::new(),
+        ))
+    };
+    let (outcome, timeline, entries) = caught.unwrap_or_else(crashed)?;
+    if let Some(path) = record {
+        write(path, &wire::encode(&entries))?;
+    }
+    if show.json {
+        say!("{}", json::line(&outcome));
+    } else {
+        print::timeline(&timeline);
+        print::outcome(&outcome);
+    }
+    add_story(plan, &outcome, show, &filter, tracer.as_ref())?;
+    Ok(outcome.verdict)
+}
+
+fn add_story(
+    plan: &Plan,
+    outcome: &Outcome,
+    show: &Show,
+    filter: &Filter,
+    tracer: Option<&Tracer>,
+) -> Result<(), String> {
+    let explains = outcome.verdict != Verdict::Passed && !show.json;
+    if !explains && show.html.is_none() {
+        return Ok(());
+    }
+    let story = match tracer {
+        Some(tracer) => explain::tell(outcome, tracer),
+        None => explain::story(plan, outcome),
+    };
+    if explains {
+        say_part!("\n{}\n", story.text());
+    }
+    if let Some(path) = &show.html {
+        write(path, story.html(filter).as_bytes())?;
+        eprintln!("The page is in {}", path.display());
+    } else if tracer.is_none() {
+        say!("As a page:  {} --html failure.html", outcome.repeat);
+    }
+    if let Some(program) = plan
+        .command
+        .strip_suffix("run")
+        .filter(|_| explains && tracer.is_none())
+    {
+        say!(
+            "To shrink:  {program}shrink {} --seed {}",
+            plan.file,
+            outcome.seed
+        );
+    }
+    Ok(())
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
+    std::fs::write(path, bytes).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn filter(show: &Show) -> Result<Filter, String> {
+    if show
+        .from
+        .zip(show.until)
+        .is_some_and(|(from, until)| from > until)
+    {
+        return Err("--from is later than --until: swap them".into());
+    }
+    let nanos = |time: Duration| time.as_nanos() as u64;
+    Ok(Filter {
+        nodes: show.node.clone(),
+        apps: show.app.clone(),
+        from: show.from.map(nanos),
+        until: show.until.map(nanos),
+    })
+}
+
+fn check_nodes(run: &Run<'_>, filter: &Filter) -> Result<(), String> {
+    let is_unknown = |name: &&String| !run.node_names().any(|known| known == *name);
+    let Some(name) = filter.nodes.iter().find(is_unknown) else {
+        return Ok(());
+    };
+    let near = crate::scenario::nearest(name, run.node_names());
+    let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+    Err(format!("--node: no node is called '{name}'{hint}"))
+}

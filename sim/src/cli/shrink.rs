@@ -1,0 +1,57 @@
+//! `tepui sim shrink`.
+
+use super::WatchInterrupts;
+use super::args::{EXIT_INTERRUPTED, ShrinkArguments};
+use super::seeds::SEED;
+use crate::framework::Schedulers;
+use crate::run::Plan;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tepui_show::{progress, say_part};
+
+/// How often a line with the progress is printed if there is no terminal for a progress bar.
+const LINE_EVERY: Duration = Duration::from_secs(10);
+
+/// Prints the smallest scenario, and returns the exit status.
+pub(super) fn shrink(
+    arguments: &ShrinkArguments,
+    schedulers: &Schedulers,
+    watch_interrupts: WatchInterrupts<'_>,
+) -> Result<u8, String> {
+    let plan = Plan::load_with(&arguments.file, schedulers).map_err(|bad| bad.to_string())?;
+    let file = &plan.file;
+    if !arguments.file.is_file() {
+        return Err(format!(
+            "{file} is read twice: save the scenario in a regular file"
+        ));
+    }
+    let text = std::fs::read_to_string(&arguments.file).map_err(|e| format!("{file}: {e}"))?;
+    let seed = arguments.seed.or(plan.scenario.seed).unwrap_or(SEED);
+    let interrupted = Arc::new(AtomicBool::new(false));
+    watch_interrupts(Arc::clone(&interrupted));
+    let (most, mut said_at) = (arguments.runs, Instant::now());
+    let bar = progress::bar(file, most, "runs");
+    let shrunk = crate::explain::shrink((file, &text), seed, schedulers, most, &mut |now| {
+        bar.set_position(now.runs);
+        bar.set_message(format!("{} lines", now.lines));
+        if bar.is_hidden() && said_at.elapsed() >= LINE_EVERY {
+            said_at = Instant::now();
+            eprintln!(
+                "{file}: {} lines after {} of {most} runs",
+                now.lines, now.runs
+            );
+        }
+        !interrupted.load(Ordering::Relaxed)
+    });
+    bar.finish_and_clear();
+    let shrunk = shrunk.map_err(|why| format!("{file}: {}", tepui_show::plain(&why)))?;
+    say_part!("{}", shrunk.text);
+    let end = match shrunk.is_complete {
+        true => "No further change keeps the failure.",
+        false => "The search is not complete: shrink the result again, or raise --runs.",
+    };
+    let lines = shrunk.text.lines().count();
+    eprintln!("{file}: {lines} lines after {} runs. {end}", shrunk.runs);
+    Ok(u8::from(interrupted.load(Ordering::Relaxed)) * EXIT_INTERRUPTED)
+}

@@ -1,0 +1,134 @@
+//! Explains a run. It is repeated with a tracer for this, so that other runs pay nothing.
+
+mod inputs;
+mod messages;
+mod shrinker;
+
+pub use shrinker::shrink;
+pub use tepui_story::{Filter, Story};
+
+use crate::checker::CLUSTER_INVARIANTS;
+use crate::cli::print::word;
+use crate::cli::seeds::{catch, run_quietly};
+use crate::observe::{Trace, Tracer};
+use crate::run::{Options, Outcome, Plan, Run, Verdict};
+use tepui_core::{agent, allocator, log, master, registry, scheduler};
+use tepui_story::{Failure, Recorder, Series};
+
+/// For how many events before its discovery a broken invariant of a node is checked at each input.
+/// A check walks all nodes of the cluster, so this is divided by their number.
+const CHECKS_MAX: u64 = 2_000_000;
+
+/// Runs one seed as fast as possible. If the code panics, this becomes the verdict.
+#[must_use]
+pub fn outcome(plan: &Plan, seed: u64) -> Outcome {
+    run_quietly(plan, seed, false)
+}
+
+/// Repeats the run that had this outcome, and follows which event led to which.
+#[must_use]
+pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
+    let first = outcome.violations.first();
+    let first = first.filter(|_| outcome.verdict != Verdict::Crash);
+    let checked = CHECKS_MAX / (u64::from(plan.scenario.cluster.agents.count()) + 10);
+    let from = outcome.events.saturating_sub(checked);
+    let of_node = first.filter(|v| promise_of_node(&v.invariant).is_some());
+    let tracer = Tracer::new(Trace {
+        story: Recorder::new(first.map(|violation| violation.at.0)),
+        suspect: of_node.map(|v| (v.node.clone(), v.invariant.clone(), from)),
+        ..Trace::default()
+    });
+    let again = traced(plan, outcome.seed, &tracer);
+    tell(again.as_ref().unwrap_or(outcome), &tracer)
+}
+
+/// Runs one seed with a tracer. `None` if the code panics.
+pub(crate) fn traced(plan: &Plan, seed: u64, tracer: &Tracer) -> Option<Outcome> {
+    let options = Options {
+        timeline: true,
+        ..Options::default()
+    };
+    catch(|| Run::new(plan, seed, options).traced(tracer).finish().0).ok()
+}
+
+/// The story of a run that was traced.
+pub(crate) fn tell(outcome: &Outcome, tracer: &Tracer) -> Story {
+    let trace = tracer.take();
+    let mut failure = failure(outcome, &trace);
+    let mut story = trace.story.finish();
+    story.end = story.end.max((outcome.simulated_s * 1e9) as u64);
+    if let Some((failure, first)) = failure.as_mut().zip(outcome.violations.first()) {
+        let name = first.node.split('/').next().unwrap_or_default();
+        failure.node = story.names.get(name).copied();
+        if outcome.verdict == Verdict::Crash {
+            // A panic has no moment of its own: it ends the last event.
+            failure.at = story.end;
+            failure.event = story.events.len().checked_sub(1);
+            failure.node = story.events.last().and_then(|event| event.node);
+        }
+    }
+    let gauges = outcome.gauges.iter().map(|(name, gauge)| Series {
+        name: name.clone(),
+        is_latency: false,
+        points: Vec::from_iter(gauge.points.iter().map(|(at, value)| (at.0, *value))),
+    });
+    story.series.extend(gauges);
+    Story {
+        title: format!("{}, seed {}", outcome.scenario, outcome.seed),
+        answer: word(outcome.verdict)
+            .replace("FAILED", "Failed")
+            .replace("PASSED", "Passed"),
+        repeat: outcome.repeat.clone(),
+        failure,
+        ..story
+    }
+}
+
+fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
+    let first = outcome.violations.first()?;
+    let (name, mut found) = (&first.invariant, first.found.clone());
+    let of_cluster = CLUSTER_INVARIANTS.iter().find(|(id, _)| id == name);
+    let promise = of_cluster.map(|(_, promise)| *promise);
+    let mut expected = match promise.or_else(|| promise_of_node(name)) {
+        Some(promise) => format!("{promise} ({name})"),
+        None => name.clone(),
+    };
+    let judged = outcome.judged.iter().find(|j| j.expectation == *name);
+    let last = judged.and_then(|judged| judged.events.last());
+    // A count says little, but the event that exceeded its bound names the things concerned.
+    if let Some(last) = last.filter(|_| name.starts_with("at_most")) {
+        expected = format!("{name}, but it is {found}");
+        found.clone_from(&last.text);
+    }
+    // Goals and lower bounds are missed at the end of a run, and not in the event before.
+    let has_event = last.is_some() || judged.is_none();
+    let marked = trace.story.marked(first.at.0, &found).filter(|_| has_event);
+    Some(Failure {
+        at: first.at.0,
+        node: None,
+        expected,
+        found,
+        event: trace.story.index(trace.broken_in).or(marked),
+        why: outcome.why.iter().map(|why| why.text.clone()).collect(),
+    })
+}
+
+/// What an invariant of a single state machine promises.
+fn promise_of_node(name: &str) -> Option<&'static str> {
+    macro_rules! find {
+        ($($list:expr),*) => {
+            None$(.or($list.iter().find(|one| one.id == name).map(|one| one.why)))*
+        };
+    }
+    find!(
+        log::invariants::INVARIANTS,
+        registry::INVARIANTS,
+        registry::REGISTRAR_INVARIANTS,
+        allocator::INVARIANTS,
+        master::INVARIANTS,
+        master::leading::INVARIANTS,
+        agent::INVARIANTS,
+        scheduler::INVARIANTS,
+        scheduler::replicated::INVARIANTS
+    )
+}

@@ -1,0 +1,175 @@
+//! Traces a run, and writes its random faults as the steps of a scenario.
+
+use crate::explain::traced;
+use crate::node::{NodeIndex, Role};
+use crate::observe::{Trace, Tracer};
+use crate::run::{Plan, Run};
+use crate::time::SimTime;
+use std::time::Duration;
+use tepui_core::message::operator::Amount;
+use tepui_story::Filter;
+use tepui_story::shrink::Drawn;
+
+/// The kinds of random faults that do something which no step can do.
+const UNSPELLED: [&str; 6] = [
+    "lossy",
+    "forget",
+    "teardown",
+    "reserve",
+    "revoke_host",
+    "delete_token",
+];
+
+impl Plan {
+    /// The variants and the random faults of a seed.
+    pub(crate) fn drawn(&self, seed: u64) -> Drawn {
+        let tracer = Tracer::new(Trace::default());
+        let outcome = traced(self, seed, &tracer);
+        // After a panic, it is not known which kinds have happened.
+        let happened = |kind: &&str| outcome.as_ref().is_none_or(|o| o.kinds.contains_key(kind));
+        let mut spelled = tracer.take().spelled;
+        spelled.sort_by_key(|step| step.0);
+        let steps = spelled.iter().map(|(at, action, lasts)| {
+            let lasts = lasts.map(|lasts| format!(", for: {}ns", lasts.as_nanos()));
+            format!(
+                "{{ at: {}ns, {action}{} }}",
+                at.0,
+                lasts.unwrap_or_default()
+            )
+        });
+        Drawn {
+            variants: self.of_seed(seed).active.clone(),
+            steps: steps.collect(),
+            other_kinds: Vec::from_iter(UNSPELLED.into_iter().filter(happened).map(String::from)),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Reports all further events to this tracer.
+    pub(crate) fn traced(mut self, tracer: &Tracer) -> Self {
+        tracer.with(|trace| {
+            for (slot, node) in self.world.nodes.iter().enumerate() {
+                trace.story.add_node(slot, &node.name, node.role);
+            }
+            for name in &self.plan.active {
+                trace.story.action(0, &format!("in this run: {name}"));
+            }
+            trace.story.end();
+        });
+        self.world.trace_queue(tracer);
+        self.world.observer.timeline.tracer = tracer.clone();
+        self.world.net.partitions.tracer = tracer.clone();
+        self.world.net.rules.tracer = tracer.clone();
+        self
+    }
+
+    /// Keeps only the lines of the timeline that the filter selects.
+    pub(crate) fn filtered(mut self, filter: &Filter) -> Self {
+        self.world.observer.timeline.set_filter(filter.clone());
+        self
+    }
+
+    /// The names of all nodes but executors.
+    pub(crate) fn node_names(&self) -> impl Iterator<Item = &str> {
+        self.world.nodes.iter().map(|node| node.name.as_str())
+    }
+
+    /// Records the step that does what a random fault does now. `@` stands for the nodes.
+    pub(in crate::run) fn spell(&self, action: &str, nodes: &[NodeIndex], lasts: Option<Duration>) {
+        self.spell_at(self.world.now, action, nodes, lasts);
+    }
+
+    /// As [`Self::spell`], for the request that undoes a random one after some time.
+    pub(in crate::run) fn spell_undo(&self, action: &str, nodes: &[NodeIndex], at: SimTime) {
+        // The healing undoes only random requests, so a step must come before it.
+        let healing = self.plan.scenario.heals_at();
+        let last = SimTime::ZERO + healing.saturating_sub(Duration::from_millis(1));
+        self.spell_at(at.min(last).max(self.world.now), action, nodes, None);
+    }
+
+    /// As [`Self::spell`], for cuts that are either one direction or both.
+    pub(in crate::run) fn spell_cuts(
+        &self,
+        cuts: &[(Vec<NodeIndex>, Vec<NodeIndex>)],
+        lasts: Option<Duration>,
+    ) {
+        let (from, to) = &cuts[0];
+        let (few, many, way) = match from.len() <= to.len() {
+            true => (from, to, ", direction: out"),
+            false => (to, from, ", direction: in"),
+        };
+        let mut action = String::from("partition: { isolate: @");
+        if many.len() == self.all(Role::Agent).len() && *many == self.all(Role::Agent) {
+            action += ", against: all agents";
+        } else if few.len() + many.len() < self.everyone().len() {
+            action += &format!(", against: {}", self.as_target(many));
+        }
+        action += if cuts.len() == 1 { way } else { "" };
+        self.spell(&(action + " }"), few, lasts);
+    }
+
+    /// As [`Self::spell`], for a request about agents and the requests that follow it.
+    pub(in crate::run) fn spell_request(&self, kind: &str, nodes: &[NodeIndex], lasts: Duration) {
+        let later: &[(&str, u32)] = match kind {
+            "drain" | "deactivate" => &[("reactivate", 1)],
+            "maintenance" => &[("machines_down", 2), ("machines_up", 1)],
+            "mark_gone" => &[],
+            _ => return,
+        };
+        let step = |key: &str| format!("operator: {{ {key}: @ }}");
+        self.spell(&step(kind), nodes, None);
+        for (key, parts) in later {
+            self.spell_undo(&step(key), nodes, self.world.now + lasts / *parts);
+        }
+    }
+
+    /// As [`Self::spell`], for the guarantee and the limit of a role until some time.
+    pub(in crate::run) fn spell_quota(&self, role: &str, of: [Option<&Amount>; 2], end: SimTime) {
+        let given = ["guarantee", "limit"].iter().zip(of);
+        let given = given.filter_map(|(key, amount)| {
+            amount.map(|amount| format!(", {key}: {{ {}: {} }}", amount.name, amount.value))
+        });
+        let step = |keys: &str| format!("operator: {{ quota: {{ role: {role:?}{keys} }} }}");
+        self.spell(&step(&String::from_iter(given)), &[], None);
+        self.spell_undo(&step(""), &[], end);
+    }
+
+    /// Ends the last partition that was recorded without a duration.
+    pub(in crate::run) fn spell_healing(&self) {
+        self.world.observer.timeline.tracer.with(|trace| {
+            let mut steps = trace.spelled.iter_mut().rev();
+            let open = steps.find(|step| step.2.is_none() && step.1.starts_with("partition"));
+            open.into_iter()
+                .for_each(|step| step.2 = Some(self.world.now.since(step.0)));
+        });
+    }
+
+    fn spell_at(&self, at: SimTime, action: &str, nodes: &[NodeIndex], lasts: Option<Duration>) {
+        self.world.observer.timeline.tracer.with(|trace| {
+            if !nodes.is_empty() || !action.contains('@') {
+                let action = action.replace('@', &self.as_target(nodes));
+                trace.spelled.push((at, action, lasts));
+            }
+        });
+    }
+
+    /// Names leaders by their role, because other seeds elect other nodes.
+    fn as_target(&self, nodes: &[NodeIndex]) -> String {
+        let founders = self.plan.scenario.cluster.masters as usize;
+        let name = |index: &NodeIndex| {
+            let node = self.world.node(*index);
+            let group = self.world.group_of(*index).map(|g| &self.world.groups[g]);
+            let leads = |leader: (NodeIndex, _)| leader.0 == *index;
+            match group.filter(|group| group.leader(&self.world).is_some_and(leads)) {
+                Some(group) => format!("\"leader of {}\"", group.name()),
+                None if self.leader() == Some(*index) => "leader".into(),
+                // Steps can name neither spare masters nor executors.
+                None if node.role == Role::Master && index.slot() >= founders => "follower".into(),
+                None if node.role == Role::Executor => "random executor".into(),
+                None => format!("{:?}", node.name),
+            }
+        };
+        format!("[{}]", Vec::from_iter(nodes.iter().map(name)).join(", "))
+    }
+}

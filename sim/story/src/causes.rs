@@ -1,0 +1,276 @@
+//! Finds the chain of causes: walks back from the failure, one event at a time.
+//!
+//! There are three kinds of links:
+//! - An input follows from the event that sent the message, set the timer or began the write.
+//! - A time-out follows from the fault that has kept the other node silent.
+//! - Offers, timers and writes only permit a node to act. Then the cause is the last event on that
+//!   node about the same task.
+
+use crate::words::{belongs, moment, words};
+use crate::{Band, Event, Failure, Input, Role, State, Story, Weight};
+use std::collections::BTreeSet;
+
+/// The most links that are followed, and the most events of a history.
+const LINKS_MAX: usize = 300;
+const HISTORY_MAX: usize = 40;
+/// The most ids and the most nodes that are listed as concerned.
+const THINGS_MAX: usize = 6;
+/// A shorter gap between two messages is no silence.
+const SILENCE_MIN: u64 = 200_000_000;
+
+/// How a failure came about. Numbers are indices of the story's events and nodes.
+#[derive(Clone, Debug, Default)]
+pub struct Explanation {
+    /// The tasks, apps and other ids that the failure names.
+    pub ids: Vec<String>,
+    /// The nodes that the failure names.
+    pub nodes: Vec<usize>,
+    /// From the first cause to the failure. The text says how an event follows from the one before,
+    /// if that is not a message, a timer or a write.
+    pub chain: Vec<(usize, String)>,
+    /// The last events about the things concerned, and the faults of the nodes in the chain.
+    pub history: Vec<usize>,
+}
+
+impl Story {
+    /// Explains the failure. Empty if the run passed.
+    #[must_use]
+    pub fn explain(&self) -> Explanation {
+        let Some(failure) = &self.failure else {
+            return Explanation::default();
+        };
+        let end = self.events.partition_point(|event| event.at <= failure.at);
+        let named = self.nodes_in(&failure.found);
+        let lane = failure.node.map(|node| self.nodes[node].lane);
+        let (mut nodes, mut ids) = (Vec::new(), Vec::new());
+        for node in lane.into_iter().chain(named) {
+            push_new(&mut nodes, node);
+        }
+        for id in self.ids_in(&failure.found) {
+            let is_known = |event: &Event| event.mentions(&id);
+            if ids.len() < THINGS_MAX && self.events[..end].iter().rev().any(is_known) {
+                push_new(&mut ids, id);
+            }
+        }
+        let mut explanation = Explanation {
+            ids,
+            nodes,
+            ..Explanation::default()
+        };
+        if let Some(last) = self.last_link(failure, &explanation, end) {
+            explanation.chain = self.chain(last, explanation.ids.first().cloned());
+        }
+        explanation.history = self.history(&explanation, end);
+        explanation
+    }
+
+    /// The event of the failure. If there is none, the last one about the things concerned.
+    fn last_link(&self, failure: &Failure, about: &Explanation, end: usize) -> Option<usize> {
+        let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
+        let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();
+        let on_node = |event: &Event| event.node.is_some_and(|node| about.nodes.contains(&node));
+        let by_id = || last(&|event| about.ids.first().is_some_and(|id| event.mentions(id)));
+        let by_node = || last(&|event| is_notable(event) && on_node(event));
+        failure.event.or_else(by_id).or_else(by_node)
+    }
+
+    /// The events that led to the event `last`, which is about the id `focus`.
+    pub(crate) fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
+        let (mut chain, mut next) = (Vec::new(), Some(last));
+        while let Some(index) = next.filter(|_| chain.len() < LINKS_MAX) {
+            let (cause, how) = self.cause_of(index, &mut focus).unzip();
+            chain.push((index, how.unwrap_or_default()));
+            next = cause;
+        }
+        chain.reverse();
+        chain
+    }
+
+    fn cause_of(&self, index: usize, focus: &mut Option<String>) -> Option<(usize, String)> {
+        let event = &self.events[index];
+        event.node?;
+        let parent = event.parent.map(|parent| (parent, String::new()));
+        if let Some(silence) = self.silence(index) {
+            return Some(silence);
+        }
+        if matches!(event.input, Input::Message | Input::Other) {
+            // A message about another task, such as the successor of this one, changes the subject.
+            if !focus.as_ref().is_some_and(|id| has(&event.text, id))
+                && let Some(id) = self.ids_in(&event.text).into_iter().next()
+                && !id.starts_with('#')
+            {
+                *focus = Some(id);
+            }
+            return parent;
+        }
+        // A timer or a write may be younger than the last event about the task.
+        let floor = event.parent.filter(|_| event.input != Input::Offers);
+        let earlier = focus.as_ref().and_then(|id| {
+            let floor = floor.map_or(0, |parent| parent + 1);
+            self.earlier(floor, index, id)
+        });
+        earlier.map(|earlier| (earlier, String::new())).or(parent)
+    }
+
+    /// The last event in a range, on the node of `index`, that is about a task, that ended another
+    /// task of its instance, or that is a request from outside.
+    fn earlier(&self, floor: usize, index: usize, id: &str) -> Option<usize> {
+        let node = self.events[index].node;
+        let instance = id.rsplit_once('.').map_or(id, |(instance, _)| instance);
+        let found = self.events[floor..index].iter().rposition(|event| {
+            let is_request = event.peer.is_none() && event.input == Input::Other;
+            let ends_other = || words(&event.text).any(|word| belongs(word, instance));
+            event.node == node
+                && (event.mentions(id)
+                    || event.weight == Weight::Notable && (is_request || ends_other()))
+        });
+        found.map(|place| floor + place)
+    }
+
+    /// Whether an action from outside led to an event directly, by messages and writes alone.
+    fn is_prompted(&self, index: usize) -> bool {
+        let events = std::iter::successors(Some(&self.events[index]), |event| {
+            let parent = event.parent.filter(|_| event.input != Input::Timer)?;
+            Some(&self.events[parent]).filter(|parent| parent.node == event.sender())
+        });
+        let first = events.take(12).last().filter(|e| e.input == Input::Other);
+        let cause = first.and_then(|first| first.parent);
+        cause.is_some_and(|cause| self.events[cause].node.is_none())
+    }
+
+    /// The fault that kept a node from receiving what it waited for in this event.
+    fn silence(&self, index: usize) -> Option<(usize, String)> {
+        let event = &self.events[index];
+        let node = event.node?;
+        if self.is_prompted(index) {
+            return None;
+        }
+        let parent = event.parent.and_then(|parent| self.events[parent].node);
+        // If the peer did not cause this input, a message was held back or a connection timed out.
+        let mut peers = Vec::from_iter(event.peer.filter(|peer| parent != Some(*peer)));
+        let is_held = !peers.is_empty();
+        if event.weight == Weight::Notable {
+            peers.extend(event.notes.iter().flat_map(|note| self.nodes_in(note)));
+            if event.input == Input::Timer && peers.is_empty() {
+                peers = self.awaited_masters(index);
+            }
+        }
+        let silent = peers
+            .iter()
+            .filter(|peer| **peer != node)
+            .filter_map(|peer| {
+                let heard = self.last_message(index, &|from| from == *peer);
+                let since = heard.map(|heard| heard.at);
+                let is_long = since.is_none_or(|since| since + SILENCE_MIN <= event.at);
+                // Only masters wait for nodes from which they have never received anything.
+                let waits = since.is_some() || self.nodes[node].role == Role::Master;
+                let band = self.obstacle(node, *peer, since.unwrap_or(event.at), event.at)?;
+                let cause = band.cause.filter(|cause| *cause < index)?;
+                (is_held || is_long && waits).then_some((since, *peer, cause))
+            });
+        let (since, peer, cause) = silent.max()?;
+        let peer = &self.nodes[peer].name;
+        let since = since.map_or(String::new(), |at| format!(" since {}", moment(at)));
+        Some((cause, format!("no message from {peer}{since}")))
+    }
+
+    /// A master waits for all other masters, and other nodes for the one that they last used.
+    fn awaited_masters(&self, index: usize) -> Vec<usize> {
+        let is_master = |node: usize| self.nodes[node].role == Role::Master;
+        if self.events[index].node.is_some_and(is_master) {
+            return (0..self.nodes.len())
+                .take_while(|n| is_master(*n))
+                .collect();
+        }
+        Vec::from_iter(self.last_message(index, &is_master).and_then(|e| e.peer))
+    }
+
+    /// The last message that the node of an event had received before, from one of these senders.
+    fn last_message(&self, index: usize, from: &dyn Fn(usize) -> bool) -> Option<&Event> {
+        let node = self.events[index].node;
+        self.events[..index].iter().rev().find(|event| {
+            let is_message = matches!(event.input, Input::Message | Input::Offers);
+            event.node == node && is_message && event.peer.is_some_and(from)
+        })
+    }
+
+    /// The fault between two nodes that lasted longest between two times.
+    fn obstacle(&self, a: usize, b: usize, since: u64, now: u64) -> Option<&Band> {
+        let has = |nodes: &[usize], node| nodes.binary_search(&node).is_ok();
+        let hinders = |band: &&Band| {
+            let reaches = |to| band.others.is_empty() || has(&band.others, to);
+            let is_between = has(&band.nodes, a) && reaches(b) || has(&band.nodes, b) && reaches(a);
+            band.state > State::Follows && band.from <= now && band.until >= since && is_between
+        };
+        // Of equally long ones, the earliest wins. Slowness counts only if there is nothing else.
+        self.bands.iter().rev().filter(hinders).max_by_key(|band| {
+            let lasted = band.until.min(now) - band.from.max(since);
+            (band.state != State::Slow, lasted)
+        })
+    }
+
+    fn history(&self, about: &Explanation, end: usize) -> Vec<usize> {
+        let involved = about
+            .chain
+            .iter()
+            .filter_map(|link| self.events[link.0].node);
+        let mut lanes: BTreeSet<usize> = involved.map(|node| self.nodes[node].lane).collect();
+        lanes.extend(&about.nodes);
+        let causes = self.bands.iter().filter(|band| {
+            let hit = smaller_side(band);
+            band.state > State::Follows && hit.iter().any(|node| lanes.contains(node))
+        });
+        let causes: BTreeSet<usize> = causes.filter_map(|band| band.cause).collect();
+        let concerns = |index: &usize| {
+            let event = &self.events[*index];
+            if causes.contains(index) || about.ids.iter().any(|id| event.mentions(id)) {
+                return true;
+            }
+            let Some(node) = event.node else {
+                return self.nodes_in(&event.text).any(|node| lanes.contains(&node));
+            };
+            let mut named = event.notes.iter().flat_map(|note| self.nodes_in(note));
+            event.weight == Weight::Notable
+                && about.ids.iter().all(|id| id.starts_with('#'))
+                && (about.nodes.contains(&node) || named.any(|node| about.nodes.contains(&node)))
+        };
+        let mut history: Vec<usize> = (0..end).rev().filter(concerns).take(HISTORY_MAX).collect();
+        history.reverse();
+        history
+    }
+}
+
+/// The nodes that a band is drawn on. A cut is drawn on the side with fewer nodes.
+pub(crate) fn smaller_side(band: &Band) -> &[usize] {
+    match band.state == State::Cut && band.others.len() < band.nodes.len() {
+        true => &band.others,
+        false => &band.nodes,
+    }
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if list.len() < THINGS_MAX && !list.contains(&item) {
+        list.push(item);
+    }
+}
+
+/// Whether a text has an id. An app is also meant by the ids of its tasks.
+fn has(text: &str, id: &str) -> bool {
+    // Most texts fail the first test, which is much faster than splitting them.
+    match id.rsplit_once('/') {
+        Some((_, name)) => text.contains(name) && words(text).any(|word| belongs(word, id)),
+        None => text.contains(id) && words(text).any(|word| word == id),
+    }
+}
+
+impl Event {
+    fn mentions(&self, id: &str) -> bool {
+        self.weight > Weight::Routine
+            && (has(&self.text, id) || self.notes.iter().any(|note| has(note, id)))
+    }
+
+    /// The node on which the parent is, unless a fault has interfered.
+    fn sender(&self) -> Option<usize> {
+        self.peer.or(self.node)
+    }
+}

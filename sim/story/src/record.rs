@@ -1,0 +1,386 @@
+//! Collects a story while a run is executed. Nodes are given by their slots in the caller's list.
+
+use crate::{Band, Event, Input, Node, Role, Series, State, Story, Weight};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+/// The most events that are kept. Old routine events are dropped first.
+const EVENTS_MAX: usize = 400_000;
+/// The most bands and marks, the most notes of an event, and the most points of a latency.
+const BANDS_MAX: usize = 50_000;
+const NOTES_MAX: usize = 24;
+const POINTS_MAX: usize = 600;
+
+/// The state of a band, and its node or the number of its cut.
+type Key = (State, usize);
+
+/// Follows which event leads to which.
+///
+/// The caller reports each entry of its queue with [`Self::plan`] and [`Self::take`]. Until
+/// [`Self::finish`], events refer to each other by serial numbers, because some are dropped.
+#[derive(Debug, Default)]
+pub struct Recorder {
+    story: Story,
+    /// The serial number of each event in the story.
+    serials: Vec<usize>,
+    serial: usize,
+    /// The moment of the failure, if an earlier run found it. Later events displace no earlier one.
+    failure_at: Option<u64>,
+    slots: Vec<usize>,
+    /// A copy of the caller's queue: the time and order of each entry, and the event that made it.
+    planned: BinaryHeap<Reverse<(u64, u64, Option<usize>)>>,
+    order: u64,
+    /// Entries whose event is not certain yet: an action may be reported after its effects.
+    pending: Vec<u64>,
+    origin: Option<usize>,
+    /// Whether the last event is still being handled.
+    is_open: bool,
+    /// The bands that have not ended.
+    lasting: BTreeMap<Key, usize>,
+    /// Events that may turn out to be the failure, with their times and what they counted.
+    marks: Vec<(u64, String, usize)>,
+    /// How much time one point of each series covers.
+    widths: Vec<u64>,
+}
+
+impl Recorder {
+    /// A recorder for a run that is expected to fail at this time, if that is known.
+    #[must_use]
+    pub fn new(failure_at: Option<u64>) -> Recorder {
+        Recorder {
+            failure_at,
+            ..Recorder::default()
+        }
+    }
+
+    /// Puts a new process into a slot. An executor is named `AGENT/CONTAINER`.
+    pub fn add_node(&mut self, slot: usize, name: &str, role: Role) {
+        let index = self.story.nodes.len();
+        let agent = name.split_once('/').filter(|_| role == Role::Executor);
+        let lane = agent.and_then(|(agent, _)| self.story.names.get(agent).copied());
+        let name = match agent {
+            Some((agent, _)) => format!("{agent} executor"),
+            None => {
+                self.story.names.insert(name.to_owned(), index);
+                name.to_owned()
+            }
+        };
+        let lane = lane.unwrap_or(index);
+        self.story.nodes.push(Node { name, role, lane });
+        self.slots.resize(self.slots.len().max(slot + 1), 0);
+        self.slots[slot] = index;
+    }
+
+    /// Records the id by which messages name an agent or a framework.
+    pub fn alias(&mut self, slot: usize, id: &str) {
+        self.story.names.insert(id.to_owned(), self.slots[slot]);
+    }
+
+    /// An entry for this time was added to the queue.
+    pub fn plan(&mut self, at: u64) {
+        self.pending.push(at);
+    }
+
+    /// The first entry was taken from the queue.
+    pub fn take(&mut self) {
+        self.end();
+        if let Some(Reverse((at, _, origin))) = self.planned.pop() {
+            (self.story.end, self.origin) = (at, origin);
+        }
+    }
+
+    /// The event that made the entry that was taken last.
+    #[must_use]
+    pub fn origin(&self) -> Option<usize> {
+        self.origin
+    }
+
+    /// The event that is being handled.
+    #[must_use]
+    pub fn current(&self) -> Option<usize> {
+        self.is_open.then_some(self.serial)
+    }
+
+    fn open(&self) -> Option<&Event> {
+        self.story.events.last().filter(|_| self.is_open)
+    }
+
+    /// Whether the current event is a timer.
+    #[must_use]
+    pub fn is_timer(&self) -> bool {
+        self.open().is_some_and(|event| event.input == Input::Timer)
+    }
+
+    /// Makes the current event a notable one.
+    pub fn stress(&mut self) {
+        if let Some(event) = self.story.events.last_mut().filter(|_| self.is_open) {
+            event.weight = Weight::Notable;
+        }
+    }
+
+    /// Ends the current event.
+    pub fn end(&mut self) {
+        // An entry without an event, such as a request to connect, passes its origin on.
+        let origin = self.current().or(self.origin);
+        for at in self.pending.drain(..) {
+            self.order += 1;
+            self.planned.push(Reverse((at, self.order, origin)));
+        }
+        self.is_open = false;
+    }
+
+    /// Begins an event. Its `node` and `peer` are slots, and its `parent` is a serial number.
+    pub fn begin(&mut self, mut event: Event) {
+        if self.is_open || event.node.is_some() {
+            self.end();
+        }
+        self.story.end = event.at;
+        event.node = event.node.map(|slot| self.slots[slot]);
+        event.peer = event.peer.map(|slot| self.slots[slot]);
+        self.measure_input(&event);
+        if self.serials.len() == EVENTS_MAX {
+            if self.failure_at.is_some_and(|at| at < event.at) {
+                self.story.dropped += 1;
+                return;
+            }
+            self.make_room();
+        }
+        self.serial += 1;
+        self.serials.push(self.serial);
+        self.story.events.push(event);
+        self.is_open = true;
+    }
+
+    fn make_room(&mut self) {
+        let all = self.serials.drain(..).zip(self.story.events.drain(..));
+        let mut kept: Vec<(usize, Event)> = Vec::new();
+        for (place, (serial, event)) in all.enumerate() {
+            if place >= EVENTS_MAX / 2 || event.weight > Weight::Routine {
+                kept.push((serial, event));
+            }
+        }
+        let mut excess = kept.len().saturating_sub(EVENTS_MAX * 3 / 4);
+        // Faults stay longest, because chains end at them.
+        for spares_faults in [true, false] {
+            kept.retain(|(_, event)| {
+                let goes = excess > 0 && !(spares_faults && event.node.is_none());
+                excess -= usize::from(goes);
+                !goes
+            });
+        }
+        self.story.dropped += (EVENTS_MAX - kept.len()) as u64;
+        (self.serials, self.story.events) = kept.into_iter().unzip();
+    }
+
+    fn measure_input(&mut self, event: &Event) {
+        let name = match event.input {
+            Input::Message | Input::Offers => "slowest message",
+            Input::Disk => "slowest disk write",
+            Input::Timer | Input::Other => return,
+        };
+        let parent = event.parent.map(|id| self.serials.binary_search(&id));
+        let Some(Ok(parent)) = parent else { return };
+        let parent = &self.story.events[parent];
+        // Input that a fault held back has the fault as its parent, not its sender.
+        if parent.node == event.peer.or(event.node) {
+            self.latency(name, event.at - parent.at);
+        }
+    }
+
+    /// Records how long something took that has ended now. Of close points, the highest is kept.
+    pub fn latency(&mut self, name: &str, took: u64) {
+        let all = &mut self.story.series;
+        let place = all.iter().position(|series| series.name == name);
+        let place = place.unwrap_or_else(|| {
+            all.push(Series {
+                name: name.to_owned(),
+                is_latency: true,
+                points: Vec::new(),
+            });
+            self.widths.push(1_000_000);
+            all.len() - 1
+        });
+        let (points, width) = (&mut all[place].points, &mut self.widths[place]);
+        let now = self.story.end;
+        match points.last_mut() {
+            Some(last) if last.0 / *width == now / *width => last.1 = last.1.max(took),
+            _ => points.push((now, took)),
+        }
+        while points.len() > POINTS_MAX {
+            *width *= 2;
+            points.dedup_by(|next, last| {
+                let is_close = next.0 / *width == last.0 / *width;
+                last.1 = last.1.max(if is_close { next.1 } else { 0 });
+                is_close
+            });
+        }
+    }
+
+    /// Records an action from outside of the cluster. During an input, it is a note of that input.
+    pub fn action(&mut self, at: u64, text: &str) {
+        let open = self.open();
+        if open.is_some_and(|event| event.node.is_some() && !event.text.is_empty()) {
+            return self.add_note(text.to_owned(), Weight::Notable);
+        }
+        self.begin(Event {
+            at,
+            weight: Weight::Notable,
+            text: text.to_owned(),
+            ..Event::default()
+        });
+    }
+
+    /// Records what a node reports.
+    pub fn note(&mut self, at: u64, slot: usize, text: &str, weight: Weight) {
+        let node = self.slots[slot];
+        if !self.is_open {
+            self.begin(Event {
+                at,
+                node: Some(slot),
+                ..Event::default()
+            });
+        }
+        let text = match self.story.events.last().and_then(|event| event.node) {
+            Some(own) if own == node => text.to_owned(),
+            _ => format!("{}: {text}", self.story.nodes[node].name),
+        };
+        self.add_note(text, weight);
+    }
+
+    fn add_note(&mut self, text: String, weight: Weight) {
+        if let Some(event) = self.story.events.last_mut().filter(|_| self.is_open) {
+            event.weight = event.weight.max(weight);
+            if event.notes.len() < NOTES_MAX {
+                event.notes.push(text);
+            }
+        }
+    }
+
+    /// A process starts again. This follows from the event in which it died.
+    pub fn restart(&mut self, at: u64, slot: usize) {
+        let down = self.lasting.get(&(State::Down, self.slots[slot]));
+        let parent = down.and_then(|band| self.story.bands[*band].cause);
+        self.begin(Event {
+            at,
+            node: Some(slot),
+            parent,
+            ..Event::default()
+        });
+        self.set(State::Down, slot, false);
+    }
+
+    /// Marks the current event as one that may be the failure.
+    pub fn mark(&mut self, at: u64, text: &str) {
+        let may_fail = self.failure_at.is_none_or(|failure| failure == at);
+        if self.is_open && may_fail && self.marks.len() < BANDS_MAX {
+            self.marks.push((at, text.to_owned(), self.serial));
+        }
+    }
+
+    /// Sets whether a node is in a state. It follows the sender of the current input.
+    pub fn set(&mut self, state: State, slot: usize, holds: bool) {
+        let key = (state, self.slots[slot]);
+        if !holds {
+            self.end_band(key);
+        } else if !self.lasting.contains_key(&key) {
+            let leader = self.open().and_then(|event| event.peer);
+            let others = Vec::from_iter(leader.filter(|_| state == State::Follows));
+            self.add_band(key, vec![key.1], others, self.current());
+        }
+    }
+
+    /// A process ends.
+    pub fn die(&mut self, at: u64, slot: usize) {
+        if !self.is_open {
+            let name = &self.story.nodes[self.slots[slot]].name;
+            self.action(at, &format!("{name} goes down"));
+        }
+        for state in [State::Leads, State::Follows, State::Paused, State::Down] {
+            self.set(state, slot, state == State::Down);
+        }
+    }
+
+    /// All cuts and all slowness end.
+    pub fn heal_network(&mut self) {
+        let keys = self.lasting.keys().copied();
+        for key in Vec::from_iter(keys.filter(|key| matches!(key.0, State::Cut | State::Slow))) {
+            self.end_band(key);
+        }
+    }
+
+    /// The cut with this number begins to drop the messages of some nodes to others.
+    pub fn cut(&mut self, number: usize, from: &[usize], to: &[usize]) {
+        let [mut from, mut to] =
+            [from, to].map(|slots| Vec::from_iter(slots.iter().map(|slot| self.slots[*slot])));
+        from.sort_unstable();
+        to.sort_unstable();
+        if !from.is_empty() && !to.is_empty() {
+            self.add_band((State::Cut, number), from, to, self.current());
+        }
+    }
+
+    /// The cut with this number ends.
+    pub fn heal(&mut self, number: usize) {
+        self.end_band((State::Cut, number));
+    }
+
+    /// A rule that the event `cause` made has dropped or delayed one message.
+    pub fn disturb(&mut self, state: State, from: usize, to: usize, cause: Option<usize>) {
+        let ends = ([self.slots[from]], [self.slots[to]]);
+        let mut recent = self.story.bands.iter_mut().rev().take(64);
+        let is_same = |band: &Band| band.cause == cause && band.nodes == ends.0;
+        if let Some(band) = recent.find(|band| is_same(band) && band.others == ends.1) {
+            band.until = self.story.end;
+            return;
+        }
+        self.add_band((state, usize::MAX), ends.0.into(), ends.1.into(), cause);
+        self.end_band((state, usize::MAX));
+    }
+
+    fn add_band(&mut self, key: Key, nodes: Vec<usize>, others: Vec<usize>, cause: Option<usize>) {
+        if self.story.bands.len() < BANDS_MAX {
+            self.lasting.insert(key, self.story.bands.len());
+            self.story.bands.push(Band {
+                state: key.0,
+                nodes,
+                others,
+                from: self.story.end,
+                until: u64::MAX,
+                cause,
+            });
+        }
+    }
+
+    fn end_band(&mut self, key: Key) {
+        if let Some(band) = self.lasting.remove(&key) {
+            self.story.bands[band].until = self.story.end;
+        }
+    }
+
+    /// The index in the story of the event with this serial number, unless it was dropped.
+    #[must_use]
+    pub fn index(&self, serial: Option<usize>) -> Option<usize> {
+        self.serials.binary_search(&serial?).ok()
+    }
+
+    /// The index of an event that was marked at this time: with a part of this text, if possible.
+    #[must_use]
+    pub fn marked(&self, at: u64, text: &str) -> Option<usize> {
+        let mut marks = self.marks.iter().filter(|mark| mark.0 == at);
+        let exact = marks.clone().find(|mark| text.contains(&mark.1));
+        self.index(exact.or_else(|| marks.next_back()).map(|mark| mark.2))
+    }
+
+    /// The story so far. Its texts and its failure are for the caller to fill in.
+    #[must_use]
+    pub fn finish(mut self) -> Story {
+        let mut story = std::mem::take(&mut self.story);
+        for event in &mut story.events {
+            event.parent = self.index(event.parent);
+        }
+        for band in &mut story.bands {
+            band.cause = self.index(band.cause);
+        }
+        story
+    }
+}

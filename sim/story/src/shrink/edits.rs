@@ -1,0 +1,273 @@
+//! The changes that may make a scenario smaller. They treat it as a tree of values, so they also
+//! apply to keys that they do not name.
+
+use crate::words::span;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::path::Path;
+use tepui_scenario::units::parse_duration;
+
+/// Counts that are made smaller. They are not removed, because their defaults may be larger.
+const COUNTS: [&str; 11] = [
+    "agents",
+    "count",
+    "masters",
+    "spare_masters",
+    "instances",
+    "jobs",
+    "operations",
+    "clients",
+    "frameworks",
+    "schedulers",
+    "times",
+];
+/// Times that are made shorter.
+const TIMES: [&str; 4] = ["at", "after", "for", "until"];
+/// Values below these keys are removed, but never changed: that would test something else.
+const FIXED: [&str; 8] = [
+    "expect",
+    "master",
+    "agent",
+    "executor",
+    "scheduler",
+    "settings",
+    "variants",
+    "behave",
+];
+const STEPS: [&str; 2] = ["faults", "operations"];
+const SECOND: u64 = 1_000_000_000;
+
+/// The JSON pointers of all values, those that cost the most time first.
+pub(super) fn places(scenario: &Value) -> Vec<String> {
+    fn add(value: &Value, place: &str, places: &mut Vec<String>) {
+        places.push(place.to_owned());
+        for (key, inner) in value.as_object().into_iter().flatten() {
+            let key = key.replace('~', "~0").replace('/', "~1");
+            add(inner, &format!("{place}/{key}"), places);
+        }
+        // From the last item on, so that a removal inside does not move those still to come.
+        let items = value.as_array().into_iter().flatten().enumerate();
+        for (index, item) in Vec::from_iter(items).into_iter().rev() {
+            add(item, &format!("{place}/{index}"), places);
+        }
+    }
+    let mut places = Vec::new();
+    add(scenario, "", &mut places);
+    let first = [
+        "/liveness/steady",
+        "/liveness/after",
+        "/random",
+        "/faults",
+        "/operations",
+    ];
+    let rank = |place: &str| first.iter().position(|first| *first == place);
+    places.sort_by_key(|place| {
+        (
+            rank(place).unwrap_or(first.len()),
+            place.matches('/').count(),
+        )
+    });
+    places
+}
+
+/// The scenario with the value at a place replaced, or removed.
+pub(super) fn with(scenario: &Value, place: &str, new: Option<Value>) -> Value {
+    let mut scenario = scenario.clone();
+    let (outer, key) = place.rsplit_once('/').unwrap_or_default();
+    let key = key.replace("~1", "/").replace("~0", "~");
+    match (new, scenario.pointer_mut(outer)) {
+        (None, Some(Value::Object(map))) => drop(map.remove(&key)),
+        (Some(new), Some(Value::Object(map))) => drop(map.insert(key, new)),
+        (Some(new), Some(Value::Array(items))) => {
+            let item = key
+                .parse()
+                .ok()
+                .and_then(|index: usize| items.get_mut(index));
+            item.into_iter().for_each(|item| *item = new.clone());
+        }
+        _ => {}
+    }
+    scenario
+}
+
+/// Smaller values for a place, the boldest first. `None` removes its key. The items of a list are
+/// removed by the caller.
+pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
+    let (Some(value), Some((outer, key))) = (scenario.pointer(place), place.rsplit_once('/'))
+    else {
+        return Vec::new();
+    };
+    let is_fixed = outer.split('/').any(|key| FIXED.contains(&key));
+    let losses = disk_losses(scenario);
+    let mut all = Vec::new();
+    if let Some(count) = value
+        .as_u64()
+        .filter(|_| !is_fixed && COUNTS.contains(&key))
+    {
+        // A lost disk is recovered from the majority of the other masters.
+        let least = match key {
+            "masters" if losses > 0 => count,
+            "spare_masters" | "agents" => 0,
+            _ => 1,
+        };
+        let counts = BTreeSet::from([least, 1, 2, 3, count / 2, count.saturating_sub(1)]);
+        let counts = counts
+            .into_iter()
+            .filter(|new| (least..count).contains(new));
+        let is_default = |new| new == 0 && key == "spare_masters";
+        return Vec::from_iter(counts.map(|new| (!is_default(new)).then(|| json!(new))));
+    }
+    // Less time to converge would make any cluster fail. The default of `after` may be later.
+    let stays = [
+        "/liveness",
+        "/liveness/within",
+        "/liveness/after",
+        "/liveness/heal",
+    ];
+    let is_keyed = scenario.pointer(outer).is_some_and(Value::is_object);
+    if is_keyed && !stays.contains(&place) && !["/cluster", "/cluster/agents"].contains(&place) {
+        all.push(None);
+    }
+    if let Some([only @ Value::String(_)]) = value.as_array().map(Vec::as_slice) {
+        all.push(Some(only.clone()));
+    }
+    if let Some(time) = nanos(value).filter(|_| !is_fixed && TIMES.contains(&key) && losses < 2) {
+        let round = |unit: u64| time / unit * unit;
+        let halves = [time / 8, time / 2, time * 3 / 4].map(|part| part / SECOND * SECOND);
+        let mut times = Vec::from_iter(halves.into_iter().filter(|_| key != "at"));
+        times.extend([round(SECOND), round(SECOND / 10), round(SECOND / 1_000)]);
+        times.retain(|new| (1..time).contains(new));
+        times.dedup();
+        all.extend(times.into_iter().map(|new| Some(json!(span(new)))));
+    }
+    all
+}
+
+fn nanos(value: &Value) -> Option<u64> {
+    u64::try_from(parse_duration(value.as_str()?).ok()?.as_nanos()).ok()
+}
+
+fn steps(scenario: &Value) -> impl Iterator<Item = &Value> {
+    let lists = STEPS.iter().filter_map(|list| scenario[list].as_array());
+    lists.flatten()
+}
+
+/// How many faults destroy data. If two of them come too close, no cluster can keep its promises.
+fn disk_losses(scenario: &Value) -> usize {
+    let damages = |faults: &Value| {
+        let kinds = [
+            "wipe",
+            "rot",
+            "cut",
+            "restore",
+            "rot_values",
+            "old_copy",
+            "rot_two",
+        ];
+        kinds.iter().any(|kind| faults.get(kind).is_some())
+    };
+    let steps = steps(scenario).filter(|step| damages(step) || damages(&step["disk"]));
+    steps.count() + usize::from(damages(&scenario["random"]))
+}
+
+/// The scenarios in which the pause before one step is shorter, and all that follows is earlier.
+pub(super) fn shorter_pauses(scenario: &Value) -> Vec<Value> {
+    let times = steps(scenario).filter_map(|step| nanos(&step["at"]));
+    let times = Vec::from_iter(BTreeSet::from_iter(times.chain([0])));
+    let pauses = times.windows(2).filter(|_| disk_losses(scenario) < 2);
+    let mut all = Vec::new();
+    for (next, pause) in pauses.map(|pair| (pair[1], (pair[1] - pair[0]) / SECOND)) {
+        let cuts = BTreeSet::from([pause.saturating_sub(1), pause.saturating_sub(5), pause / 2]);
+        for cut in cuts.into_iter().rev().filter(|cut| *cut > 0) {
+            let mut new = scenario.clone();
+            visit(&mut new, "", &mut |key, value| {
+                let time = nanos(value).filter(|time| key == "at" && *time >= next);
+                time.into_iter()
+                    .for_each(|at| *value = json!(span(at - cut * SECOND)));
+            });
+            if let Some(at) = nanos(&new["liveness"]["after"]).filter(|at| *at >= next) {
+                new["liveness"]["after"] = json!(span(at - cut * SECOND));
+            }
+            all.push(new);
+        }
+    }
+    all
+}
+
+/// Calls `change` with each value and its key, the outer ones first.
+fn visit(value: &mut Value, key: &str, change: &mut dyn FnMut(&str, &mut Value)) {
+    change(key, value);
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| visit(item, "", change)),
+        Value::Object(map) => map.iter_mut().for_each(|(key, v)| visit(v, key, change)),
+        _ => {}
+    }
+}
+
+/// Gives the agents that the scenario names the lowest numbers, so that the others can go.
+pub(super) fn renumber(scenario: &Value) -> Value {
+    let number = |value: &Value| value.as_str()?.strip_prefix("agent-")?.parse::<u32>().ok();
+    let (mut new, mut named) = (scenario.clone(), BTreeSet::new());
+    visit(&mut new, "", &mut |_, value| named.extend(number(value)));
+    visit(&mut new, "", &mut |_, value| {
+        if let Some(old) = number(value) {
+            *value = json!(format!("agent-{}", named.range(..=old).count()));
+        }
+    });
+    new
+}
+
+/// Replaces each list of `files` by the `definitions` in these files.
+pub(super) fn inline_files(scenario: &mut Value, folder: &Path) -> Result<(), String> {
+    let mut result = Ok(());
+    visit(scenario, "", &mut |key, value| {
+        let has_files = ["apps", "jobs", "deploy"].contains(&key);
+        let Some(entry) = value.as_object_mut().filter(|_| has_files) else {
+            return;
+        };
+        let Some(Value::Array(files)) = entry.remove("files") else {
+            return;
+        };
+        let mut all = Vec::new();
+        for path in files.iter().filter_map(Value::as_str) {
+            let text = std::fs::read_to_string(folder.join(path)).map_err(|e| e.to_string());
+            let read = |text: String| {
+                let text = text.trim_start_matches('\u{feff}');
+                serde_json::from_str(text).map_err(|error| error.to_string())
+            };
+            match text.and_then(read) {
+                Ok(Value::Array(list)) => all.extend(list),
+                Ok(one) => all.push(one),
+                Err(error) => result = Err(format!("{path}: {error}")),
+            }
+        }
+        if let Some(Value::Array(inline)) = entry.remove("definitions") {
+            all.extend(inline);
+        }
+        entry.insert("definitions".into(), Value::Array(all));
+    });
+    result
+}
+
+/// Moves the settings of the variants with these names to where they apply, and drops the others.
+pub(super) fn inline_variants(scenario: &Value, active: &[String]) -> Value {
+    fn merge(into: &mut Value, from: &Value) {
+        match from.as_object().filter(|_| into.is_object()) {
+            Some(map) => map.iter().for_each(|(key, v)| merge(&mut into[key], v)),
+            None => *into = from.clone(),
+        }
+    }
+    let mut new = with(scenario, "/variants", None);
+    let variants = scenario["variants"].as_array().into_iter().flatten();
+    for variant in variants.filter(|v| active.iter().any(|name| v["name"] == **name)) {
+        for (key, settings) in variant.as_object().into_iter().flatten() {
+            if ["master", "agent", "scheduler"].contains(&key.as_str()) {
+                merge(&mut new["cluster"][key], settings);
+            } else if let Some(Value::Array(workload)) = new.get_mut("workload") {
+                let entries = workload.iter_mut().filter_map(|entry| entry.get_mut(key));
+                entries.for_each(|entry| merge(&mut entry["settings"], settings));
+            }
+        }
+    }
+    new
+}

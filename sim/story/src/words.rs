@@ -1,0 +1,114 @@
+//! Finds the names of nodes, apps and tasks in texts.
+
+use crate::Story;
+use tepui_scenario::units::{parse_duration, show_duration};
+
+/// Selects the lines of a timeline, and the lanes and messages of a page.
+#[derive(Clone, Debug, Default)]
+pub struct Filter {
+    /// Names and ids of nodes. Empty: all.
+    pub nodes: Vec<String>,
+    /// Names of apps, jobs and services. Empty: all.
+    pub apps: Vec<String>,
+    /// The earliest time.
+    pub from: Option<u64>,
+    /// The latest time.
+    pub until: Option<u64>,
+}
+
+impl Filter {
+    /// Whether a line is shown. `who` is empty for a fault.
+    #[must_use]
+    pub fn keeps(&self, at: u64, who: &str, text: &str) -> bool {
+        let has = |test: &dyn Fn(&str) -> bool| words(who).chain(words(text)).any(test);
+        let is_node = |word: &str| self.nodes.iter().any(|node| node == word);
+        let is_app = |word: &str| self.apps.iter().any(|app| belongs(word, app));
+        (self.from.unwrap_or(0)..=self.until.unwrap_or(u64::MAX)).contains(&at)
+            && (self.nodes.is_empty() || has(&is_node))
+            // Any fault may concern an app, although it names only nodes.
+            && (self.apps.is_empty() || who.is_empty() || has(&is_app))
+    }
+}
+
+/// The words of a text without punctuation. `FRAMEWORK/TASK` is two words, and `/team/shop` one.
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split([' ', ',', ';', '(', ')', '\'', '"']);
+    let words = words.map(|word| word.trim_end_matches([':', '.']));
+    let parts = words.flat_map(|word| word.splitn(if word.starts_with('/') { 1 } else { 2 }, '/'));
+    parts.filter(|word| !word.is_empty())
+}
+
+/// Whether a word is `group`, or the id of one of its tasks. The tasks of `/team/shop` begin with
+/// `team_shop.`, and those of the job `backup` are named `ct:TIME:ATTEMPT:backup`.
+pub(crate) fn belongs(word: &str, group: &str) -> bool {
+    let group = group.trim_start_matches('/');
+    let word = word.trim_start_matches('/');
+    let same = |(a, b): (u8, u8)| a == b || (a, b) == (b'_', b'/');
+    let begins = word.len() >= group.len() && word.bytes().zip(group.bytes()).all(same);
+    begins && matches!(word.as_bytes().get(group.len()), None | Some(b'.'))
+        || word.starts_with("ct:") && word.split(':').nth(3) == Some(group)
+}
+
+impl Story {
+    /// The ids in a text that are no nodes: tasks, apps, updates, and positions such as `#17`.
+    pub(crate) fn ids_in(&self, text: &str) -> Vec<String> {
+        let (mut ids, mut before) = (Vec::new(), "");
+        for word in words(text) {
+            let is_id = word.contains(|c: char| c.is_ascii_digit())
+                && word.contains(|c: char| c.is_ascii_alphabetic())
+                && word.contains(['.', '-', ':'])
+                && parse_duration(word).is_err();
+            if ["position", "through"].contains(&before) && word.parse::<u64>().is_ok() {
+                ids.push(format!("#{word}"));
+            } else if (is_id || word.starts_with(['/', '#'])) && !self.names.contains_key(word) {
+                ids.push(word.to_owned());
+            }
+            before = word;
+        }
+        ids
+    }
+
+    /// The nodes that a text names, or whose ids it has.
+    pub(crate) fn nodes_in<'a>(&'a self, text: &'a str) -> impl Iterator<Item = usize> {
+        words(text).filter_map(|word| self.names.get(word).copied())
+    }
+
+    /// The text with the name of its node after each id of an agent or a framework.
+    pub(crate) fn with_names(&self, text: &str) -> String {
+        let named = text.split(' ').map(|word| {
+            let id = word.trim_end_matches([',', ':', ';']);
+            match self.names.get(id).map(|node| &self.nodes[*node].name) {
+                Some(name) if !words(text).any(|word| word == name) => {
+                    format!("{id} ({name}){}", &word[id.len()..])
+                }
+                _ => word.to_owned(),
+            }
+        });
+        named.collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// A moment, such as `20.003s`.
+pub(crate) fn moment(at: u64) -> String {
+    format!("{}.{:03}s", at / 1_000_000_000, at / 1_000_000 % 1_000)
+}
+
+/// A duration, such as `1.5s`.
+pub(crate) fn span(nanos: u64) -> String {
+    show_duration(std::time::Duration::from_nanos(nanos))
+}
+
+/// Replaces each word that has a digit by `#`, and a list of such words by a single one. Texts
+/// that differ only in their nodes, tasks and numbers are equal after that.
+#[must_use]
+pub fn without_numbers(text: &str) -> String {
+    let is_number = |word: &str| word.contains(|c: char| c.is_ascii_digit());
+    let words = words(text).map(|word| match is_number(word) {
+        true => "#",
+        // The number also decides between singular and plural.
+        false => word.trim_end_matches('s'),
+    });
+    let mut words: Vec<&str> = words.filter(|w| !["and", "more"].contains(w)).collect();
+    words.dedup();
+    words.join(" ")
+}
