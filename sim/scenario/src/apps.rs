@@ -10,6 +10,7 @@ use std::num::NonZeroU32;
 
 /// Apps in Marathon's JSON, run by the scheduler of `tepui service`.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Apps {
     /// The scheduler's name, as in `leader of services`. The default is `services`.
@@ -53,6 +54,7 @@ impl Default for Apps {
 /// Jobs in Chronos' JSON, run by the scheduler of `tepui cron`. A run begins at
 /// 2026-01-01T00:00:00Z.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Jobs {
     /// The scheduler's name, as in `leader of cron`. The default is `cron`.
@@ -87,6 +89,7 @@ impl Default for Jobs {
 
 /// How the program of an app or a job behaves. Each process draws its own times.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Behaviour {
     /// Apps only: the time from its start until it serves and passes checks. The default is 1s.
@@ -106,6 +109,7 @@ pub struct Behaviour {
 
 /// Creates or replaces apps, groups and jobs. It cancels deployments that lock these apps.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Deploy {
     /// Files with whole definitions. Paths are relative to the scenario.
@@ -129,6 +133,7 @@ pub enum AppStep {
 
 /// Changes the number of instances of a `service` or of an app.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ScaleEntry {
     /// A workload `service`, by its name.
@@ -152,6 +157,7 @@ impl ScaleEntry {
 
 /// Frameworks break the rules of the scheduler API. Afterwards they subscribe again and obey them.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Misbehave {
     /// The frameworks. Replicated schedulers, `apps` and `jobs` cannot misbehave.
@@ -162,6 +168,7 @@ pub struct Misbehave {
 
 /// How a framework breaks the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Misbehaviour {
     /// It requests offers, and keeps all that it does not use.

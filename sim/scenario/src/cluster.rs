@@ -11,6 +11,7 @@ use tepui_core::allocator::AgentOrder;
 
 /// Which kinds of nodes a cluster has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// Masters, agents and frameworks.
@@ -22,6 +23,7 @@ pub enum Kind {
 
 /// The release that a node runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Release {
     /// The present release.
@@ -37,6 +39,7 @@ pub enum Release {
 
 /// The cluster.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
     /// Which kinds of nodes the cluster has.
@@ -56,6 +59,7 @@ pub struct Cluster {
     /// number.
     pub attributes: String,
     /// The order in which masters offer agents: `random`, or a placement policy such as `bestfit`.
+    #[cfg_attr(test, schemars(with = "Option<crate::reference::forms::Order>"))]
     pub agent_order: Option<AgentOrder>,
     /// Changes to the masters' configuration.
     pub master: Settings,
@@ -147,6 +151,7 @@ impl Agents {
 
 /// A group of agents that are alike.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AgentGroup {
     /// The number of agents.
@@ -193,6 +198,7 @@ impl<'de> Deserialize<'de> for Agents {
 
 /// The network's settings. Absent ones have their defaults.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Net {
     /// The one-way latency between hosts.
@@ -211,6 +217,7 @@ pub struct Net {
 
 /// The disks' settings. Absent ones have their defaults.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Disks {
     /// How long it takes to write and sync data.
@@ -223,6 +230,7 @@ pub struct Disks {
 
 /// The hosts' settings. Absent ones have their defaults.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Hosts {
     /// The probability that a container or a process starts late, as when its files must be fetched
@@ -234,6 +242,7 @@ pub struct Hosts {
 
 /// The settings of clocks. The error of each clock is drawn within these bounds.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Clocks {
     /// The largest error of wall clocks, in either direction.

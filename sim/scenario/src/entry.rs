@@ -63,6 +63,7 @@ pub const OCCURRENCES: &[&str] = &[
 
 /// A step as it is in the file. The variants of [`Action`] explain the keys of the actions.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct StepEntry {
     /// The time at which the step is executed.
@@ -241,7 +242,7 @@ pub(super) fn only<T>(options: impl IntoIterator<Item = Option<T>>) -> Result<T,
 /// What a step waits for: an occurrence such as `leader-elected`, or a number of them, such as
 /// `task-running: 10`.
 #[derive(Debug)]
-struct When {
+pub(crate) struct When {
     occurrence: String,
     count: Option<u64>,
 }

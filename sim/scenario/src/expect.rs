@@ -7,32 +7,57 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The names of the counts for which a scenario can set bounds.
+/// The names of the counts for which a scenario can set bounds. The reference shows the comments.
 pub const COUNTS: &[&str] = &[
+    // Elections that a master won.
     "elections",
+    // Elections that were won by another master than the one before.
     "leader_changes",
+    // Values that were acknowledged to clients of a cluster of kind `log`.
     "appends",
+    // Processes that ended themselves.
     "halts",
+    // Agents that were admitted.
     "agents_admitted",
+    // Agents that were marked unreachable.
     "agents_unreachable",
+    // Agents that were removed for good.
     "agents_removed",
+    // Frameworks that were removed for good.
     "frameworks_removed",
+    // Offers that were made.
     "offers",
+    // Processes of tasks that started.
     "task_starts",
+    // Tasks that started in place of an earlier one.
     "task_restarts",
+    // Updates LOST, GONE and DROPPED that schedulers received.
     "tasks_lost",
+    // Updates UNREACHABLE that schedulers received.
     "tasks_unreachable",
+    // Updates FAILED and ERROR that schedulers received.
     "tasks_failed",
+    // Updates KILLED that schedulers received.
     "tasks_killed",
+    // Updates FINISHED that schedulers received.
     "tasks_finished",
+    // Jobs of `batch` workloads that ended and are not retried.
     "jobs_over",
+    // Leaders that failed or were cut off, if their successor has made an offer since.
     "failovers",
+    // The longest time from a leader's failure to the first offer of its successor.
     "failover_ms",
+    // Faults that happened.
     "faults",
+    // Deployments of steps that are done.
     "deployments",
+    // The longest time from the request of such a deployment until it was done.
     "deployment_ms",
+    // Runs of `jobs` that ended.
     "job_runs",
+    // Runs of `jobs` that failed.
     "job_runs_failed",
+    // Runs of `jobs` that did not start within their window.
     "job_runs_missed",
 ];
 
@@ -52,6 +77,7 @@ pub const GOALS: &[&str] = &[
 
 /// Which nodes must run after everything was healed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Core {
     /// All nodes.
@@ -64,6 +90,7 @@ pub enum Core {
 
 /// The last phase of a run: everything is healed, and the cluster must reach its goals.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Liveness {
     /// The time at which everything is healed. If absent, this is some time after the last fault.
@@ -94,6 +121,7 @@ impl Default for Liveness {
 
 /// What must be true for a run to pass.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
     /// The invariants that the scenario is about. All invariants are checked in every run, whether
@@ -105,10 +133,12 @@ pub struct Expect {
     pub eventually: Option<Vec<Eventually>>,
     /// The largest allowed values of counts. A count that ends in `_ms` also takes a duration.
     #[serde(deserialize_with = "counts")]
+    #[cfg_attr(test, schemars(with = "crate::reference::forms::Counts"))]
     pub at_most: AtMost,
     /// The smallest allowed values of counts. They ensure that a run in which nothing happened does
     /// not pass.
     #[serde(deserialize_with = "counts")]
+    #[cfg_attr(test, schemars(with = "crate::reference::forms::Counts"))]
     pub at_least: AtMost,
     /// For each app, how many instances must serve at every moment, also while faults last. It
     /// applies from the first moment at which so many serve.
@@ -157,6 +187,7 @@ impl Expect {
 
 /// `always: all`, or a list of invariants.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum Always {
     /// The word `all`.
@@ -180,6 +211,7 @@ pub struct Eventually {
 
 /// The options of a goal.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Within {
     /// The time limit for the goal, counted from the healing.

@@ -11,6 +11,7 @@ use tepui_core::rng::Rng;
 /// A distribution of latencies, as scenarios write it: `latency: 1ms`, or
 /// `latency: { uniform: [1ms, 5ms] }`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields, remote = "Self")]
 pub enum Latency {
     /// A constant latency.

@@ -19,6 +19,8 @@ mod operator;
 mod parser;
 mod partition;
 mod random;
+#[cfg(test)]
+mod reference;
 mod settings;
 mod step;
 mod suggest;
@@ -53,11 +55,12 @@ pub use workload::{
 use crate::units::Span;
 use serde::Deserialize;
 
-/// The JSON schema of scenarios. The test in `reference.rs` writes it.
+/// The JSON schema of scenarios. A test in `reference` writes it.
 pub const SCHEMA: &str = include_str!("../schema.json");
 
 /// A whole scenario.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// The seed, if the command line does not set one.

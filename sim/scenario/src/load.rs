@@ -229,6 +229,14 @@ fn check_demands(scenario: &Scenario) -> Result<(), String> {
     if jobs == 0 && !expect.on_time.is_empty() {
         return needs("on_time", "jobs");
     }
+    if apps > 0
+        && (expect.at_most.keys().chain(expect.at_least.keys())).any(|name| name == "task_restarts")
+    {
+        // That count needs numbered instances.
+        return Err(
+            "expect: with `apps`, use `task_starts` or `serving`, not `task_restarts`".into(),
+        );
+    }
     let is_known =
         |name: &&String| GOALS.contains(&name.as_str()) || apps > 0 && name.starts_with('/');
     match expect.after_each_fault.keys().find(|name| !is_known(name)) {
@@ -340,6 +348,42 @@ mod tests {
         }
         let endless = load(Path::new("/dev/zero")).unwrap_err();
         assert!(endless.message.contains("limit of 64 MiB"), "{endless}");
+    }
+
+    #[test]
+    fn errors_name_no_types_of_rust() {
+        let deep = format!(
+            "workload: [apps: {{definitions: {}{}}}]",
+            "[".repeat(99),
+            "]".repeat(99)
+        );
+        for (text, says) in [
+            ("cluster: { masters: three }", "a whole number from 0 on"),
+            ("cluster: { resources: }", "a value is missing"),
+            ("cluster: { agents: 2, agents: 3 }", "agents: write it once"),
+            ("workload: { service: {} }", "expected a list"),
+            (
+                "workload: [ batch: { jobs: 1, lasts: [5s] } ]",
+                "two entries",
+            ),
+            ("expect: { always: 5 }", "a list of invariants"),
+            (
+                "expect: { at_most: { halts: 10s } }",
+                "halts: '10s' is not a whole",
+            ),
+            (&deep, "over a limit"),
+        ] {
+            let bad = fails(text);
+            assert!(bad.message.contains(says), "{text}: {bad}");
+        }
+    }
+
+    #[test]
+    fn a_bound_in_milliseconds_takes_a_duration() {
+        let text = "expect: { at_most: { failover_ms: 10s }, at_least: { failover_ms: 1_500 } }";
+        let expect = parse("x.yaml", text).unwrap().expect;
+        assert_eq!(expect.at_most["failover_ms"], 10_000);
+        assert_eq!(expect.at_least["failover_ms"], 1_500);
     }
 
     #[test]

@@ -19,8 +19,9 @@ pub enum MastersStep {
 
 /// A change as it is in the file: there is a key for each kind, and exactly one of them is given.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-struct MastersEntry {
+pub(crate) struct MastersEntry {
     add: Option<u32>,
     remove: Option<Target>,
     replace: Option<Target>,

@@ -43,6 +43,7 @@ pub enum OperatorStep {
 
 /// The new quota of a role. Without any amounts, the role's quota is removed.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct QuotaStep {
     /// The role.
@@ -55,8 +56,9 @@ pub struct QuotaStep {
 
 /// A request as it is in the file: there is a key for each kind, and exactly one of them is given.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-struct OperatorEntry {
+pub(crate) struct OperatorEntry {
     quota: Option<QuotaStep>,
     weights: Option<BTreeMap<String, f64>>,
     drain: Option<Target>,

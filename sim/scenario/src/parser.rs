@@ -8,7 +8,7 @@ const VALUES_MAX: usize = 5_000_000;
 const WHOLE: &str = "a whole number from 0 on, without a unit";
 
 /// The parser's words, and ours.
-const WORDS: [(&str, &str); 12] = [
+const WORDS: [(&str, &str); 17] = [
     (
         "cannot deserialize null into string; use Option<String>",
         "a value is missing: write one, or remove its key",
@@ -35,6 +35,14 @@ const WORDS: [(&str, &str); 12] = [
     ),
     ("invalid boolean", "expected true or false"),
     ("invalid floating point", "expected a number"),
+    ("invalid length", "a list of length"),
+    ("a tuple of size 2", "two entries, as in [1s, 5s]"),
+    ("struct Duration", "a duration such as 5s"),
+    ("struct Config", "settings, as in { name: value }"),
+    (
+        "data did not match any variant of untagged enum Always",
+        "`always` is `all`, or a list of invariants",
+    ),
     ("a nonzero u32", "a number from 1 on"),
 ];
 

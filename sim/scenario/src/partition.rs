@@ -10,8 +10,7 @@ use serde::Deserialize;
 pub struct Partition {
     /// Which nodes it separates.
     pub shape: Shape,
-    /// With [`Shape::Isolate`] and [`Shape::Scatter`]: the nodes on the other side; all other nodes
-    /// if absent.
+    /// With `isolate` and `scatter`: the nodes on the other side; all other nodes if absent.
     pub against: Option<Target>,
     /// The direction in which messages are lost.
     pub direction: Direction,
@@ -26,7 +25,7 @@ pub enum Shape {
     Scatter(Target),
     /// Splits these nodes into two random halves that cannot reach each other.
     Halves(Target),
-    /// As [`Shape::Halves`], but the nodes of each target share a host and stay together.
+    /// As `halves`, but the nodes of each target share a host and stay together.
     HalvesOfHosts(Vec<Target>),
     /// Splits the masters that are not named here into two random halves that cannot reach each
     /// other. The masters that are named still reach both halves.
@@ -40,6 +39,7 @@ pub enum Shape {
 
 /// Which way a partition cuts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// Both ways.
@@ -54,8 +54,9 @@ pub enum Direction {
 /// A partition as it is in the file: there is a key for each shape, and exactly one of them is
 /// given.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-struct PartitionEntry {
+pub(crate) struct PartitionEntry {
     isolate: Option<Target>,
     scatter: Option<Target>,
     halves: Option<Target>,

@@ -30,6 +30,7 @@ pub const LIVES: &[&str] = &[
 /// The random faults of a scenario. Each kind of fault has its own rate; a kind without one never
 /// happens.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Random {
     /// When random faults begin; at the start of the run if absent.
@@ -129,6 +130,7 @@ pub struct Random {
 
 /// How often one kind of fault happens, to which nodes, and for how long.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Rate {
     /// How often this fault happens per minute, on average.

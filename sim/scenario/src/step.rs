@@ -110,7 +110,7 @@ pub enum Action {
     ClockDrift(ClockDrift),
     /// A client appends a value at a master of a cluster of kind `log`.
     Append(AppendStep),
-    /// Changes the number of instances of a service.
+    /// Changes the number of instances of a service or an app.
     Scale(Scale),
     /// Stops a scheduler, and ends its framework for good.
     Teardown(Target),
@@ -232,6 +232,7 @@ impl Action {
 
 /// Slows down the messages of some nodes.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Clog {
     /// The nodes. Messages from and to them become slow.
@@ -246,6 +247,7 @@ pub struct Clog {
 
 /// A rule for single messages: which messages it affects, and how.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Script {
     /// The senders; all nodes if absent.
@@ -266,6 +268,7 @@ pub struct Script {
 
 /// Faults of disks.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Disk {
     /// The affected nodes.
@@ -311,6 +314,7 @@ pub struct Disk {
 
 /// Restarts processes one after the other.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RollingRestart {
     /// The affected nodes.
@@ -325,6 +329,7 @@ pub struct RollingRestart {
     pub release: Option<Release>,
     /// The resources that agents have after their restart; the same as before if absent.
     #[serde(default, deserialize_with = "resources")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub resources: Option<Resources>,
 }
 
@@ -352,6 +357,7 @@ impl RollingRestart {
 
 /// Wall clocks jump.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ClockJump {
     /// The affected nodes.
@@ -365,6 +371,7 @@ pub struct ClockJump {
 
 /// Monotonic clocks run fast or slow.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ClockDrift {
     /// The affected nodes.
@@ -375,6 +382,7 @@ pub struct ClockDrift {
 
 /// A value that a client appends to the log.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AppendStep {
     /// The masters to which the value is sent.

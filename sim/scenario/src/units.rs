@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
 
-const UNITS: [(&str, u64); 11] = [
+pub(crate) const UNITS: [(&str, u64); 11] = [
     ("ns", 1),
     ("us", 1_000),
     ("ms", 1_000_000),

@@ -10,6 +10,7 @@ pub const VARIANTS_MAX: usize = 5;
 
 /// Changed settings for some runs. The seed decides whether a run uses them.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Variant {
     /// The name of the variant, which the timeline shows.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 /// One entry of the workload: one or more frameworks, or clients of the log.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Workload {
     /// Your own apps, from Marathon's files. A scenario has at most one such entry.
@@ -34,6 +35,7 @@ pub enum Workload {
 
 /// The settings that frameworks of all kinds have.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FrameworkSettings {
     /// How long the framework's tasks keep running while it has no scheduler.
@@ -62,6 +64,7 @@ impl Default for FrameworkSettings {
 
 /// A framework that keeps a number of instances running.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Service {
     /// The framework's name, and the first part of its tasks' ids.
@@ -92,6 +95,7 @@ pub struct Service {
 
 /// A framework that runs jobs to their end. The jobs arrive at random times.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
     /// The framework's name, and the first part of its tasks' ids.
@@ -122,6 +126,7 @@ pub struct Batch {
 
 /// A framework that runs one command a few times.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Execute {
     /// The framework's name, and the first part of its tasks' ids.
@@ -150,6 +155,7 @@ pub struct Execute {
 
 /// A framework that creates reservations and volumes, and removes them again.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Reserver {
     /// Its name.
@@ -170,6 +176,7 @@ pub struct Reserver {
 
 /// A scheduler of another crate; see `tepui_sim::author::Schedulers`.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OwnScheduler {
     /// The name with which the scheduler was added to `tepui_sim::author::Schedulers`.
@@ -199,6 +206,7 @@ impl OwnScheduler {
 
 /// A scheduler that runs as several instances; see `tepui_sim::author::replicated`.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReplicatedScheduler {
     /// The name with which the scheduler was added to `tepui_sim::author::Schedulers`.
@@ -227,6 +235,7 @@ impl ReplicatedScheduler {
 
 /// A scheduler that runs as a real process.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Outside {
     /// The name of its node, for faults. If absent, it is `outside`.
@@ -252,6 +261,7 @@ impl Default for Outside {
 
 /// Clients of the log.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Append {
     /// How many clients there are. Each waits for the answer to its value before it appends the
