@@ -26,7 +26,11 @@ pub fn app_or_group(definition: &Value) -> Result<Change, String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let details = error.body["details"].as_array().into_iter().flatten();
         let one = |item: &Value| format!("{}: {}", text(&item["path"]), text(&item["errors"][0]));
-        details.map(one).collect::<Vec<_>>().join("; ")
+        let all = details.map(one).collect::<Vec<_>>().join("; ");
+        // Marathon's clients expect these codes, but this text is for people.
+        all.replace("error.expected.js", "expected a JSON ")
+            .replace("error.expected.int", "expected a whole number")
+            .replace("error.path.missing", "is missing")
     })
 }
 

@@ -8,12 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 use tepui_core::resources::Role;
 use tepui_core::scheduler::replicated::{Replicated, Step};
+use tepui_core::words::counted;
 use tepui_schedulers::files::app_or_group;
 use tepui_services::{
     App, AppChange, Change, Config, GroupUpdate, Mode, PathId, Request, Services,
 };
 use tepui_sim::replicated::ReplicatedLogic;
-use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply};
+use tepui_sim::scenario::{AppStep, Apps, BadSetting, Behaviour, Scenario, apply, nearest};
 use tepui_sim_schedulers::own::{AppOrder, AppScript, AppSettings, refusal};
 use tepui_workload::SecretVersions;
 
@@ -214,8 +215,9 @@ fn place(
                 "placed: {app}: several agents are on {host}: use agent-N"
             )),
             None => {
-                let known: Vec<String> = agents.keys().cloned().collect();
-                Err(sources::unknown(&format!("placed: {app}"), host, &known))
+                let near = nearest(host, agents.keys().map(String::as_str));
+                let hint = near.map_or(String::new(), |near| format!(": did you mean '{near}'?"));
+                Err(format!("placed: {app}: no agent is called '{host}'{hint}"))
             }
         };
         let hosts = hosts.iter().map(agent).collect::<Result<_, _>>()?;
@@ -230,8 +232,8 @@ fn place(
                 placed = app.instances.max(1);
             }
             if placed > app.instances {
-                let (id, count) = (&app.id, app.instances);
-                too_many = Some(format!("placed: {id} has {count} instances, not {placed}"));
+                let (id, count) = (&app.id, counted(&app.instances, "instance"));
+                too_many = Some(format!("placed: {id} has {count}, not {placed}"));
             } else if placed < app.instances {
                 apps.push((app.id.clone(), AppChange::Scale(app.instances)));
                 app.instances = placed;

@@ -9,6 +9,7 @@ mod sources;
 
 pub use apps::apps;
 pub use jobs::job;
+pub use sources::{Source, behaviour, collect};
 
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::{Entries, Replicated};

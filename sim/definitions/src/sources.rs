@@ -1,7 +1,7 @@
 //! Collects the definitions of a workload or a step, and finds their behaviours.
 
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -11,19 +11,21 @@ use tepui_sim::units::Chance;
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// One app, group or job.
-pub(crate) struct Source {
+pub struct Source {
     /// Its file or its place in the scenario, for errors.
     pub origin: String,
+    /// The definition.
     pub json: Value,
 }
 
 impl Source {
     /// As for `tepui run`, a job has a name and no id.
+    #[must_use]
     pub fn is_job(&self) -> bool {
         self.json.get("id").is_none() && self.json.get("name").is_some()
     }
 
-    pub fn error(&self, why: &str) -> String {
+    pub(crate) fn error(&self, why: &str) -> String {
         format!("{}: {why}", self.origin)
     }
 }
@@ -54,11 +56,10 @@ fn read(path: &Path) -> Result<Value, String> {
 }
 
 /// The definitions of `files`, which are relative to `folder`, and then the inline ones.
-pub(crate) fn collect(
-    folder: &Path,
-    files: &[String],
-    inline: &[Value],
-) -> Result<Vec<Source>, String> {
+///
+/// # Errors
+/// If a file cannot be read, or is not JSON.
+pub fn collect(folder: &Path, files: &[String], inline: &[Value]) -> Result<Vec<Source>, String> {
     let mut documents = Vec::new();
     for path in files.iter().map(|file| folder.join(file)) {
         let origin = path.display().to_string();
@@ -126,7 +127,9 @@ fn keys(name: &str) -> impl Iterator<Item = &str> {
     [name].into_iter().chain(groups).chain(["*"])
 }
 
-pub(crate) fn behaviour(behave: &BTreeMap<String, Behaviour>, name: &str) -> Option<Behaviour> {
+/// The entry of `behave` that applies to an app or a job.
+#[must_use]
+pub fn behaviour(behave: &BTreeMap<String, Behaviour>, name: &str) -> Option<Behaviour> {
     keys(name).find_map(|key| behave.get(key)).copied()
 }
 
@@ -136,7 +139,7 @@ pub(crate) fn check_behave(
     names: &[String],
 ) -> Result<(), String> {
     let known = names.iter().flat_map(|name| keys(name)).chain(["*"]);
-    let known: std::collections::BTreeSet<&str> = known.collect();
+    let known: BTreeSet<&str> = known.collect();
     for (key, behaviour) in behave {
         if !known.contains(key.as_str()) {
             return Err(unknown("behave", key, names));

@@ -103,7 +103,7 @@ impl Run<'_> {
             held: finding.broken_at.is_none(),
             events: Vec::from_iter(finding.broken_at.map(|at| Witness {
                 at: SimTime::ZERO + at,
-                text: "first broken".into(),
+                text: "it is broken for the first time".into(),
             })),
             found: finding.found,
         };

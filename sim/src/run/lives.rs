@@ -37,6 +37,7 @@ impl Run<'_> {
         match kind {
             "crash_executor" => {
                 let names = self.names(&[node]);
+                self.spell("crash: @", &[node], None);
                 self.announce(&format!("killed: {names}"));
                 self.world.kill_executor(node);
             }
@@ -63,6 +64,7 @@ impl Run<'_> {
         } else {
             ""
         };
+        self.spell("crash: @", &[node], Some(lasts));
         self.announce(&format!("kill -9: {names}{already}{elsewhere}"));
         self.world.crash(node, Death::Killed);
         if let Spec::Framework(spec) = &mut self.world.nodes[node.slot()].spec
@@ -109,6 +111,8 @@ impl Run<'_> {
         };
         let instances = self.world.streams.faults.below(2 * u64::from(wanted) + 1);
         let names = self.names(&[node]);
+        let step = format!("scale: {{ service: @, instances: {instances} }}");
+        self.spell(&step, &[node], None);
         self.announce(&format!("scale to {instances}: {names}"));
         self.scale_to(node, instances as u32);
     }
@@ -173,6 +177,9 @@ impl Run<'_> {
         let names = self.names(&[node]);
         self.announce(&format!("clock drifts by {ppm} ppm: {names}"));
         let own = self.world.node(node).clock.drift_ppm();
+        let step = |ppm: i32| format!("clock_drift: {{ of: @, ppm: {ppm} }}");
+        self.spell(&step(ppm), &[node], None);
+        self.spell_undo(&step(0), &[node], self.world.now + lasts);
         self.drifted.entry(node).or_insert(own);
         self.world.drift(node, ppm);
         self.later(Some(lasts), Undo::Drift(node));

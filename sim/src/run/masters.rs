@@ -111,13 +111,18 @@ impl Run<'_> {
         let faults = &mut self.world.streams.faults;
         let what = faults.below(3);
         let one = members[faults.below(members.len() as u64) as usize];
+        let spares_used = self.masters.spares_used;
         let removes = if what == 0 && members.len() > 1 {
             true
         } else {
             // Sometimes the new master replaces another one.
             members.len() < GROWN_MAX && self.add_master() && what == 1
         };
+        if self.masters.spares_used > spares_used {
+            self.spell("masters: { add: 1 }", &[], None);
+        }
         if removes {
+            self.spell("masters: { remove: @ }", &[one], None);
             self.remove_master(one);
         }
     }

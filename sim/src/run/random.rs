@@ -91,27 +91,17 @@ impl Run<'_> {
             "power_cut" | "torn" => self.random_death(nodes, lasts, Death::PowerCut),
             "wipe" if self.may_lose_disk(first) => {
                 let name = self.world.node(first).name.clone();
+                self.spell("wipe: @", &[first], Some(lasts));
                 self.wipe(&Target::Named(name), Some(lasts));
             }
             "rot" | "cut" | "old_copy" if self.may_lose_disk(first) => {
-                let marked = true;
-                let loss = match kind {
-                    "rot" => Loss::Rot,
-                    "cut" => Loss::Cut { marked },
-                    _ => Loss::OldCopy { marked },
-                };
-                self.world.crash(first, Death::PowerCut);
-                if !self.world.lose(first, loss) {
-                    // There was nothing to lose, or there is no older copy. Save a copy for the
-                    // next fault of this kind.
-                    self.world.nodes[first.slot()].disk.save();
-                }
-                self.later(Some(lasts), Undo::Start(vec![first]));
+                self.random_loss(kind, first, lasts);
             }
             "rot_two" => self.rot_two(lasts),
             "wipe" | "rot" | "cut" | "old_copy" => {}
             "pause" => {
                 let names = self.names(&nodes);
+                self.spell("pause: @", &nodes, Some(lasts));
                 self.announce(&format!("stopped (SIGSTOP): {names}"));
                 for node in &nodes {
                     self.world.pause(*node);
@@ -119,10 +109,11 @@ impl Run<'_> {
                 self.later(Some(lasts), Undo::Resume(nodes));
             }
             "isolate" | "one_way" | "halves" => self.random_cut(kind, &nodes, lasts),
-            "clog" => self.random_clog(target, lasts),
+            "clog" => self.random_clog(&target, lasts),
             "upgrade" => self.random_upgrade(nodes, lasts),
             "reset" => {
                 let names = self.names(&nodes);
+                self.spell("reset: @", &nodes, None);
                 self.announce(&format!("all connections reset: {names}"));
                 for node in nodes {
                     reset(&mut self.world, node);
@@ -134,9 +125,28 @@ impl Run<'_> {
         }
     }
 
+    fn random_loss(&mut self, kind: &str, node: NodeIndex, lasts: Duration) {
+        let marked = true;
+        let (loss, mut keys) = match kind {
+            "rot" => (Loss::Rot, "rot: true"),
+            "cut" => (Loss::Cut { marked }, "cut: true"),
+            _ => (Loss::OldCopy { marked }, "restore: true"),
+        };
+        self.world.crash(node, Death::PowerCut);
+        if !self.world.lose(node, loss) {
+            // There was nothing to lose, or there is no older copy. Save a copy for the next fault
+            // of this kind.
+            self.world.nodes[node.slot()].disk.save();
+            keys = "save: true, torn: true";
+        }
+        self.spell(&format!("disk: {{ of: @, {keys} }}"), &[node], Some(lasts));
+        self.later(Some(lasts), Undo::Start(vec![node]));
+    }
+
     fn rot_two(&mut self, lasts: Duration) {
         let masters = self.resolve(&Target::Random(2, Role::Master));
         if masters.iter().all(|master| self.may_lose_disk(*master)) {
+            self.spell("disk: { of: @, rot_values: true }", &masters, Some(lasts));
             for master in &masters {
                 self.world.crash(*master, Death::PowerCut);
             }
@@ -145,11 +155,16 @@ impl Run<'_> {
         }
     }
 
-    fn random_clog(&mut self, nodes: Target, lasts: Duration) {
+    fn random_clog(&mut self, target: &Target, lasts: Duration) {
         let (low, high) = (Duration::from_millis(20), Duration::from_secs(2));
+        let delay = self.world.streams.faults.between(low, high);
+        let nodes = self.resolve(target);
+        let step = format!("clog: {{ nodes: @, delay: {}ms }}", delay.as_millis());
+        self.spell(&step, &nodes, Some(lasts));
+        let named = |node: &NodeIndex| Target::Named(self.world.node(*node).name.clone());
         let clog = Clog {
-            nodes,
-            delay: Span(self.world.streams.faults.between(low, high)),
+            nodes: Target::List(nodes.iter().map(named).collect()),
+            delay: Span(delay),
             swizzle: None,
         };
         self.clog(&clog, Some(lasts));
@@ -157,10 +172,11 @@ impl Run<'_> {
 
     fn random_death(&mut self, nodes: Vec<NodeIndex>, lasts: Duration, death: Death) {
         let names = self.names(&nodes);
-        let what = match death {
-            Death::Killed => "kill -9:",
-            Death::PowerCut => "power cut:",
+        let (what, step) = match death {
+            Death::Killed => ("kill -9:", "crash: @"),
+            Death::PowerCut => ("power cut:", "power_cut: @"),
         };
+        self.spell(step, &nodes, Some(lasts));
         self.announce(&format!("{what} {names}"));
         for node in &nodes {
             if self.world.node(*node).role == Role::Executor {
@@ -193,6 +209,7 @@ impl Run<'_> {
         self.announce(&format!(
             "partition, {way}: {names} not heard by the others"
         ));
+        self.spell_cuts(&groups, Some(lasts));
         let cuts = self.cut_all(&groups);
         self.later(Some(lasts), Undo::Heal(cuts));
     }
@@ -200,6 +217,9 @@ impl Run<'_> {
     fn random_jump(&mut self, node: NodeIndex) {
         let by = self.world.streams.faults.below(600_000) as i64 - 300_000;
         let names = self.names(&[node]);
+        let (size, back) = (by.abs(), by < 0);
+        let step = format!("clock_jump: {{ of: @, by: {size}ms, back: {back} }}");
+        self.spell(&step, &[node], None);
         self.announce(&format!("wall clock of {names} jumps by {by} ms"));
         self.world.nodes[node.slot()].clock.jump_wall(by);
     }
@@ -208,6 +228,11 @@ impl Run<'_> {
         let names = self.names(&nodes);
         self.announce(&format!("{}: {names}", kind.replace('_', " ")));
         let slow = self.world.streams.faults.between(SLOW.0, SLOW.1);
+        let key = match kind {
+            "slow_disk" => format!("slow: {}ms", slow.as_millis()),
+            other => format!("{}: true", other.trim_start_matches("disk_")),
+        };
+        self.spell(&format!("disk: {{ of: @, {key} }}"), &nodes, Some(lasts));
         for node in &nodes {
             if let Some(faults) = self.world.disk_faults(*node) {
                 match kind {

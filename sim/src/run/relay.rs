@@ -43,6 +43,7 @@ impl Run<'_> {
         let outside = self.everyone().into_iter().filter(|node| *node != leader);
         let outside: Vec<NodeIndex> = outside.collect();
         let groups = [(vec![leader], outside.clone()), (outside, vec![leader])];
+        self.spell_cuts(&groups, None);
         let relay = Relay {
             fallen: leader,
             cuts: self.cut_all(&groups),
@@ -69,6 +70,7 @@ impl Run<'_> {
         if next.is_none() && !left.is_zero() {
             return self.go_on(relay);
         }
+        self.spell_healing();
         self.undo(Undo::Heal(relay.cuts));
         if let Some(leader) = next {
             self.fall(leader, relay.more - 1, left);

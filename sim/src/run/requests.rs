@@ -27,13 +27,19 @@ impl Run<'_> {
         let nodes: Vec<NodeIndex> = nodes.into_iter().take(1).collect();
         let agents = self.agent_ids(&nodes);
         let undo_at = self.world.now + lasts;
+        if kind == "maintenance" || !agents.is_empty() {
+            self.spell_request(kind, &nodes, lasts);
+        }
         match (kind, agents.first().cloned()) {
             ("quota", _) => self.random_quota(undo_at),
             ("revoke_host" | "delete_token", _) => self.random_access(kind, undo_at),
             ("weight", _) => {
                 if let Some(role) = self.random_role() {
                     let weight = 1 + self.world.streams.faults.below(8);
-                    self.set_weight(&role, weight as f64 / 2.0);
+                    let weight = weight as f64 / 2.0;
+                    let step = format!("operator: {{ weights: {{ {role:?}: {weight} }} }}");
+                    self.spell(&step, &[], None);
+                    self.set_weight(&role, weight);
                 }
             }
             ("maintenance", _) => {
@@ -159,6 +165,7 @@ impl Run<'_> {
             Some(cpus(guaranteed))
         };
         let limits = is_limited.then(|| cpus(limit));
+        self.spell_quota(&role, [guarantees.as_ref(), limits.as_ref()], undo_at);
         self.set_quota(&role, Vec::from_iter(guarantees), Vec::from_iter(limits));
         self.plan(undo_at, Planned::NoQuota(role));
     }

@@ -45,7 +45,9 @@ impl Run<'_> {
         let ways = [Direction::Both, Direction::Out, Direction::In];
         let way = ways[draws.below(3) as usize];
         self.world.counts.faults += 1;
-        let cuts = self.announce_cuts(&directed(&[leader], &agents, way));
+        let groups = directed(&[leader], &agents, way);
+        self.spell_cuts(&groups, Some(lasts));
+        let cuts = self.announce_cuts(&groups);
         self.later(Some(lasts), Undo::Heal(cuts));
     }
 

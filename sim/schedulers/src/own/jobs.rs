@@ -3,7 +3,7 @@
 use super::Agenda;
 use super::requests::Requests;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::frameworks::Script;
@@ -80,6 +80,8 @@ struct Window {
     posted: Option<Arc<JobStatus>>,
     /// The first due time that was not checked.
     next: Option<Wall>,
+    /// The due times after it, as far as they were computed.
+    later: VecDeque<Wall>,
     /// The unchecked due times for which a process has started.
     started: BTreeSet<Wall>,
     kept: u64,
@@ -146,6 +148,7 @@ impl JobUsers {
         // A due time of the earlier definition is still checked, if it has passed.
         let earlier = window.next.filter(|due| *due <= cx.wall());
         let is_first = window.posted.replace(Arc::clone(status)).is_none();
+        window.later.clear();
         window.next = earlier.or(if is_first { first } else { status.next_run() });
         self.check_window(cx, name);
     }
@@ -168,8 +171,13 @@ impl JobUsers {
                 cx.note(|| found.clone());
                 window.first_miss.get_or_insert((cx.now(), found));
             }
-            let mut later = window.posted.iter().flat_map(|status| status.next_runs());
-            window.next = later.find(|next| *next > due);
+            if window.later.is_empty() {
+                // The calendar begins at the post each time, so the batches double in size.
+                let all = window.posted.iter().flat_map(|status| status.next_runs());
+                let batch = (window.kept + window.missed) as usize;
+                window.later = all.filter(|next| *next > due).take(batch).collect();
+            }
+            window.next = window.later.pop_front();
         }
     }
 }
@@ -312,7 +320,10 @@ impl Users for JobUsers {
             let (broken_at, found) = match &window.first_miss {
                 Some((at, what)) => {
                     let all = kept + window.missed;
-                    (Some(*at), format!("{what} ({} of {all})", window.missed))
+                    (
+                        Some(*at),
+                        format!("{what}; {} of {all} were late", window.missed),
+                    )
                 }
                 None if kept == 0 => {
                     let found = "no run was due in time: a run begins at 2026-01-01T00:00:00Z";

@@ -1,0 +1,73 @@
+//! Each incident passes as it is written, and happens without its lines that end in `# cure`.
+
+use crate::{failures, incidents, passes, run};
+use std::fs;
+
+const WITHOUT_CURE: [(&str, &str); 9] = [
+    (
+        "checks_across_a_partition",
+        "serving: /api 4: 3 of /api serve at 9",
+    ),
+    (
+        "drain_of_the_only_instance",
+        "a task on node2.example receives SIGTERM",
+    ),
+    ("hoarded_offers", "2 of 6 of /web serve. No offers come"),
+    ("hung_run_blocks_its_job", "waits for an earlier run to end"),
+    ("killed_while_starting", "its health check failed"),
+    ("old_version_stops_too_soon", "receives SIGTERM; at worst 0"),
+    (
+        "one_port_on_every_host",
+        "port 31080 is not offered by 5 agents",
+    ),
+    ("site_cut_off", "serving: /shop 4: 3 of /shop serve at 126"),
+    (
+        "why_waiting",
+        "not done. No offer fits: too few cpus on 3 agents",
+    ),
+];
+
+#[test]
+fn every_incident_passes_and_needs_its_cure() {
+    let mut cured = 0;
+    for entry in fs::read_dir(incidents()).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_none_or(|extension| extension != "yaml") {
+            continue;
+        }
+        let text = fs::read_to_string(&path).unwrap();
+        assert_eq!(passes(&text, 1).trace_hash, passes(&text, 1).trace_hash);
+        let Some((name, says)) = WITHOUT_CURE
+            .iter()
+            .find(|(name, _)| path.file_stem().unwrap() == *name)
+        else {
+            assert!(!text.contains("# cure"), "list {}", path.display());
+            continue;
+        };
+        let lines: Vec<&str> = text
+            .lines()
+            .filter(|line| !line.ends_with("# cure"))
+            .collect();
+        let found = failures(&run(&lines.join("\n"), 1));
+        assert!(found.contains(says), "{name}: {found}");
+        cured += 1;
+    }
+    assert_eq!(cured, WITHOUT_CURE.len());
+}
+
+#[test]
+fn a_rollback_survives_failovers() {
+    let text = fs::read_to_string(incidents().join("bad_version_rolled_back.yaml")).unwrap();
+    for seed in 2..8 {
+        passes(&text, seed);
+    }
+}
+
+#[test]
+fn the_scenario_of_the_guide_passes() {
+    let guide = include_str!("../../../docs/apps.md");
+    let example = guide
+        .split("```")
+        .find_map(|block| block.strip_prefix("yaml\n"));
+    assert_eq!(passes(example.unwrap(), 1).counts["deployments"], 1);
+}
