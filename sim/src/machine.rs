@@ -4,6 +4,7 @@ use crate::framework::{Framework, FrameworkSpec};
 use crate::host::ExecutorSim;
 use crate::replica::LogReplica;
 use crate::replicated::{Instance, InstanceSpec};
+use crate::world::Delivery;
 use tepui_core::agent::AgentNode;
 use tepui_core::invariant::{self, Cost, Violation};
 use tepui_core::machine::Machine;
@@ -27,6 +28,9 @@ pub enum SimNode {
     Framework(Box<dyn Framework>),
     /// An instance of a replicated scheduler.
     Instance(Box<dyn Instance>),
+    /// A scheduler that runs as a real process: the inputs that its [`Pacer`](crate::run::Pacer)
+    /// has not taken yet.
+    Outside(Vec<Delivery>),
 }
 
 impl SimNode {
@@ -40,6 +44,7 @@ impl SimNode {
             SimNode::Executor(executor) => executor.node.deadline(),
             SimNode::Framework(framework) => framework.deadline(),
             SimNode::Instance(instance) => instance.deadline(),
+            SimNode::Outside(_) => None,
         }
     }
 
@@ -50,7 +55,7 @@ impl SimNode {
             SimNode::Log(replica) => {
                 invariant::check(log::invariants::INVARIANTS, &replica.node, Cost::Linear)
             }
-            SimNode::Executor(_) => Vec::new(),
+            SimNode::Executor(_) | SimNode::Outside(_) => Vec::new(),
             SimNode::Master(master) => master.check(Cost::Linear),
             SimNode::Agent(agent) => agent.check(Cost::Linear),
             SimNode::Framework(framework) => framework.violations(),
@@ -84,6 +89,8 @@ pub enum Spec {
     Framework(Box<FrameworkSpec>),
     /// An instance of a replicated scheduler.
     Instance(Box<InstanceSpec>),
+    /// A scheduler that runs as a real process.
+    Outside,
     /// An executor: never started a second time.
     Executor,
 }

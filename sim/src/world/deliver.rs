@@ -4,6 +4,7 @@ use super::{Delivery, Event, Payload, World, map_payload};
 use crate::machine::SimNode;
 use crate::net::{Held, RuleAction};
 use crate::node::{NodeIndex, Process};
+use crate::observe::Tracer;
 use tepui_core::ids::MasterId;
 use tepui_core::{log, wire};
 
@@ -42,13 +43,24 @@ impl World {
     /// Passes an input to the node's state machine, and executes the effects.
     pub(super) fn hand_over(&mut self, index: NodeIndex, delivery: Delivery) {
         self.counts.events += 1;
-        match self.nodes[index.slot()].machine.as_ref() {
+        let is_traced = self.observer.timeline.tracer.is_on();
+        if is_traced {
+            self.trace_input(index, &delivery);
+        }
+        match &mut self.nodes[index.slot()].machine {
             Some(SimNode::Log(_)) => self.step_log(index, delivery),
             Some(SimNode::Master(_)) => self.step_master(index, delivery),
             Some(SimNode::Agent(_)) => self.step_agent(index, delivery),
             Some(SimNode::Executor(_)) => self.step_executor(index, delivery),
             Some(SimNode::Framework(_)) => self.step_framework(index, delivery),
             Some(SimNode::Instance(_)) => self.step_instance(index, delivery),
+            Some(SimNode::Outside(inbox)) => {
+                // This line is written now, so that the chain of causes leads to it.
+                if matches!(delivery, Delivery::Disconnected { .. }) {
+                    self.observer.note(self.now, index, "lost its master");
+                }
+                inbox.push(delivery);
+            }
             None => return,
         }
         self.plan_tick(index);
@@ -63,6 +75,14 @@ impl World {
         if self.counts.events.is_multiple_of(one_in) {
             self.check_node(index);
         }
+        if is_traced {
+            self.trace_result(index);
+        }
+    }
+
+    /// Lets a tracer follow which event plans which.
+    pub(crate) fn trace_queue(&mut self, tracer: &Tracer) {
+        self.queue.trace(tracer);
     }
 
     /// Checks all invariants that the core defines for a node, including those whose check reads

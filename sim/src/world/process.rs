@@ -15,6 +15,7 @@ use tepui_core::agent::AgentNode;
 use tepui_core::master::MasterNode;
 use tepui_core::wire::Format;
 use tepui_core::{agent, log, master, scheduler};
+use tepui_story::State;
 
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +89,7 @@ impl World {
             .check_bytes(&mut self.streams.disk);
         self.observer.on_start(self.now, index, first);
         self.build(index, &stream);
+        self.plan_tick(index);
         if was_dark {
             self.resume_stalled();
         }
@@ -159,9 +161,9 @@ impl World {
                 let instance = self.groups[spec.group].users().start(spec, &rng, now);
                 node.machine = Some(SimNode::Instance(instance));
             }
+            Spec::Outside => node.machine = Some(SimNode::Outside(Vec::new())),
             Spec::Executor => unreachable!("executors are started by their agents"),
         }
-        self.plan_tick(index);
     }
 
     /// Ends a process.
@@ -207,7 +209,7 @@ impl World {
 
     /// Ends a process that has finished normally. It is not started again when everything is
     /// healed.
-    pub(super) fn leave(&mut self, index: NodeIndex, why: &str) {
+    pub fn leave(&mut self, index: NodeIndex, why: &str) {
         self.crash(index, Death::Killed);
         self.nodes[index.slot()].left = true;
         self.observer.note(self.now, index, why);
@@ -242,6 +244,7 @@ impl World {
         if node.process == Process::Up {
             node.process = Process::Paused;
             self.observer.on_pause(index);
+            self.observer.trace_state(index, State::Paused, true);
         }
     }
 
@@ -254,6 +257,7 @@ impl World {
         }
         node.process = Process::Up;
         let backlog = std::mem::take(&mut node.backlog);
+        self.observer.trace_state(index, State::Paused, false);
         self.plan_tick(index);
         let run = self.nodes[index.slot()].run;
         for delivery in backlog {

@@ -23,7 +23,7 @@ pub(super) struct Dial {
 
 impl World {
     /// Called when a node opens a connection to an address.
-    pub(super) fn dial(&mut self, from: NodeIndex, peer: Peer, address: &str) {
+    pub fn dial(&mut self, from: NodeIndex, peer: Peer, address: &str) {
         let to = self.addresses.get(address).copied();
         self.dial_node(from, peer, to, false);
     }
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Sends a message on a connection. The message is lost if the sender has closed its side.
-    pub(super) fn send_stream(&mut self, from: NodeIndex, peer: Peer, payload: Payload) {
+    pub fn send_stream(&mut self, from: NodeIndex, peer: Peer, payload: Payload) {
         self.counts.messages += 1;
         let Some((key, side)) = self.resolve(from, peer) else {
             return;
@@ -276,7 +276,7 @@ impl World {
 
     /// Closes a node's side of a connection. The other side is notified after it has received all
     /// earlier messages.
-    pub(super) fn close_stream(&mut self, node: NodeIndex, peer: Peer) {
+    pub fn close_stream(&mut self, node: NodeIndex, peer: Peer) {
         if let Some((key, side)) = self.resolve(node, peer) {
             self.push_stream(key, side, Payload::End, Duration::ZERO);
             self.close_end(key, side);

@@ -1,0 +1,281 @@
+//! Carries each real subscription over a simulated connection from its node to a master.
+
+use crate::port::Port;
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::ids::{FrameworkId, OfferId, Peer, TaskId, UpdateId};
+use tepui_core::message::Reject;
+use tepui_core::message::scheduler::{Call, CallId, Event, ToMaster, ToScheduler};
+use tepui_core::model::{Reason, TaskState};
+use tepui_sim::machine::SimNode;
+use tepui_sim::node::{NodeIndex, Process};
+use tepui_sim::world::{Delivery, Payload, World};
+
+const LINKS_MAX: usize = 8;
+
+/// The most calls of one subscription that wait for their answers.
+const CALLS_MAX: usize = 64;
+
+/// The address of a simulated master is of no use to the scheduler, so it is never redirected.
+const NO_LEADER: Reject = Reject::NotLeading { leader: None };
+
+#[derive(Debug, Default)]
+struct Link {
+    /// The subscription, until the connection is established.
+    first: Option<ToMaster>,
+    /// `None` before the subscription is accepted, and after a teardown.
+    framework: Option<FrameworkId>,
+    calls: BTreeSet<CallId>,
+    teardown: Option<CallId>,
+    /// Whether the master will close the stream in an orderly way.
+    is_ending: bool,
+    /// What the scheduler has not answered yet.
+    offers: BTreeSet<OfferId>,
+    updates: BTreeSet<UpdateId>,
+}
+
+/// The subscriptions. One number names each: it is inbound at the port, and outbound in the world.
+#[derive(Debug)]
+pub(crate) struct Links {
+    node: NodeIndex,
+    open: BTreeMap<u64, Link>,
+    /// The tasks for which the scheduler has received a final state.
+    ended: BTreeSet<TaskId>,
+    /// Whether the scheduler is no longer awaited to subscribe.
+    is_absent: bool,
+    /// Every id that the scheduler has had. It gets a new one if it forgets its old one.
+    pub frameworks: BTreeSet<FrameworkId>,
+    /// Whether the scheduler has torn down its latest framework.
+    pub is_torn_down: bool,
+}
+
+const fn number((Peer::Inbound(number) | Peer::Outbound(number)): Peer) -> u64 {
+    number
+}
+
+fn refuse(port: &Port, number: u64, id: CallId, why: Reject) {
+    let result = Err(why);
+    let reply = ToScheduler::Reply { id, result };
+    port.streams.send(Peer::Inbound(number), reply);
+}
+
+impl Links {
+    pub(crate) fn new(node: NodeIndex) -> Links {
+        Links {
+            node,
+            open: BTreeMap::new(),
+            ended: BTreeSet::new(),
+            is_absent: false,
+            frameworks: BTreeSet::new(),
+            is_torn_down: false,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// The frameworks whose streams the scheduler still reads. Their masters may be dead.
+    pub(crate) fn subscribed(&self) -> impl Iterator<Item = &FrameworkId> {
+        self.open.values().flat_map(|link| &link.framework)
+    }
+
+    /// What the scheduler is expected to do next. `None` while it waits for the cluster.
+    pub(crate) fn awaited(&self, has_leader: bool) -> Option<&'static str> {
+        let any = |has: fn(&Link) -> bool| self.open.values().any(has);
+        if any(|link| !link.calls.is_empty()) {
+            None
+        } else if any(|link| !link.offers.is_empty()) {
+            Some("accept or decline an offer")
+        } else if any(|link| !link.updates.is_empty()) {
+            Some("acknowledge an update")
+        } else {
+            let may_subscribe = has_leader && self.open.is_empty() && !self.is_torn_down;
+            (may_subscribe && !self.is_absent).then_some("subscribe")
+        }
+    }
+
+    /// Stops waiting for all that the scheduler has left undone so far.
+    pub(crate) fn stop_awaiting(&mut self) {
+        self.is_absent = self.open.is_empty();
+        for link in self.open.values_mut() {
+            link.offers.clear();
+            link.updates.clear();
+        }
+    }
+
+    /// Called when the scheduler's node has died, which has closed its simulated connections.
+    pub(crate) fn on_death(&mut self, port: &Port) {
+        self.open.clear();
+        self.is_absent = false;
+        port.break_connections();
+    }
+
+    /// Called when the scheduler has closed a stream.
+    pub(crate) fn on_closed(&mut self, world: &mut World, peer: Peer) {
+        if self.open.remove(&number(peer)).is_some() {
+            world.close_stream(self.node, Peer::Outbound(number(peer)));
+        }
+    }
+
+    /// Called with each call of the scheduler.
+    pub(crate) fn on_call(&mut self, world: &mut World, port: &Port, peer: Peer, call: ToMaster) {
+        let number = number(peer);
+        if matches!(call.call, Call::Subscribe { .. }) {
+            return self.subscribe(world, port, number, call);
+        }
+        let Some(link) = self.open.get_mut(&number) else {
+            // The connection broke while the call was in the port's queue.
+            return port.streams.close(peer);
+        };
+        if call.id != CallId(0) {
+            if link.calls.len() == CALLS_MAX {
+                let why = format!("{CALLS_MAX} calls wait for their answers");
+                return refuse(port, number, call.id, Reject::Busy(why));
+            }
+            link.calls.insert(call.id);
+        }
+        match &call.call {
+            Call::Accept { offer_ids, .. } | Call::Decline { offer_ids, .. } => {
+                offer_ids.iter().for_each(|id| _ = link.offers.remove(id));
+            }
+            Call::Acknowledge { update_id, .. } => _ = link.updates.remove(update_id),
+            Call::Teardown => link.teardown = Some(call.id),
+            _ => {}
+        }
+        self.send(world, number, call);
+    }
+
+    fn subscribe(&mut self, world: &mut World, port: &Port, number: u64, call: ToMaster) {
+        self.is_absent = false;
+        let is_alive = world.node(self.node).process != Process::Down;
+        let Some((leader, _)) = world.observer.leading.filter(|_| is_alive) else {
+            return refuse(port, number, call.id, NO_LEADER);
+        };
+        if self.open.len() == LINKS_MAX {
+            let why = format!("{LINKS_MAX} subscriptions are open: close the old ones");
+            return refuse(port, number, call.id, Reject::Busy(why));
+        }
+        let link = Link {
+            calls: BTreeSet::from([call.id]),
+            first: Some(call),
+            ..Link::default()
+        };
+        self.open.insert(number, link);
+        let address = format!("{}:5050", world.node(leader).name);
+        world.dial(self.node, Peer::Outbound(number), &address);
+    }
+
+    /// The observer stores one framework for each node, but each link may have another.
+    fn name_framework(&self, world: &mut World, number: u64) {
+        if let Some(framework) = &self.open[&number].framework {
+            let frameworks = &mut world.observer.frameworks;
+            frameworks.insert(self.node, framework.clone());
+        }
+    }
+
+    fn send(&self, world: &mut World, number: u64, call: ToMaster) {
+        self.name_framework(world, number);
+        let (now, peer) = (world.now, Peer::Outbound(number));
+        world.observer.on_scheduler_call(now, self.node, &call);
+        world.send_stream(self.node, peer, Payload::SchedulerToMaster(call));
+    }
+
+    /// Passes on what has arrived at the scheduler's node.
+    pub(crate) fn deliver(&mut self, world: &mut World, port: &Port) {
+        let Some(SimNode::Outside(inbox)) = &mut world.nodes[self.node.slot()].machine else {
+            return;
+        };
+        for delivery in std::mem::take(inbox) {
+            match delivery {
+                Delivery::Connected { peer } => {
+                    let link = self.open.get_mut(&number(peer));
+                    if let Some(call) = link.and_then(|link| link.first.take()) {
+                        self.send(world, number(peer), call);
+                    }
+                }
+                Delivery::Disconnected { peer } => self.on_broken(port, number(peer)),
+                Delivery::Message {
+                    peer,
+                    payload: Payload::MasterToScheduler(message),
+                } => self.on_message(world, port, number(peer), message),
+                other => unreachable!("a scenario that causes {other:?} is refused"),
+            }
+        }
+    }
+
+    fn on_broken(&mut self, port: &Port, number: u64) {
+        let Some(link) = self.open.remove(&number) else {
+            return;
+        };
+        // A newer subscription must not break with an older one.
+        if link.framework.is_some() && !link.is_ending && self.open.is_empty() {
+            return port.break_connections();
+        }
+        for id in link.calls {
+            refuse(port, number, id, NO_LEADER);
+        }
+        port.streams.close(Peer::Inbound(number));
+    }
+
+    fn on_message(&mut self, world: &mut World, port: &Port, number: u64, message: ToScheduler) {
+        if !self.open.contains_key(&number) {
+            return;
+        }
+        if self.is_news(&message) {
+            self.name_framework(world, number);
+            let now = world.now;
+            world.observer.on_scheduler_event(now, self.node, &message);
+        }
+        let note = |world: &mut World, text: String| {
+            world.observer.note(world.now, self.node, &text);
+        };
+        let link = self.open.get_mut(&number).expect("checked above");
+        match &message {
+            ToScheduler::Reply { id, result } => {
+                link.calls.remove(id);
+                match result {
+                    Err(Reject::NotLeading { .. }) => return refuse(port, number, *id, NO_LEADER),
+                    Err(why) => note(world, format!("a call has no effect: {why}")),
+                    Ok(()) => {}
+                }
+                if link.teardown == Some(*id) && result.is_ok() {
+                    // The scheduler receives no more updates, so its view is not compared.
+                    world.observer.frameworks.remove(&self.node);
+                    (link.framework, self.is_torn_down) = (None, true);
+                }
+            }
+            ToScheduler::Event(Event::Subscribed { framework_id, .. }) => {
+                link.framework = Some(framework_id.clone());
+                self.frameworks.insert(framework_id.clone());
+                self.is_torn_down = false;
+            }
+            ToScheduler::Event(Event::Offers(offers)) => {
+                link.offers.extend(offers.iter().map(|one| one.id.clone()));
+            }
+            ToScheduler::Event(Event::Rescind { offer_id }) => _ = link.offers.remove(offer_id),
+            ToScheduler::Event(Event::Update { status }) => link.updates.extend(status.update_id),
+            ToScheduler::Event(Event::Error { message }) => {
+                link.is_ending = true;
+                note(world, format!("receives the error: {message}"));
+            }
+            _ => {}
+        }
+        port.streams.send(Peer::Inbound(number), message);
+    }
+
+    /// Whether the checkers must see a message. Unlike Tepui's driver, a scheduler may ask about a
+    /// task whose end it has received. A master may then answer that the task is unknown.
+    fn is_news(&mut self, message: &ToScheduler) -> bool {
+        let ToScheduler::Event(Event::Update { status }) = message else {
+            return true;
+        };
+        if status.reason == Some(Reason::Reconciliation) && self.ended.contains(&status.task_id) {
+            return status.update_id.is_some();
+        }
+        let may_return = matches!(status.state, TaskState::Lost | TaskState::GoneByOperator);
+        if status.state.is_terminal() && !may_return {
+            self.ended.insert(status.task_id.clone());
+        }
+        true
+    }
+}

@@ -1,0 +1,58 @@
+//! The scheduler's real process, if the command line names one.
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+/// A process with all that it has started. Dropping it kills them.
+#[derive(Debug)]
+pub(crate) struct Program {
+    child: Child,
+    is_paused: bool,
+}
+
+impl Program {
+    /// `command` must not be empty.
+    pub(crate) fn start(command: &[String], master: SocketAddr) -> io::Result<Program> {
+        let master = master.to_string();
+        let arguments = command[1..].iter();
+        let child = Command::new(&command[0])
+            .args(arguments.map(|word| word.replace("{master}", &master)))
+            .env("TEPUI_MASTER", &master)
+            .stdin(Stdio::null())
+            // Standard output is for the result, which may be JSON.
+            .stdout(io::stderr())
+            .process_group(0)
+            .spawn()?;
+        let is_paused = false;
+        Ok(Program { child, is_paused })
+    }
+
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok().flatten()
+    }
+
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        if std::mem::replace(&mut self.is_paused, is_paused) != is_paused {
+            self.signal(if is_paused {
+                Signal::STOP
+            } else {
+                Signal::CONT
+            });
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        // An error means that all processes of the group have ended.
+        let _ = kill_process_group(Pid::from_child(&self.child), signal);
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+        let _ = self.child.wait();
+    }
+}

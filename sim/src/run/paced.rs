@@ -1,0 +1,45 @@
+//! Lets a program outside of the simulator take part in a run, and set its pace.
+
+use super::{Planned, Run};
+use crate::world::World;
+use std::fmt;
+use std::time::Duration;
+
+/// Connects a run to a scheduler that runs as a real process.
+pub trait Pacer: fmt::Debug {
+    /// Adds the scheduler's node. Called once, before the first event.
+    fn join(&mut self, world: &mut World);
+
+    /// Passes messages between the world and the scheduler. It may block; simulated time stands
+    /// still meanwhile. Returns the simulated time until the next call, which must not be zero.
+    fn exchange(&mut self, world: &mut World) -> Duration;
+
+    /// The scheduler's part of the goal `frameworks.subscribed` or `tasks.all-running`.
+    ///
+    /// # Errors
+    /// Describes what is missing.
+    fn reached(&self, world: &World, goal: &str) -> Result<(), String>;
+}
+
+impl Run<'_> {
+    /// Lets `pacer` take part in this run. It is dropped when the run ends.
+    #[must_use]
+    pub fn paced(mut self, mut pacer: Box<dyn Pacer>) -> Self {
+        pacer.join(&mut self.world);
+        self.pacer = Some(pacer);
+        self.plan(self.world.now, Planned::Pace);
+        self
+    }
+
+    pub(super) fn on_pace(&mut self) {
+        let pacer = self.pacer.as_mut().expect("only a paced run plans this");
+        let next = pacer.exchange(&mut self.world);
+        self.plan(self.world.now + next, Planned::Pace);
+    }
+
+    /// Checks the outside scheduler's part of a goal, if the run has such a scheduler.
+    pub(super) fn pacer_reached(&self, goal: &str) -> Result<(), String> {
+        let pacer = self.pacer.as_ref();
+        pacer.map_or(Ok(()), |pacer| pacer.reached(&self.world, goal))
+    }
+}
