@@ -25,6 +25,8 @@ mod scheduler_api;
 mod scheduler_outcomes;
 mod schedulers;
 mod secure;
+mod shards;
+mod sim_serve;
 mod soak;
 #[path = "../support/mod.rs"]
 mod support;
