@@ -59,7 +59,7 @@ const fn entry(name: &'static str, minutes: u32, needs: &'static [Need]) -> Entr
 
 const OPENB: Need = Shared("../shared/traces/openb");
 
-const REPORTS: [Entry; 17] = [
+const REPORTS: [Entry; 18] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, Shared("../shared/bench")]),
@@ -73,6 +73,7 @@ const REPORTS: [Entry; 17] = [
     entry("allocation", 6, &[]),
     entry("clusters", 6, &[Binary]),
     entry("kills", 7, &[Binary, Root]),
+    entry("timings", 10, &[Binary, Root]),
     entry("swarm", 15, &[Binary]),
     entry("agent-order", 15, &[Optimised, OPENB]),
     entry("soak", 30, &[Binary]),

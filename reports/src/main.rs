@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
-    planning, schedulers, security, soak, speed, state, swarm, tasks,
+    planning, schedulers, security, soak, speed, state, swarm, tasks, timings,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -62,6 +62,8 @@ enum Command {
     Swarm(swarm::Options),
     /// Launches millions of tasks through one master, and measures the time and the memory.
     Tasks(tasks::Options),
+    /// Runs six scenarios in the simulator and on real processes, and compares their timings.
+    Timings(timings::Options),
 }
 
 fn main() -> ExitCode {
@@ -91,6 +93,7 @@ fn main() -> ExitCode {
         Command::State(options) => state::run(&options, &setup),
         Command::Swarm(options) => swarm::run(&options, &setup),
         Command::Tasks(options) => tasks::run(&options, &setup),
+        Command::Timings(options) => timings::run(&options, &setup),
     };
     finish(result.map(|()| ExitCode::SUCCESS))
 }

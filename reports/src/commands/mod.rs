@@ -17,6 +17,7 @@ pub mod speed;
 pub mod state;
 pub mod swarm;
 pub mod tasks;
+pub mod timings;
 
 use containers::real_isolation;
 use serde::Deserialize;

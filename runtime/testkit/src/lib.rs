@@ -52,7 +52,6 @@
 //! # }
 //! ```
 
-pub mod contain;
 pub mod containers;
 pub mod disk;
 pub mod docker;
@@ -65,5 +64,5 @@ pub mod systemd;
 pub mod writes;
 
 pub use tepui_harness::{
-    client, cluster, framework, hosts, http, identity, ledger, network, node, ports,
+    client, cluster, contain, framework, hosts, http, identity, ledger, network, node, ports,
 };

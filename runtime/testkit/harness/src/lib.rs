@@ -5,6 +5,7 @@
 
 pub mod client;
 pub mod cluster;
+pub mod contain;
 pub mod framework;
 pub mod hosts;
 pub mod http;

@@ -11,6 +11,7 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getgid, getuid};
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs, io};
 use tokio::signal::unix::{SignalKind, signal};
@@ -18,6 +19,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// This environment variable tells a process which of the program's three processes it is. The
 /// first one does not have it.
 const STAGE: &str = "TEPUI_FAULTS_STAGE";
+
+/// This environment variable has the folder of [`contain_with_folder`].
+const FOLDER: &str = "TEPUI_FAULTS_FOLDER";
 
 /// Which process continues.
 #[derive(Debug)]
@@ -34,13 +38,32 @@ pub enum Contained {
 /// When the host does not allow it. Then nothing has changed, and the caller may continue without
 /// namespaces.
 pub fn contain() -> io::Result<Contained> {
+    next_stage(None)
+}
+
+/// As [`contain`], for a program that handles no signals. The process that does the work gets a
+/// temporary folder, which is removed after the last process has ended, however it ended.
+///
+/// # Errors
+/// When the host does not allow it, or the folder cannot be created.
+pub fn contain_with_folder() -> io::Result<(Contained, PathBuf)> {
+    if let (Some(_), Some(folder)) = (env::var_os(STAGE), env::var_os(FOLDER)) {
+        let folder = PathBuf::from(folder);
+        return Ok((next_stage(Some(&folder))?, folder));
+    }
+    let temporary = tempfile::Builder::new().prefix("tepui-").tempdir()?;
+    let folder = temporary.path().canonicalize()?;
+    Ok((next_stage(Some(&folder))?, folder))
+}
+
+fn next_stage(folder: Option<&Path>) -> io::Result<Contained> {
     match env::var(STAGE).as_deref() {
         Ok("inside") => Ok(Contained::Go),
         Ok("first") => {
             set_pdeathsig(Signal::SIGKILL)?;
             let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
             mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)?;
-            run_and_wait("inside").map(Contained::Over)
+            run_and_wait("inside", folder).map(Contained::Over)
         }
         _ => {
             if !getuid().is_root() {
@@ -49,7 +72,7 @@ pub fn contain() -> io::Result<Contained> {
             unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID)?;
             let flags = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
             mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)?;
-            run_and_wait("first").map(Contained::Over)
+            run_and_wait("first", folder).map(Contained::Over)
         }
     }
 }
@@ -64,7 +87,7 @@ fn become_root() -> io::Result<()> {
 }
 
 /// Runs this program again as the next stage, and returns its exit code.
-fn run_and_wait(stage: &str) -> io::Result<ExitCode> {
+fn run_and_wait(stage: &str, folder: Option<&Path>) -> io::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -76,10 +99,18 @@ fn run_and_wait(stage: &str) -> io::Result<ExitCode> {
         let mut ended = signal(SignalKind::child())?;
         let mut command = Command::new("/proc/self/exe");
         let child = command.args(env::args_os().skip(1)).env(STAGE, stage);
+        child.envs(folder.map(|folder| (FOLDER, folder)));
         let child = Pid::from_raw(child.spawn()?.id().cast_signed());
+        // This process must outlive its terminal to remove the folder. The handlers are installed
+        // after the child's start, so that it still inherits what `nohup` has set.
+        let outlive = |kind| folder.map(|_| signal(kind)).transpose();
+        let _handlers = (outlive(SignalKind::hangup())?, outlive(SignalKind::quit())?);
         loop {
             tokio::select! {
-                _ = interrupt.recv() => {}
+                // A program that handles signals would take a second one for a second Ctrl-C.
+                _ = interrupt.recv() => if folder.is_some() {
+                    let _ = kill(child, Signal::SIGINT);
+                },
                 // An error only means that the child has just ended.
                 _ = terminate.recv() => drop(kill(child, Signal::SIGTERM)),
                 _ = ended.recv() => {
@@ -99,6 +130,8 @@ fn collect(child: Pid) -> io::Result<Option<ExitCode>> {
         if status.pid() == Some(child) {
             return Ok(Some(match status {
                 WaitStatus::Exited(_, code) => ExitCode::from(u8::try_from(code).unwrap_or(1)),
+                // As shells report it.
+                WaitStatus::Signaled(_, signal, _) => ExitCode::from(128 + signal as u8),
                 _ => ExitCode::FAILURE,
             }));
         }

@@ -1,0 +1,86 @@
+//! `tepui sim run --real`.
+
+#![cfg(feature = "tools")]
+
+use crate::support::{available, is_root, processes_with, tepui};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// The commands would create a file. The timeouts are long, because the host may be busy.
+const SCENARIO: &str = r#"
+cluster:
+  agents: 2
+  master: { log: { lease_timeout: 1s, election_timeout_min: 1200ms, election_timeout_max: 2400ms } }
+workload:
+  - service: { name: web, instances: 2, command: touch FOLDER/ran }
+  - apps:
+      schedulers: 1
+      definitions: [ { id: /shop, cmd: touch FOLDER/ran, instances: 2 } ]
+      behave: { /shop: { healthy_after: 10ms } }
+      settings: { min_uptime: 100ms }
+faults:
+  - { when: { task-running: 4 }, crash: leader, for: 100ms }
+operations:
+  - { when: leader-serves, nth: 2, scale: { app: /shop, instances: 3 } }
+liveness: { heal: false, after: 2min, within: 2min }
+expect:
+  eventually: [leader, agents.registered, frameworks.subscribed, tasks.all-running]
+  serving: { /shop: 2 }
+  at_least: { elections: 2, task_starts: 5, deployments: 1 }
+"#;
+
+/// The command that runs the scenario, with its temporary files in `folder`.
+fn real(folder: &Path) -> Command {
+    let text = SCENARIO.replace("FOLDER", folder.to_str().unwrap());
+    fs::write(folder.join("a.yaml"), text).unwrap();
+    let mut command = tepui();
+    command.current_dir(folder).env("TMPDIR", folder);
+    command.args(["sim", "run", "a.yaml", "--real", "--json"]);
+    command
+}
+
+fn assert_nothing_is_left(folder: &Path) {
+    assert_eq!(processes_with(folder.to_str().unwrap()), []);
+    let entries = fs::read_dir(folder).unwrap();
+    let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(names, ["a.yaml"]);
+}
+
+#[test]
+fn a_scenario_passes_on_real_processes_and_both_runs_are_measured() {
+    if !is_root() || !available(&["ip"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let output = real(folder.path()).output().unwrap();
+    let text = String::from_utf8_lossy(&[&output.stderr[..], &output.stdout].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(0), "{text}");
+    let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
+    for side in ["simulated", "real"] {
+        assert_eq!(runs[side]["verdict"], "passed", "{text}");
+        for timing in ["failover", "re-registration", "launch"] {
+            let first = runs[side]["timings_ms"][timing][0].as_f64();
+            assert!(first > Some(0.0), "{side} {timing}: {text}");
+        }
+    }
+    assert_nothing_is_left(folder.path());
+}
+
+#[test]
+fn an_interrupted_run_leaves_nothing() {
+    if !is_root() || !available(&["ip"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let mut child = real(folder.path()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
+    assert!(progress.any(|line| line.unwrap().contains("kill -9")));
+    kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    assert_nothing_is_left(folder.path());
+}

@@ -1,0 +1,280 @@
+//! The processes of a real run. Each node has a host: a network namespace and a folder.
+
+use crate::lines::Tail;
+use crate::{Simulated, definitions, scheduler, settings, stand_in};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs};
+use tepui_harness::cluster::own_binary;
+use tepui_harness::network::Network;
+use tepui_harness::node::Node;
+use tepui_sim::machine::Spec;
+use tepui_sim::scenario::Role;
+
+/// Senders and receivers of packets, by the indices of their hosts.
+pub(crate) type Pairs = Vec<(usize, usize)>;
+
+/// Stand-ins need no isolation, and agents must not use the host's Docker Engine or change its
+/// settings.
+const AGENT_FLAGS: [&str; 4] = [
+    "--containerizers=mesos",
+    "--cgroups_favordynmods=false",
+    "--task_users=root",
+    "--no_isolation=memory,cpu,processes,devices,pid_namespace,ipc_namespace,seccomp,disk,\
+     user_namespace,private_files",
+];
+
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+pub(crate) struct Host {
+    pub name: String,
+    pub role: Role,
+    pub node: Node,
+    pub log: Tail,
+    /// Whether its process has ended for good, and is not started again.
+    pub has_left: bool,
+    /// Whether it runs an instance of `tepui service`.
+    pub is_instance: bool,
+    has_power: bool,
+    boots: u32,
+    /// Contains `disk`, which a wipe removes, and `run`, which a power cut removes.
+    folder: PathBuf,
+}
+
+/// All hosts, in the order of the simulated nodes.
+pub(crate) struct Hosts {
+    pub all: Vec<Host>,
+    pub network: Network,
+    pub masters: Vec<String>,
+}
+
+impl Hosts {
+    /// Prepares the hosts, and starts no node.
+    pub fn new(simulated: &Simulated, folder: &Path) -> io::Result<Hosts> {
+        // The root of a user namespace could not return to the host's network after entering
+        // another.
+        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
+        let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
+        mount(none, "/", none, private, none)?;
+        // Hide the control groups, in which agents would create and remove folders.
+        let (tmpfs, flags) = (Some("tmpfs"), MsFlags::MS_RDONLY);
+        mount(tmpfs, "/sys/fs", tmpfs, flags, none)?;
+        let network = Network::new();
+        let needs = |error| io::Error::other(format!("{error}. --real needs ip of iproute2"));
+        let mut hosts = Hosts {
+            all: Vec::new(),
+            network: network.map_err(needs)?,
+            masters: Vec::new(),
+        };
+        let nodes = simulated.world.nodes.iter();
+        let nodes: Vec<_> = nodes.filter(|node| node.role != Role::Executor).collect();
+        let addresses = nodes.iter().map(|_| hosts.network.add());
+        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
+        let masters = addresses[..simulated.world.masters().len()].iter();
+        hosts.masters = masters.map(|ip| format!("{ip}:5050")).collect();
+        fs::create_dir(folder.join("logs"))?;
+        let mut known = String::from("127.0.0.1 localhost\n");
+        for (index, (simulated_node, ip)) in nodes.into_iter().zip(addresses).enumerate() {
+            let own = folder.join(index.to_string());
+            fs::create_dir(&own)?;
+            let spec = &simulated_node.spec;
+            let mut node = hosts.node(spec, (index, &ip), &own, simulated)?;
+            node.command.args(settings::flags(spec).flags);
+            if let Spec::Agent(spec) = spec {
+                known.push_str(&format!("{ip} {}\n", spec.info.hostname));
+            }
+            node.namespace = Some(hosts.network.node(index).clone());
+            // Names from the scenario must not lead out of the folder.
+            let name = simulated_node.name.replace('/', "_");
+            node.log = folder.join(format!("logs/{:02}-{name:.100}.log", index + 1));
+            hosts.all.push(Host {
+                name: simulated_node.name.clone(),
+                role: simulated_node.role,
+                log: Tail::create(&node.log)?,
+                node,
+                has_left: false,
+                is_instance: matches!(spec, Spec::Instance(_)),
+                has_power: true,
+                boots: 0,
+                folder: own,
+            });
+        }
+        if definitions::workload(&simulated.plan).is_some() {
+            // The scheduler makes its health checks by the agents' host names.
+            let file = folder.join("hosts");
+            fs::write(&file, known)?;
+            mount(Some(&file), "/etc/hosts", none, MsFlags::MS_BIND, none)?;
+        }
+        Ok(hosts)
+    }
+
+    fn node(
+        &self,
+        spec: &Spec,
+        at: (usize, &str),
+        folder: &Path,
+        run: &Simulated,
+    ) -> io::Result<Node> {
+        let ((index, ip), masters) = (at, self.masters.join(","));
+        let mut command = Command::new(own_binary());
+        // Every flag could also come from a variable, which may be meant for another cluster.
+        command.arg0("tepui").env_clear().process_group(0);
+        command.envs(env::var_os("PATH").map(|path| ("PATH", path)));
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let (address, disk) = (format!("{ip}:5050"), folder.join("disk"));
+        match spec {
+            Spec::Master(_) => {
+                command.args(["master", "--masters", &masters]);
+                command.arg(format!("--id={}", index + 1));
+                command.arg("--state_dir").arg(disk.join("state"));
+            }
+            Spec::Agent(_) => {
+                let run = folder.parent().unwrap_or(folder).to_string_lossy();
+                let variables = serde_json::json!({ stand_in::FOLDER: run });
+                command.args(["agent", "--master", &masters]);
+                command.arg(format!("--executor_environment_variables={variables}"));
+                command.arg("--runtime_dir").arg(folder.join("run"));
+                command.args(AGENT_FLAGS);
+            }
+            Spec::Framework(spec) => {
+                let description = scheduler::describe(spec, run.outcome.seed, &self.masters);
+                fs::write(folder.join(scheduler::DESCRIPTION), description)?;
+                command.args(["sim", "run", "--real", "--as_scheduler"]);
+                command.arg(folder).stdin(Stdio::piped());
+                return Ok(Node::new(command, &address, folder));
+            }
+            Spec::Instance(_) => {
+                command.args(["service", "--master", &masters, "--http_address", ip]);
+                command.args(["--http_port=5050", "--mesos_user=root"]);
+                command.args(
+                    definitions::workload(&run.plan)
+                        .map(settings::of_apps)
+                        .unwrap_or_default(),
+                );
+                return Ok(Node::new(command, &address, folder));
+            }
+            _ => unreachable!("other nodes are refused"),
+        }
+        Ok(Node::daemon(command, &address, &disk.join("work")))
+    }
+
+    /// Starts a node. Returns `false` if it runs already, or has left.
+    pub fn start(&mut self, index: usize) -> io::Result<bool> {
+        if self.all[index].node.pid().is_some() || self.all[index].has_left {
+            return Ok(false);
+        }
+        if !std::mem::replace(&mut self.all[index].has_power, true) {
+            self.network.heal(&self.from(index))?;
+        }
+        let Host {
+            node,
+            boots,
+            folder,
+            ..
+        } = &mut self.all[index];
+        if *boots == 0 {
+            return node.try_start().map(|()| true);
+        }
+        // An agent notices a reboot by this file. It is replaced in a mount namespace that only
+        // one thread and its children have.
+        let boot_id = folder.join("boot_id");
+        fs::write(&boot_id, format!("00000000-0000-4000-8000-{boots:012}\n"))?;
+        let start = || {
+            unshare(CloneFlags::CLONE_NEWNS)?;
+            let none = None::<&str>;
+            mount(Some(&boot_id), BOOT_ID, none, MsFlags::MS_BIND, none)?;
+            node.try_start().map(|()| true)
+        };
+        let started = std::thread::scope(|scope| scope.spawn(start).join());
+        started.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    fn from(&self, index: usize) -> Pairs {
+        let others = (0..self.all.len()).filter(|other| *other != index);
+        others.map(|other| (index, other)).collect()
+    }
+
+    /// Ends all processes of a host, without any packet to others. Unlike a real power cut, this
+    /// loses no write that the kernel has accepted.
+    pub fn cut_power(&mut self, index: usize) -> io::Result<()> {
+        if !std::mem::replace(&mut self.all[index].has_power, false) {
+            return Ok(());
+        }
+        self.network.cut(&self.from(index))?;
+        let host = &mut self.all[index];
+        host.node.kill();
+        host.boots += 1;
+        let namespace = self.network.node(index);
+        let namespace = namespace.enter(|| fs::read_link("/proc/thread-self/ns/net"))?;
+        // A process may start another one while the list is read.
+        while kill_all_in(&namespace)? {
+            std::thread::yield_now();
+        }
+        remove(&host.folder.join("run"))
+    }
+
+    pub fn wipe(&mut self, index: usize) -> io::Result<()> {
+        self.cut_power(index)?;
+        remove(&self.all[index].folder.join("disk"))
+    }
+
+    /// Returns `false` if the node does not run.
+    pub fn signal(&self, index: usize, signal: Signal) -> bool {
+        let running = self.all[index].node.running.as_ref();
+        running.inspect(|running| running.signal(signal)).is_some()
+    }
+
+    /// Sends a line to a scheduler. Returns `false` if it does not run, or its pipe is full.
+    pub fn send(&mut self, index: usize, line: &str) -> bool {
+        let running = self.all[index].node.running.as_mut();
+        let Some(stdin) = running.and_then(|running| running.child.stdin.as_mut()) else {
+            return false;
+        };
+        // A paused scheduler reads nothing, and only this thread can resume it.
+        fcntl(&*stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).is_ok()
+            && stdin.write_all(format!("{line}\n").as_bytes()).is_ok()
+    }
+
+    pub fn names(&self, nodes: &[usize]) -> String {
+        let names: Vec<&str> = nodes.iter().map(|at| &*self.all[*at].name).collect();
+        names.join(", ")
+    }
+}
+
+/// Kills the processes in a network namespace of this run. Returns whether there were any.
+fn kill_all_in(namespace: &Path) -> io::Result<bool> {
+    let mut found = false;
+    for entry in fs::read_dir("/proc")?.flatten() {
+        if let Ok(pid) = entry.file_name().to_string_lossy().parse()
+            && fs::read_link(entry.path().join("ns/net")).is_ok_and(|link| link == namespace)
+        {
+            found |= kill(Pid::from_raw(pid), Signal::SIGKILL).is_ok();
+        }
+    }
+    Ok(found)
+}
+
+fn remove(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Moves the logs of a run to a folder that stays. `None` if it has none.
+pub(crate) fn keep_logs(folder: &Path) -> io::Result<Option<PathBuf>> {
+    let logs = folder.join("logs");
+    if !logs.exists() {
+        return Ok(None);
+    }
+    let kept = tempfile::Builder::new().prefix("tepui-logs-").tempdir()?;
+    fs::rename(logs, kept.path())?;
+    Ok(Some(kept.keep()))
+}

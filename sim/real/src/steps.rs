@@ -1,0 +1,305 @@
+//! Executes the steps of a scenario on real processes.
+
+use crate::requests::{Request, operator_call};
+use crate::trial::Trial;
+use nix::sys::signal::Signal;
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+use tepui_sim::run::Judged;
+use tepui_sim::scenario::{Action, OperatorStep, Partition, Step, Target, Trigger};
+
+/// How often a step is tried again while its target selects no node.
+const RETRY_EVERY: Duration = Duration::from_millis(20);
+
+/// When a node starts again after a `wipe` without `for`, as in the simulator.
+const WIPE_LASTS: Duration = Duration::from_millis(500);
+
+/// Something to do at a planned time.
+pub(crate) enum Planned {
+    Step(usize),
+    /// Restarts the next process of the rolling restart of this step.
+    Roll(usize),
+    Start(Vec<usize>),
+    Resume(Vec<usize>),
+    /// Ends the partition with this number.
+    Heal(u64),
+}
+
+/// A step of the scenario, and its state in this run.
+pub(crate) struct StepState<'a> {
+    pub step: &'a Step,
+    /// The name of its list, and its number there.
+    pub place: (&'static str, usize),
+    /// How often its condition has occurred. `None` if it does not wait for one, or no longer.
+    pub occurred: Option<u64>,
+    pub done: u32,
+    /// When the fault of its last execution ends.
+    pub ends_at: Duration,
+    /// The processes that its rolling restart has not restarted yet, in reverse order.
+    pub left: Vec<usize>,
+}
+
+impl StepState<'_> {
+    /// Whether the step has happened as often as it says, and its fault has ended.
+    pub fn is_over(&self, now: Duration) -> bool {
+        let times = self.step.repeat.map_or(Some(1), |repeat| repeat.times);
+        times.is_some_and(|times| self.done >= times) && self.left.is_empty() && self.ends_at <= now
+    }
+
+    /// `Some` if the step should have happened more often.
+    pub fn omitted(&self) -> Option<Judged> {
+        let wanted = self.step.repeat.and_then(|it| it.times).unwrap_or(1);
+        let found = match (self.left.len(), self.done) {
+            _ if self.step.optional => return None,
+            (0, done) if done >= wanted => return None,
+            (0, done) => format!("{done} of {wanted} times before the healing"),
+            (left, _) => format!("{left} processes were not restarted before the healing"),
+        };
+        let ((list, entry), action) = (self.place, self.step.action.name());
+        let expectation = format!("{list}, entry {entry} ({action}) happens");
+        Some(crate::goals::judged(expectation, false, found))
+    }
+}
+
+impl<'a> Trial<'a> {
+    /// Plans the steps that have waited for this.
+    pub fn on_occurrence(&mut self, name: &str, node: Option<usize>) {
+        for index in 0..self.steps.len() {
+            let StepState { step, occurred, .. } = self.steps[index];
+            let (Trigger::When(condition), Some(before)) = (&step.trigger, occurred) else {
+                continue;
+            };
+            let mut is_at = |of| node.is_some_and(|node| self.resolve(of).contains(&node));
+            if condition.occurrence != name || !condition.of.as_ref().is_none_or(&mut is_at) {
+                continue;
+            }
+            let count = match condition.running_now {
+                true => self.watch.tasks.running_told() as u64,
+                false => before + 1,
+            };
+            self.steps[index].occurred = (count < condition.count).then_some(count);
+            if count >= condition.count {
+                let delay = self.rng.between(step.after, step.after + step.jitter);
+                self.plan(Some(delay), Planned::Step(index));
+            }
+        }
+    }
+
+    pub fn on_planned(&mut self, planned: Planned) -> io::Result<()> {
+        match planned {
+            Planned::Step(index) => return self.on_step(index),
+            Planned::Roll(index) => return self.roll(index),
+            Planned::Start(nodes) => {
+                for node in nodes {
+                    if self.hosts.start(node)? {
+                        let name = &self.hosts.all[node].name;
+                        self.watch.show(self.watch.now(), name, "started again");
+                    }
+                }
+            }
+            Planned::Resume(nodes) => {
+                for node in nodes {
+                    self.hosts.signal(node, Signal::SIGCONT);
+                }
+            }
+            Planned::Heal(number) => {
+                if let Some(pairs) = self.partitions.remove(&number) {
+                    self.watch.announce("the partition heals");
+                    self.hosts.network.heal(&pairs)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn on_step(&mut self, index: usize) -> io::Result<()> {
+        let (step, began) = (self.steps[index].step, self.watch.now());
+        if !self.act(index, step)? {
+            self.plan(Some(RETRY_EVERY), Planned::Step(index));
+            return Ok(());
+        }
+        let state = &mut self.steps[index];
+        state.done += 1;
+        state.ends_at = began + step.lasts.unwrap_or_default();
+        let (done, is_fault) = (state.done, state.place.0 == "faults");
+        self.watch.count("faults", is_fault.into());
+        let repeat = step
+            .repeat
+            .filter(|it| it.times.is_none_or(|all| done < all));
+        // The time that the step has taken must not add up over its repetitions.
+        let took = self.watch.now() - began;
+        let next = repeat.map(|repeat| repeat.every.saturating_sub(took));
+        self.plan(next, Planned::Step(index));
+        Ok(())
+    }
+
+    /// Returns `false` if the step's target selects no node at present.
+    fn act(&mut self, index: usize, step: &'a Step) -> io::Result<bool> {
+        let (target, words) = match &step.action {
+            Action::Crash(target) => (target, "kill -9:"),
+            Action::PowerCut(target) => (target, "power cut:"),
+            Action::Wipe(target) => (target, "disk lost:"),
+            Action::Start(target) => (target, "started:"),
+            Action::Pause(target) => (target, "stopped (SIGSTOP):"),
+            Action::Resume(target) => (target, "goes on (SIGCONT):"),
+            Action::Teardown(target) => (target, "torn down:"),
+            Action::Stop(target) => (target, "told to end:"),
+            Action::Shutdown(target) => (target, "shut down for good:"),
+            Action::Scale(scale) => (&scale.service, &*format!("scale to {}:", scale.instances)),
+            Action::RollingRestart(restart) => {
+                let (mut left, leader) = (self.resolve(&restart.of), self.watch.leader);
+                left.sort_by_key(|node| std::cmp::Reverse((Some(*node) == leader, *node)));
+                let found = !left.is_empty();
+                self.steps[index].left = left;
+                return self.roll(index).map(|()| found);
+            }
+            Action::Partition(partition) => return self.part(partition, step.lasts),
+            Action::Heal => return self.heal_network().map(|()| true),
+            Action::Operator(request) => return self.ask(request),
+            Action::Apps(step) => {
+                self.apps.due.push_back((step, self.watch.now()));
+                return Ok(true);
+            }
+            _ => unreachable!("other steps are refused"),
+        };
+        self.hit(step, target, words)
+    }
+
+    fn hit(&mut self, step: &Step, target: &Target, words: &str) -> io::Result<bool> {
+        let (mut nodes, action) = (self.resolve(target), &step.action);
+        match action {
+            Action::Teardown(_) | Action::Stop(_) => {
+                nodes.retain(|node| self.hosts.send(*node, action.name()));
+            }
+            Action::Scale(to) => nodes.retain(|at| self.hosts.send(*at, &to.instances.to_string())),
+            Action::Shutdown(_) => nodes.retain(|node| self.hosts.signal(*node, Signal::SIGUSR1)),
+            _ => {}
+        }
+        if nodes.is_empty() {
+            return Ok(false);
+        }
+        self.watch
+            .announce(&format!("{words} {}", self.hosts.names(&nodes)));
+        match action {
+            Action::Start(_) => self.on_planned(Planned::Start(nodes))?,
+            Action::Resume(_) => self.on_planned(Planned::Resume(nodes))?,
+            Action::Pause(_) => {
+                for node in &nodes {
+                    self.silence(*node);
+                    self.hosts.signal(*node, Signal::SIGSTOP);
+                }
+                self.plan(step.lasts, Planned::Resume(nodes));
+            }
+            Action::Crash(_) | Action::PowerCut(_) | Action::Wipe(_) => {
+                self.end(&nodes, action)?;
+                let wiped = matches!(action, Action::Wipe(_)).then_some(WIPE_LASTS);
+                self.plan(step.lasts.or(wiped), Planned::Start(nodes));
+            }
+            _ => {}
+        }
+        Ok(true)
+    }
+
+    /// Called before a node stops sending to all others.
+    fn silence(&mut self, node: usize) {
+        if self.watch.leader == Some(node) {
+            self.watch.lost = Some((self.watch.now(), false));
+        }
+    }
+
+    fn end(&mut self, nodes: &[usize], how: &Action) -> io::Result<()> {
+        for node in nodes {
+            self.silence(*node);
+            match how {
+                Action::PowerCut(_) => self.hosts.cut_power(*node)?,
+                Action::Wipe(_) => self.hosts.wipe(*node)?,
+                _ => self.hosts.all[*node].node.kill(),
+            }
+        }
+        // Their last lines must not be read as those of running processes.
+        self.watch.look(&mut self.hosts)?;
+        self.watch.check_processes(|_| true);
+        for node in nodes {
+            self.watch.on_end(*node);
+            if let Action::Wipe(_) = how {
+                self.watch.agent_ids.remove(node);
+                self.watch.frameworks.remove(node);
+            }
+        }
+        Ok(())
+    }
+
+    fn roll(&mut self, index: usize) -> io::Result<()> {
+        let StepState { step, left, .. } = &mut self.steps[index];
+        let (action @ Action::RollingRestart(restart), Some(node)) = (&step.action, left.pop())
+        else {
+            return Ok(());
+        };
+        self.watch
+            .announce(&format!("restarted: {}", self.hosts.all[node].name));
+        self.end(&[node], action)?;
+        self.plan(Some(restart.down.0), Planned::Start(vec![node]));
+        self.plan(Some(restart.down.0 + restart.pause.0), Planned::Roll(index));
+        Ok(())
+    }
+
+    fn part(&mut self, partition: &Partition, lasts: Option<Duration>) -> io::Result<bool> {
+        let pairs = self.pairs(partition);
+        if pairs.is_empty() {
+            return Ok(false);
+        }
+        // Senders that lose the same receivers are named together.
+        let mut senders: BTreeMap<Vec<usize>, Vec<usize>> = BTreeMap::new();
+        for own in pairs.chunk_by(|a, b| a.0 == b.0) {
+            let receivers = own.iter().map(|(_, to)| *to).collect();
+            senders.entry(receivers).or_default().push(own[0].0);
+            if own.len() + 1 == self.hosts.all.len() {
+                self.silence(own[0].0);
+            }
+        }
+        let names = |nodes| self.hosts.names(nodes);
+        let cuts = senders.iter();
+        let cuts = cuts.map(|(to, from)| format!("{} -/-> {}", names(from), names(to)));
+        let cuts = cuts.collect::<Vec<_>>().join("; ");
+        self.watch.announce(&format!("partition: {cuts}"));
+        // Each sender takes some milliseconds. The leader is first, because the timings begin now.
+        let is_leader = |(from, _): &(usize, usize)| self.watch.leader == Some(*from);
+        let (first, others): (Vec<_>, Vec<_>) = pairs.iter().copied().partition(is_leader);
+        self.hosts.network.cut(&first)?;
+        self.hosts.network.cut(&others)?;
+        self.serial += 1;
+        self.partitions.insert(self.serial, pairs);
+        self.plan(lasts, Planned::Heal(self.serial));
+        Ok(true)
+    }
+
+    pub fn heal_network(&mut self) -> io::Result<()> {
+        let numbers: Vec<u64> = self.partitions.keys().copied().collect();
+        let mut heals = numbers.into_iter().map(Planned::Heal);
+        heals.try_for_each(|heal| self.on_planned(heal))
+    }
+
+    fn ask(&mut self, step: &OperatorStep) -> io::Result<bool> {
+        let agents = match step.target().map(|target| self.resolve(target)) {
+            None => Some(vec![String::new()]),
+            Some(nodes) => (nodes.iter().map(|at| self.watch.agent_ids.get(at).cloned())).collect(),
+        };
+        let agents = agents.unwrap_or_default();
+        for agent in &agents {
+            let body = operator_call(step, agent);
+            if let OperatorStep::Drain(..) = step {
+                self.watch.draining.insert(agent.clone());
+            }
+            let call = body["type"].as_str().unwrap_or_default();
+            (self.watch).announce(&format!("an operator calls {call} {agent}"));
+            self.requests.send(Request {
+                to: self.hosts.masters.clone(),
+                method: "POST",
+                path: String::from("/api/v1"),
+                body,
+            })?;
+        }
+        Ok(!agents.is_empty())
+    }
+}
