@@ -47,10 +47,9 @@ pub enum Target {
 }
 
 /// The valid forms, for error messages.
-pub(crate) const FORMS: &str = "leader, follower, followers, everyone, all agents, random agent, 3 agents, \
-                     40% of agents, an attribute of agents such as rack=r1, or a node's name such \
-                     as master-1, agent-3 or a framework's, or leader of NAME for a replicated \
-                     scheduler";
+pub(crate) const FORMS: &str = "leader, follower, followers, everyone, all agents, random agent, \
+    3 agents, 40% of agents, an attribute of agents such as rack=r1, or a node's name such as \
+    master-1, agent-3 or a framework's, or leader of NAME for a replicated scheduler";
 
 fn role(text: &str) -> Option<Role> {
     match text {

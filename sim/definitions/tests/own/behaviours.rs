@@ -20,7 +20,8 @@ fn serving(outcome: &Outcome) -> Vec<(u64, u64)> {
 #[test]
 fn placed_instances_serve_at_once_on_their_agents_whatever_the_constraints() {
     let text = scenario(
-        "apps: { behave: { /a: { healthy_after: 20s } }, placed: { /a: [agent-2, agent-2, agent-4] },
+        "apps: { behave: { /a: { healthy_after: 20s } },
+            placed: { /a: [agent-2, agent-2, agent-4] },
             definitions: [{ id: /a, cmd: x, instances: 3, constraints: [[hostname, LIKE, agent-3]],
             healthChecks: [{ protocol: MESOS_HTTP }] }] }",
         "faults: [{ when: apps-placed, after: 2s, power_cut: agent-2 }]

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::ids::TaskId;
+use tepui_core::message::scheduler::Call;
 use tepui_core::model::{FrameworkInfo, TaskState};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::replicated::Failure;
@@ -192,11 +193,24 @@ impl Users for AppUsers {
     fn on_output(&mut self, cx: &mut Context<'_>, term: u64, output: Output) {
         match output {
             Output::Probe(probe) => self.probe(cx, term, probe),
-            Output::Event(_, Event::Status { task, .. }) if task.reported == TaskState::Staging => {
-                self.programs.on_launch(&task);
-            }
+            Output::Event(_, Event::Status { task, .. }) => match task.kill {
+                Some(cause) if task.state() == TaskState::Killing => {
+                    cx.note(|| format!("the scheduler kills {}. {}", task.id, cause.explanation()));
+                }
+                None if task.reported == TaskState::Staging => self.programs.on_launch(&task),
+                _ => {}
+            },
             Output::Event(_, Event::DeploymentSucceeded(_)) => self.proceed(cx),
             Output::Event(..) => {}
+        }
+    }
+
+    fn on_call(&mut self, cx: &mut Context<'_>, _term: u64, call: &Call) {
+        // The kill of such a task has no event.
+        if let Call::Kill { task_id, .. } = call
+            && (cx.leader()).is_some_and(|leader| leader.task(task_id).is_none())
+        {
+            cx.note(|| format!("the scheduler kills {task_id}, which it has given up before"));
         }
     }
 
