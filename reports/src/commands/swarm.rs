@@ -11,10 +11,17 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tepui_show::Table;
 
-/// Scenarios with three and five masters, and at least twenty agents.
-const SWARMS: [&str; 2] = [
+/// All scenarios whose faults are drawn at random: of the cluster, and of the schedulers.
+const SWARMS: [&str; 9] = [
     "scenarios/swarm/random_faults_3.yaml",
     "scenarios/swarm/random_faults_5.yaml",
+    "scenarios/swarm/log_only_3.yaml",
+    "scenarios/swarm/log_only_5.yaml",
+    "scenarios/swarm/rolling_upgrade.yaml",
+    "scenarios/swarm/stranded_agents.yaml",
+    "sim/schedulers/scenarios/services/swarm.yaml",
+    "sim/schedulers/scenarios/jobs/swarm.yaml",
+    "sim/schedulers/scenarios/ledger/chaos.yaml",
 ];
 
 /// What to run.
@@ -24,8 +31,11 @@ pub struct Options {
     #[arg(default_values = SWARMS)]
     files: Vec<PathBuf>,
     /// Seeds for each file.
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 2_000)]
     seeds: u64,
+    /// The first seed. Choose one that was never run, to look for new bugs.
+    #[arg(long, default_value_t = 1)]
+    first: u64,
     /// Threads.
     #[arg(long, default_value_t = 2)]
     jobs: u32,
@@ -106,10 +116,8 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
 }
 
 fn name(file: &Path) -> String {
-    file.file_stem()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned()
+    let stem = |path: &Path| path.file_stem().unwrap_or_default().display().to_string();
+    format!("{}/{}", stem(file.parent().unwrap_or(file)), stem(file))
 }
 
 fn row(file: &Path, sum: &Sum) -> [String; 10] {
@@ -130,6 +138,7 @@ fn row(file: &Path, sum: &Sum) -> [String; 10] {
 }
 
 fn run_file(options: &Options, program: &Path, file: &Path) -> Result<Sum, Error> {
+    let last = (options.first).saturating_add(options.seeds.saturating_sub(1));
     let before = children_cpu();
     let started = Instant::now();
     let mut child = Command::new(program)
@@ -138,7 +147,7 @@ fn run_file(options: &Options, program: &Path, file: &Path) -> Result<Sum, Error
             "run",
             "--json",
             "--seeds",
-            &format!("1..{}", options.seeds),
+            &format!("{}..{last}", options.first),
         ])
         .args(["--jobs", &options.jobs.to_string()])
         .arg(file)

@@ -12,6 +12,7 @@
 //! Each patch is applied to a scratch copy of the source, never to the source itself.
 
 mod copy;
+mod shrink;
 
 use super::{Error, SIMULATED, at};
 use crate::setup::is_current;
@@ -51,6 +52,10 @@ pub struct Options {
     /// Searches for each bug, each from another seed; the table shows their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     repeats: u64,
+    /// Also shrink the first run that finds a bug. The scenario and its page stay in the folder
+    /// `shrunk` of --scratch.
+    #[arg(long)]
+    shrink: bool,
     /// Where the scratch copy and its build live.
     #[arg(long, default_value = "target/mutants")]
     scratch: PathBuf,
@@ -72,6 +77,10 @@ struct Found {
     by: Vec<String>,
     /// The searches that gave up.
     missed: Vec<u64>,
+    /// The first seed that found the bug.
+    first: Option<u64>,
+    /// With `--shrink`: the lines of the smallest scenario, or why there is none.
+    lines: Option<Result<usize, Error>>,
 }
 
 /// One line of `tepui sim run --json`.
@@ -112,6 +121,8 @@ struct Row {
     missed: usize,
     by: Vec<String>,
     commit: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shrunk_lines: Option<usize>,
 }
 
 /// Tests the selected mutants, and writes `mutants.md` with all of them.
@@ -148,7 +159,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         let started = Instant::now();
         let program = copy::build(&options.scratch, Some(&mutant.patch));
         let built = started.elapsed();
-        let found = match program.and_then(|program| search(options, &program, &control, mutant)) {
+        let found = match program.and_then(|program| test(options, &program, &control, mutant)) {
             Ok(found) => found,
             Err(Error(why)) => {
                 eprintln!("    {why}");
@@ -161,6 +172,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         if !found.missed.is_empty() {
             failures.push(format!("{name}: not always found within the limits"));
         }
+        if let Some(Err(Error(why))) = &found.lines {
+            failures.push(format!("{name}: {why}"));
+        }
         let row = Row {
             scenario: mutant.scenario.clone(),
             median: median(&found),
@@ -168,6 +182,7 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
             missed: found.missed.len(),
             by: found.by,
             commit: setup.commit.clone(),
+            shrunk_lines: found.lines.and_then(Result::ok),
         };
         rows.insert(name.clone(), row);
         // Write after each mutant, so that the results of an interrupted run are kept.
@@ -221,7 +236,9 @@ fn write(
         "Each bug is planted alone in a copy of the source. A search runs the scenario with one \
          seed after another until a check fails, and each search begins at another seed. A patch \
          called `cure` removes the protection that its scenario was written for. `MESOS-947`, \
-         `Marathon 712` and the like are tickets of those projects about a similar bug.",
+         `Marathon 712` and the like are tickets of those projects about a similar bug. \
+         A shrunk scenario is the output of `tepui sim shrink`, comments included. It fails with \
+         the bug, and passes without it.",
     );
     let mut table = Table::new(&[
         "patch",
@@ -231,6 +248,7 @@ fn write(
         "seeds (median)",
         "range",
         "found by",
+        "lines when shrunk",
         "commit",
     ]);
     for mutant in all {
@@ -248,6 +266,7 @@ fn write(
             },
             cell(|row| &row.range),
             row.map(|row| row.by.join(", ")).unwrap_or_default(),
+            (row.and_then(|row| row.shrunk_lines)).map_or_else(String::new, |n| n.to_string()),
             cell(|row| &row.commit),
         ]);
     }
@@ -299,6 +318,18 @@ fn read_mutant(patch: &Path) -> Result<Mutant, Error> {
         breaks: field("Breaks")?,
         scenario: field("Run")?,
     })
+}
+
+fn test(options: &Options, faulty: &Path, sound: &Path, mutant: &Mutant) -> Result<Found, Error> {
+    let mut found = search(options, faulty, sound, mutant)?;
+    found.lines = found.first.filter(|_| options.shrink).map(|seed| {
+        let (programs, run) = (
+            shrink::Programs { faulty, sound },
+            (&*mutant.scenario, seed),
+        );
+        shrink::run(&options.scratch, &programs, &mutant.name, run)
+    });
+    Ok(found)
 }
 
 fn search(
@@ -353,6 +384,7 @@ fn search(
                     found.by.push(by.to_owned());
                 }
                 found.seeds.push(count);
+                found.first.get_or_insert(outcome.seed);
             }
             None if count == 0 => {
                 return Err(Error(format!(
@@ -405,14 +437,14 @@ mod tests {
     fn a_missed_search_counts_as_longer_than_any_that_found() {
         let found = Found {
             seeds: vec![3, 9],
-            by: vec![],
             missed: vec![40],
+            ..Found::default()
         };
         assert_eq!(median(&found), Some(9));
         let mostly_missed = Found {
             seeds: vec![3],
-            by: vec![],
             missed: vec![40, 25],
+            ..Found::default()
         };
         assert_eq!(
             (median(&mostly_missed), range(&mostly_missed).as_str()),

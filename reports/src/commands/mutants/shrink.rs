@@ -1,0 +1,45 @@
+//! Shrinks the run that found a bug.
+
+use crate::commands::{Error, at};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// The simulator with a bug, and without it.
+pub(super) struct Programs<'a> {
+    pub faulty: &'a Path,
+    pub sound: &'a Path,
+}
+
+/// Writes `shrunk/NAME.yaml` and its page into `scratch`. Returns the scenario's number of lines.
+pub(super) fn run(
+    scratch: &Path,
+    programs: &Programs<'_>,
+    name: &str,
+    (scenario, seed): (&str, u64),
+) -> Result<usize, Error> {
+    let mut shrink = Command::new(programs.faulty);
+    shrink.args(["shrink", scenario, "--seed", &seed.to_string()]);
+    let shrunk = shrink.current_dir(scratch.join("source")).output()?;
+    if !shrunk.status.success() {
+        let why = String::from_utf8_lossy(&shrunk.stderr);
+        return Err(Error(format!("it does not shrink: {why}")));
+    }
+    let file = scratch.join(format!("shrunk/{name}.yaml"));
+    fs::create_dir_all(scratch.join("shrunk"))?;
+    at(file.display(), fs::write(&file, &shrunk.stdout))?;
+    let passes = |program: &Path, flags: &[&Path]| {
+        let mut run = Command::new(program);
+        let output = run.arg("run").arg(&file).args(flags).output();
+        output.map(|output| output.status.success())
+    };
+    let page = file.with_extension("html");
+    if passes(programs.faulty, &[Path::new("--html"), &page])? {
+        return Err(Error(format!("{} passes with the bug", file.display())));
+    }
+    // Shrinking can slip to a scenario that no cluster could pass.
+    if !passes(programs.sound, &[])? {
+        return Err(Error(format!("{} fails without the bug", file.display())));
+    }
+    Ok(String::from_utf8_lossy(&shrunk.stdout).lines().count())
+}
