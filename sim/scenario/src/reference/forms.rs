@@ -4,9 +4,10 @@ use crate::entry::{StepEntry, When};
 use crate::masters::MastersEntry;
 use crate::operator::OperatorEntry;
 use crate::partition::PartitionEntry;
-use crate::units::{Chance, Span, SpanRange, UNITS};
+use crate::units::{Chance, Span, SpanRange, UNITS, show_duration};
 use crate::*;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use tepui_core::allocator::AgentOrder;
@@ -39,6 +40,19 @@ macro_rules! written_as {
 
 written_as!(Step => StepEntry, MastersStep => MastersEntry);
 written_as!(OperatorStep => OperatorEntry, Partition => PartitionEntry);
+
+// The schema has the default of a key only if its type can be written.
+impl Serialize for Span {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&show_duration(self.0))
+    }
+}
+
+impl Serialize for Agents {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u32(self.count())
+    }
+}
 
 /// Stands for `at_most` and `at_least`.
 pub(crate) struct Counts;

@@ -34,8 +34,10 @@ fn schema() -> Value {
             }
         }
     }
-    // A latency can also be a plain duration.
-    let constant = json!({ "$ref": "#/definitions/Duration" });
+    let constant = json!({
+        "description": "A duration alone is a constant latency.",
+        "allOf": [{ "$ref": "#/definitions/Duration" }],
+    });
     let latencies = types["Latency"]["oneOf"].as_array_mut().unwrap();
     latencies.push(constant);
     add_settings(types);
@@ -117,6 +119,8 @@ fn setting(default: Value) -> Value {
     }
     let fields = fields
         .into_iter()
+        // A scenario cannot set a list, and `me` differs from master to master.
+        .filter(|(name, value)| !value.is_array() && name != "me")
         .map(|(name, value)| (name, setting(value)));
     json!({ "properties": Map::from_iter(fields), "additionalProperties": false })
 }

@@ -14,6 +14,9 @@ const HEAD: &str = "# The keys of a scenario
 ```yaml
 # yaml-language-server: $schema=scenario.schema.json
 ```
+
+A setting such as `leading.offer_timeout` is written `leading: { offer_timeout: 5s }`. A workload's
+own keys, such as `instances` and `command`, replace the defaults of the settings that they concern.
 ";
 
 /// One section for each type, in the order in which a reader meets them.
@@ -98,6 +101,10 @@ impl Page {
             rows.push(row(key, &form, meaning));
         }
         for choice in schema["oneOf"].as_array().into_iter().flatten() {
+            if choice.get("allOf").is_some() {
+                let (form, meaning) = (self.form(choice), choice["description"].as_str());
+                rows.push(format!("| | {form} | {} |\n", meaning.unwrap_or_default()));
+            }
             self.rows(choice, rows);
         }
     }
