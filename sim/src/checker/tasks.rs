@@ -283,7 +283,9 @@ impl TaskChecker {
     }
 
     fn count_launch(&mut self, framework: &FrameworkId, id: &TaskId) {
-        let Some((instance, _)) = id.as_str().rsplit_once('.') else {
+        // The tasks of an app end in a UUID, and have no numbered instances.
+        let numbered = id.as_str().rsplit_once('.');
+        let Some((instance, _)) = numbered.filter(|(_, last)| last.len() != 36) else {
             return;
         };
         let key = (framework.clone(), instance.to_owned());

@@ -44,6 +44,13 @@ pub(super) fn describe(delivery: &Delivery) -> (Input, Weight, String) {
             format!("container of {} is ready", launch.executor_id),
         ),
         Delivery::ContainerExited { .. } => (Weight::Plain, "a container has ended".into()),
+        Delivery::Checked { task_id, failure } => {
+            let result = failure.unwrap_or("passed");
+            (
+                Weight::Plain,
+                format!("health check of {task_id}: {result}"),
+            )
+        }
         Delivery::ProcessStarted { task_id } => (Weight::Plain, format!("{task_id} runs")),
         Delivery::ProcessExited {
             task_id, status, ..

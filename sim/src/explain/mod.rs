@@ -32,7 +32,7 @@ pub fn story(plan: &Plan, outcome: &Outcome) -> Story {
     let first = first.filter(|_| outcome.verdict != Verdict::Crash);
     let checked = CHECKS_MAX / (u64::from(plan.scenario.cluster.agents.count()) + 10);
     let from = outcome.events.saturating_sub(checked);
-    let of_node = first.filter(|v| promise_of_node(&v.invariant).is_some());
+    let of_node = first.filter(|v| CLUSTER_INVARIANTS.iter().all(|(id, _)| *id != v.invariant));
     let tracer = Tracer::new(Trace {
         story: Recorder::new(first.map(|violation| violation.at.0)),
         suspect: of_node.map(|v| (v.node.clone(), v.invariant.clone(), from)),
@@ -103,9 +103,12 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     // Goals and lower bounds are missed at the end of a run, and not in the event before.
     let has_event = last.is_some() || judged.is_none();
     let marked = trace.story.marked(first.at.0, &found).filter(|_| has_event);
+    // The name of a job cannot be told from other words, as that of an app can.
+    let of_job = name.strip_prefix("on_time: ");
     Some(Failure {
         at: first.at.0,
         node: None,
+        subject: of_job.and_then(|job| job.split(' ').next().map(String::from)),
         expected,
         found,
         event: trace.story.index(trace.broken_in).or(marked),
@@ -131,4 +134,22 @@ fn promise_of_node(name: &str) -> Option<&'static str> {
         scheduler::INVARIANTS,
         scheduler::replicated::INVARIANTS
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::framework::Schedulers;
+
+    #[test]
+    fn a_tracer_does_not_change_a_run() {
+        let text = "
+cluster: { masters: 3, agents: 3, host: { late: 20% } }
+workload: [ service: { instances: 5 } ]
+random: { crash: { per_minute: 20 }, one_way: { per_minute: 20 }, clog: { per_minute: 20 } }";
+        let scenario = crate::scenario::parse("test", text).unwrap();
+        let plan = Plan::new("test", scenario, &Schedulers::new()).unwrap();
+        let traced = traced(&plan, 1, &Tracer::new(Trace::default())).unwrap();
+        assert_eq!(traced.trace_hash, outcome(&plan, 1).trace_hash);
+    }
 }

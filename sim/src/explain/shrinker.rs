@@ -51,11 +51,16 @@ impl Runner for Candidates<'_> {
         let is_bug = outcome.verdict == Verdict::Crash || known_invariants().contains(&&**name);
         let obstacles = outcome.why.iter().map(|why| why.code);
         let obstacles = Vec::from_iter(obstacles).join(" ");
-        let words = without_numbers(&format!("{name}: {found}"));
+        // A count may be exceeded by events of different kinds.
+        let judged = outcome.judged.iter().find(|j| j.expectation == *name);
+        let event = judged.and_then(|judged| judged.events.last()?.text.split_once(": "));
+        let event = event.unwrap_or_default().1;
+        let words = without_numbers(&format!("{name}: {found} {event}"));
         let absences = ["at_least", "probe", "faults,", "operations,"];
         Some(Cause {
             key: format!("{:?} {words} {obstacles}", outcome.verdict),
             text: format!("{name}: {found}"),
+            events: outcome.events,
             is_demand: !is_bug,
             is_absence: absences.iter().any(|start| name.starts_with(start)),
         })

@@ -352,7 +352,8 @@ impl Observer {
             let text =
                 || format!("first offer {took} ms after the last leader's last sign of life");
             let tracer = &self.timeline.tracer;
-            tracer.with(|trace| trace.story.latency("failover", at.0 - since.0));
+            let name = "failover, to the next offer";
+            tracer.with(|trace| trace.story.latency(name, at.0 - since.0));
             self.witness("failover_ms", at, node, text);
             self.witness("failovers", at, node, text);
         }

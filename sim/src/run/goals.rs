@@ -45,6 +45,7 @@ impl Run<'_> {
             "leader" | "log.replicas-agree" => true,
             "masters.changed" => self.plan.scenario.cluster.spare_masters > 0,
             "agents.registered" => !self.plan.agents.is_empty(),
+            "frameworks.subscribed" | "tasks.all-running" if self.pacer.is_some() => true,
             "frameworks.subscribed" | "tasks.all-running" => {
                 !self.plan.frameworks.is_empty() || !self.plan.replicated.is_empty()
             }
@@ -76,6 +77,7 @@ impl Run<'_> {
     }
 
     fn reached(&self, goal: &str) -> Result<(), String> {
+        self.pacer_reached(goal)?;
         match goal {
             "leader" => self.has_leader(),
             "masters.changed" => self.masters_are_changed(),

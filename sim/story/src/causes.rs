@@ -1,10 +1,11 @@
 //! Finds the chain of causes: walks back from the failure, one event at a time.
 //!
-//! There are three kinds of links:
+//! There are four kinds of links:
 //! - An input follows from the event that sent the message, set the timer or began the write.
 //! - A time-out follows from the fault that has kept the other node silent.
 //! - Offers, timers and writes only permit a node to act. Then the cause is the last event on that
 //!   node about the same task.
+//! - A node that repeats the state of a task does so because of the event in which it stored it.
 
 use crate::words::{belongs, moment, words};
 use crate::{Band, Event, Failure, Input, Role, State, Story, Weight};
@@ -46,7 +47,17 @@ impl Story {
         for node in lane.into_iter().chain(named) {
             push_new(&mut nodes, node);
         }
-        for id in self.ids_in(&failure.found) {
+        let mut all = self.ids_in(&failure.found);
+        all.extend(failure.subject.clone());
+        // If the failure names only an app, its event names the task.
+        if let Some(event) = failure.event.filter(|_| all.iter().all(|id| is_group(id))) {
+            let event = &self.events[event];
+            let texts = std::iter::once(&event.text).chain(&event.notes);
+            let mut tasks = texts.flat_map(|text| self.ids_in(text));
+            let task = tasks.find(|id| !is_group(id) && all.iter().any(|app| belongs(id, app)));
+            all.splice(0..0, task);
+        }
+        for id in all {
             let is_known = |event: &Event| event.mentions(&id);
             if ids.len() < THINGS_MAX && self.events[..end].iter().rev().any(is_known) {
                 push_new(&mut ids, id);
@@ -69,21 +80,64 @@ impl Story {
         let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
         let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();
         let on_node = |event: &Event| event.node.is_some_and(|node| about.nodes.contains(&node));
-        let by_id = || last(&|event| about.ids.first().is_some_and(|id| event.mentions(id)));
+        // The report of a missed deadline is not its cause.
+        let is_report = |event: &Event| {
+            let report = event.text.strip_prefix("users: ");
+            report.is_some_and(|report| failure.found.starts_with(report))
+        };
+        let by_id = || {
+            let id = about.ids.first()?;
+            let is_listed = |event: &Event| event.is_news() || !is_group(id);
+            last(&|event| is_listed(event) && event.mentions(id) && !is_report(event))
+        };
         let by_node = || last(&|event| is_notable(event) && on_node(event));
-        failure.event.or_else(by_id).or_else(by_node)
+        let exact = failure
+            .event
+            .filter(|index| !is_report(&self.events[*index]));
+        exact.or_else(by_id).or_else(by_node)
     }
 
     /// The events that led to the event `last`, which is about the id `focus`.
-    pub(crate) fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
+    fn chain(&self, last: usize, mut focus: Option<String>) -> Vec<(usize, String)> {
         let (mut chain, mut next) = (Vec::new(), Some(last));
+        // The state of the task in the message by which the walk came to this event.
+        let mut sent: Option<&str> = None;
         while let Some(index) = next.filter(|_| chain.len() < LINKS_MAX) {
-            let (cause, how) = self.cause_of(index, &mut focus).unzip();
+            let stored = focus.as_ref().zip(sent);
+            let stored = stored.and_then(|(id, state)| self.stored_in(index, id, state));
+            let stored = stored.map(|cause| (cause, String::new()));
+            let is_repeated = stored.is_some();
+            let (cause, how) = stored.or_else(|| self.cause_of(index, &mut focus)).unzip();
+            let text = &self.events[index].text;
+            sent = focus.as_ref().and_then(|id| state_in(text, id));
+            // How a task came to run explains nothing, but why this was sent again may.
+            let normal = ["TASK_STAGING", "TASK_STARTING", "TASK_RUNNING"];
+            sent = sent.filter(|state| !is_repeated && !normal.contains(state));
             chain.push((index, how.unwrap_or_default()));
             next = cause;
         }
         chain.reverse();
         chain
+    }
+
+    /// The first of the events before `index` in which its node had a task in this state. `None` if
+    /// the input of the event has the state itself.
+    fn stored_in(&self, index: usize, id: &str, state: &str) -> Option<usize> {
+        let has_state = |event: &Event| {
+            let mut notes = event.notes.iter().filter(|note| has(note, id));
+            let noted = notes.rfind(|note| note.contains("TASK_"));
+            let received = state_in(&event.text, id).map(|other| other == state);
+            // A change is written as `TASK_RUNNING -> TASK_LOST`.
+            let noted = noted.and_then(|note| note.rsplit("-> ").next());
+            noted.map(|note| note.contains(state)).or(received)
+        };
+        let event = &self.events[index];
+        let before = self.events[..index].iter().enumerate().rev();
+        let own = before.filter(|(_, other)| other.node == event.node && other.mentions(id));
+        let states = own.filter_map(|(index, other)| Some((index, has_state(other)?)));
+        let first = states.take_while(|(_, is_same)| *is_same).last();
+        let is_passed_on = state_in(&event.text, id) == Some(state);
+        first.filter(|_| !is_passed_on).map(|(index, _)| index)
     }
 
     fn cause_of(&self, index: usize, focus: &mut Option<String>) -> Option<(usize, String)> {
@@ -223,7 +277,12 @@ impl Story {
         let causes: BTreeSet<usize> = causes.filter_map(|band| band.cause).collect();
         let concerns = |index: &usize| {
             let event = &self.events[*index];
-            if causes.contains(index) || about.ids.iter().any(|id| event.mentions(id)) {
+            // An app has too many messages to list them all.
+            let has_task = about.ids.iter().any(|id| !is_group(id));
+            let is_news = event.is_news() && (event.node.is_none() || !has_task);
+            let is_listed = |id: &str| is_news || !is_group(id);
+            let is_about = |id: &String| is_listed(id) && event.mentions(id);
+            if causes.contains(index) || about.ids.iter().any(is_about) {
                 return true;
             }
             let Some(node) = event.node else {
@@ -234,9 +293,15 @@ impl Story {
                 && about.ids.iter().all(|id| id.starts_with('#'))
                 && (about.nodes.contains(&node) || named.any(|node| about.nodes.contains(&node)))
         };
-        let mut history: Vec<usize> = (0..end).rev().filter(concerns).take(HISTORY_MAX).collect();
+        let last = (0..end).rev().filter(concerns).take(50 * HISTORY_MAX);
+        let (mut history, mut seen) = (Vec::from_iter(last), BTreeSet::new());
         history.reverse();
-        history
+        // Periodic reconciliation would displace everything else.
+        history.retain(|index| {
+            let event = &self.events[*index];
+            !event.text.contains("reconcil") || seen.insert((event.node, &event.text))
+        });
+        history.split_off(history.len().saturating_sub(HISTORY_MAX))
     }
 }
 
@@ -254,19 +319,34 @@ fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
     }
 }
 
+/// The state that a message reports for a task, as in `web.1 is TASK_LOST`.
+fn state_in<'a>(text: &'a str, id: &str) -> Option<&'a str> {
+    let (_, rest) = text.split_once(&format!("{id} is "))?;
+    words(rest).next()
+}
+
 /// Whether a text has an id. An app is also meant by the ids of its tasks.
-fn has(text: &str, id: &str) -> bool {
+pub(crate) fn has(text: &str, id: &str) -> bool {
+    let is_id = |word| word == id || is_group(id) && belongs(word, id);
     // Most texts fail the first test, which is much faster than splitting them.
-    match id.rsplit_once('/') {
-        Some((_, name)) => text.contains(name) && words(text).any(|word| belongs(word, id)),
-        None => text.contains(id) && words(text).any(|word| word == id),
-    }
+    text.contains(id.rsplit('/').next().unwrap_or(id)) && words(text).any(is_id)
+}
+
+/// Whether an id is that of an app or a job.
+fn is_group(id: &str) -> bool {
+    id.starts_with('/') || id.len() < 32 && !id.contains(['.', ':', '#'])
 }
 
 impl Event {
     fn mentions(&self, id: &str) -> bool {
         self.weight > Weight::Routine
             && (has(&self.text, id) || self.notes.iter().any(|note| has(note, id)))
+    }
+
+    fn is_news(&self) -> bool {
+        self.weight == Weight::Notable
+            && !self.text.contains("(reconciliation)")
+            && !self.text.starts_with("reregister")
     }
 
     /// The node on which the parent is, unless a fault has interfered.

@@ -70,7 +70,7 @@ impl View<'_> {
     /// The picture. `class` is `broad` or `narrow`.
     pub(crate) fn svg(&self, class: &str) -> String {
         let (width, left) = if class == "narrow" {
-            (370, 82)
+            (370, 86)
         } else {
             (960, 130)
         };
@@ -129,13 +129,13 @@ impl Chart<'_> {
 
     /// Writes the name of a lane. A long name loses its middle, because names differ at the end.
     fn label(&mut self, y: f64, fill: &str, name: &str) {
-        let room = ((self.left - 6.0) / LETTER) as usize;
+        let room = ((self.left - 11.0) / LETTER) as usize;
         let mut letters: Vec<char> = name.chars().collect();
         if letters.len() > room {
             letters.splice(room / 2..=letters.len() - room.div_ceil(2), ['\u{2026}']);
         }
         let name = String::from_iter(letters);
-        self.text((self.left - 6.0, y + 4.0), "end", fill, &name);
+        self.text((self.left - 11.0, y + 4.0), "end", fill, &name);
     }
 
     fn rect(&mut self, [x, y, width, height]: [f64; 4], fill: &str, title: &str) {
@@ -290,7 +290,7 @@ impl Chart<'_> {
             let name = STATES.iter().find(|(state, _)| *state == band.state);
             let name = name.map_or("", |(_, name)| name);
             let cause = band.cause.filter(|_| band.state > State::Follows);
-            let cause = cause.map(|cause| story.describe(&story.events[cause]));
+            let cause = cause.map(|cause| story.describe(&story.events[cause], &[]));
             let until = moment(band.until.min(story.end));
             let when = format!("{name} from {} to {until}", moment(band.from));
             for node in smaller_side(band) {
@@ -314,6 +314,7 @@ impl Chart<'_> {
         let (latencies, mut gauges): (Vec<&Series>, Vec<&Series>) =
             story.series.iter().partition(|series| series.is_latency);
         let apps = || filter.apps.iter().chain(&self.view.explanation.ids);
+        gauges.retain(|series| series.points.len() > 1 || series.name.starts_with("serving"));
         gauges.sort_by_key(|series| {
             let is_named = words(&series.name).any(|word| apps().any(|app| belongs(word, app)));
             let is_serving = series.name.starts_with("serving");

@@ -57,6 +57,8 @@ pub struct Failure {
     pub node: Option<usize>,
     /// What must hold.
     pub expected: String,
+    /// The app or job that it must hold for, if any.
+    pub subject: Option<String>,
     /// What was found instead.
     pub found: String,
     /// The event in which it happened. `None` if something did not happen, or was found later.
@@ -74,6 +76,8 @@ pub struct Node {
     pub role: Role,
     /// The node in whose lane it is drawn: the agent of an executor, and else the node itself.
     pub lane: usize,
+    /// How many ids it had as an agent or a framework.
+    pub ids: u32,
 }
 
 /// One input of a node, or one action from outside of the cluster, such as a fault.

@@ -66,7 +66,7 @@ impl Story {
         if !explanation.history.is_empty() {
             page.heading("The things concerned, and the faults of their nodes");
             let events = explanation.history.iter().map(|index| &self.events[*index]);
-            let rows = events.map(|event| self.row(event, &self.describe(event)));
+            let rows = events.map(|event| self.row(event, &self.describe(event, &explanation.ids)));
             page.markup(&list("ol class=\"events\"", rows));
         }
         self.add_messages(&mut page, filter);
@@ -84,7 +84,7 @@ impl Story {
                 (at.as_str(), self.with_names(&failure.found)),
                 ("Expected", failure.expected.clone()),
                 ("Concerned", self.concerned(explanation)),
-                ("Why", failure.why.join(" ")),
+                ("Why", self.with_names(&failure.why.join(" "))),
             ];
             let facts = facts.iter().filter(|(_, text)| !text.is_empty());
             let facts = facts.map(|(name, text)| format!("<dt>{name}<dd>{}", safe(text)));
@@ -122,7 +122,7 @@ impl Story {
         let split = self.events.partition_point(|event| event.at <= at);
         let (before, after) = self.events.split_at(split);
         let row = |event: &Event| {
-            let text = (event.weight > Weight::Routine).then(|| self.describe(event))?;
+            let text = (event.weight > Weight::Routine).then(|| self.describe(event, &[]))?;
             let is_kept = filter.keeps(event.at, self.who(event), &text);
             is_kept.then(|| (event.at, self.row(event, &text)))
         };

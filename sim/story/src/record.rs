@@ -66,14 +66,21 @@ impl Recorder {
             }
         };
         let lane = lane.unwrap_or(index);
-        self.story.nodes.push(Node { name, role, lane });
+        self.story.nodes.push(Node {
+            name,
+            role,
+            lane,
+            ids: 0,
+        });
         self.slots.resize(self.slots.len().max(slot + 1), 0);
         self.slots[slot] = index;
     }
 
     /// Records the id by which messages name an agent or a framework.
     pub fn alias(&mut self, slot: usize, id: &str) {
-        self.story.names.insert(id.to_owned(), self.slots[slot]);
+        let node = self.slots[slot];
+        let before = self.story.names.insert(id.to_owned(), node);
+        self.story.nodes[node].ids += u32::from(before.is_none());
     }
 
     /// An entry for this time was added to the queue.
@@ -222,10 +229,16 @@ impl Recorder {
         if open.is_some_and(|event| event.node.is_some() && !event.text.is_empty()) {
             return self.add_note(text.to_owned(), Weight::Notable);
         }
+        // A partition in both directions names each side twice.
+        let sides = text.strip_prefix("partition: ").and_then(|cuts| {
+            let (there, back) = cuts.split_once("; ")?;
+            let (a, b) = there.split_once(" -/-> ")?;
+            (back == format!("{b} -/-> {a}")).then(|| format!("partition: {a} <-/-> {b}"))
+        });
         self.begin(Event {
             at,
             weight: Weight::Notable,
-            text: text.to_owned(),
+            text: sides.unwrap_or_else(|| text.to_owned()),
             ..Event::default()
         });
     }

@@ -1,16 +1,20 @@
 //! Puts events and explanations into words.
 
+use crate::causes::has;
 use crate::words::moment;
 use crate::{Event, Explanation, Input, Story, Weight};
 use std::fmt::Write as _;
 use tepui_show::plain;
 
 /// The most links that are shown, and how many of these are from the beginning of the chain.
-const LINKS_SHOWN: usize = 24;
-const FIRST_SHOWN: usize = 9;
+const LINKS_SHOWN: usize = 20;
+const FIRST_SHOWN: usize = 7;
 /// How many events of the history a terminal shows, and how many notes of one event are shown.
 const HISTORY_SHOWN: usize = 12;
 const NOTES_SHOWN: usize = 4;
+
+/// Messages that only store or confirm something. Only the end of a chain shows them.
+const RECEIPTS: [&str; 4] = ["write", "stored", "acknowledge", "acknowledged"];
 
 /// A link of the chain, as it is shown.
 pub(crate) struct Link<'a> {
@@ -24,8 +28,9 @@ impl Story {
         event.node.map_or("", |node| &self.nodes[node].name)
     }
 
-    /// The input of an event, and what the node reported.
-    pub(crate) fn describe(&self, event: &Event) -> String {
+    /// The input of an event, and what the node reported. If it reported on one of these ids, its
+    /// notes about other ids are left out.
+    pub(crate) fn describe(&self, event: &Event, ids: &[String]) -> String {
         let mut parts = Vec::new();
         let peer = event.peer.map(|peer| &self.nodes[peer].name);
         let text = self.with_names(&event.text);
@@ -37,11 +42,13 @@ impl Story {
             _ if text.is_empty() => {}
             _ => parts.push(text),
         }
-        let notes = event.notes.iter().take(NOTES_SHOWN);
-        let mut notes: Vec<String> = notes.map(|note| self.with_names(note)).collect();
-        if event.notes.len() > NOTES_SHOWN {
-            notes.push("and more".into());
-        }
+        let concerns = |note: &String| ids.iter().any(|id| has(note, id));
+        let selects = event.notes.iter().any(concerns);
+        let is_shown = |note: &&String| !selects || concerns(note) || self.ids_in(note).is_empty();
+        let mut shown = event.notes.iter().filter(is_shown);
+        let first = shown.by_ref().take(NOTES_SHOWN);
+        let mut notes: Vec<String> = first.map(|note| self.with_names(note)).collect();
+        notes.extend(shown.next().map(|_| "and more".into()));
         parts.extend((!notes.is_empty()).then(|| notes.join("; ")));
         parts.join(" \u{2192} ")
     }
@@ -55,11 +62,18 @@ impl Story {
             let event = &self.events[*index];
             // Masters replicate every decision in the same way.
             let is_replication = event.weight == Weight::Plain && event.text.contains(" #");
-            let is_dull = event.weight == Weight::Routine || is_replication && !is_about_log;
+            let name = event.text.split(' ').next().unwrap_or_default();
+            let is_receipt = event.notes.is_empty() && RECEIPTS.contains(&name);
+            let is_dull = event.weight == Weight::Routine
+                || is_replication && !is_about_log
+                || is_receipt && place + RECEIPTS.len() < chain.len();
+            // A timer that ran for long is a decision to wait.
+            let before = self.events[chain[place.saturating_sub(1)].0].at;
+            let is_dull = is_dull && event.at - before < 1_000_000_000;
             let text = match how.as_str() {
                 "" if is_dull && place > 0 && place + 1 < chain.len() => continue,
-                "" => self.describe(event),
-                how => format!("{how}; {}", self.describe(event)),
+                "" => self.describe(event, &explanation.ids),
+                how => format!("{how}; {}", self.describe(event, &explanation.ids)),
             };
             links.push(Link { event, text });
         }
@@ -80,7 +94,8 @@ impl Story {
 
     /// The heading of the chain. It says what the chain leads to, and where it begins.
     pub(crate) fn chain_heading(&self, explanation: &Explanation) -> String {
-        let is_exact = self.failure.as_ref().is_some_and(|f| f.event.is_some());
+        let is_exact = self.failure.as_ref().and_then(|f| f.event)
+            == explanation.chain.last().map(|link| link.0);
         let what = match is_exact {
             true => "The chain of causes",
             false => "No single event failed. The chain to the last event concerned",
@@ -114,14 +129,19 @@ impl Story {
         };
         let explanation = self.explain();
         let mut lines = vec![
-            format!("At {}: {}", moment(failure.at), failure.found),
+            format!(
+                "At {}: {}",
+                moment(failure.at),
+                self.with_names(&failure.found)
+            ),
             format!("  expected:  {}", failure.expected),
         ];
         let concerned = self.concerned(&explanation);
         lines.extend((!concerned.is_empty()).then(|| format!("  concerned: {concerned}")));
-        lines.extend(failure.why.iter().map(|why| format!("  why:       {why}")));
+        let reasons = failure.why.iter().map(|why| self.with_names(why));
+        lines.extend(reasons.map(|why| format!("  why:       {why}")));
         let row = |event: &Event, text: &str| {
-            let who = event.node.map_or("* fault", |_| self.who(event));
+            let who = event.node.map_or("* action", |_| self.who(event));
             format!("{:>11}  {who:<16} {text}", moment(event.at))
         };
         let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
@@ -131,7 +151,10 @@ impl Story {
             lines.push(String::new());
             lines.push("Other events about these things, and faults of their nodes:".into());
             let last = &others[others.len().saturating_sub(HISTORY_SHOWN)..];
-            lines.extend(last.iter().map(|event| row(event, &self.describe(event))));
+            lines.extend(
+                last.iter()
+                    .map(|event| row(event, &self.describe(event, &explanation.ids))),
+            );
         }
         if !explanation.chain.is_empty() {
             lines.push(String::new());

@@ -57,6 +57,7 @@ impl Story {
             let is_id = word.contains(|c: char| c.is_ascii_digit())
                 && word.contains(|c: char| c.is_ascii_alphabetic())
                 && word.contains(['.', '-', ':'])
+                && !(word.contains('T') && word.ends_with('Z'))
                 && parse_duration(word).is_err();
             if ["position", "through"].contains(&before) && word.parse::<u64>().is_ok() {
                 ids.push(format!("#{word}"));
@@ -73,24 +74,63 @@ impl Story {
         words(text).filter_map(|word| self.names.get(word).copied())
     }
 
-    /// The text with the name of its node after each id of an agent or a framework.
+    /// The text with the names of nodes instead of their ids, and with shorter random ids.
     pub(crate) fn with_names(&self, text: &str) -> String {
-        let named = text.split(' ').map(|word| {
-            let id = word.trim_end_matches([',', ':', ';']);
-            match self.names.get(id).map(|node| &self.nodes[*node].name) {
-                Some(name) if !words(text).any(|word| word == name) => {
-                    format!("{id} ({name}){}", &word[id.len()..])
-                }
-                _ => word.to_owned(),
+        let mut parts: Vec<String> = Vec::new();
+        for part in text.split(' ').filter(|part| !part.is_empty()) {
+            // A task's id is enough without that of its framework.
+            let task = part.split_once('/').filter(|(id, _)| is_drawn(id));
+            let part = task.map_or(part, |(_, task)| task);
+            let word = words(part).next().unwrap_or_default();
+            let Some(node) = self.names.get(word).filter(|_| is_drawn(word)) else {
+                parts.push(shortened(part));
+                continue;
+            };
+            let name = &self.nodes[*node].name;
+            // An agent that lost its disk has several ids, and it matters which one is meant.
+            if self.nodes[*node].ids > 1 || words(text).any(|word| word == name) {
+                parts.push(shortened(part));
+                parts.extend(
+                    words(text)
+                        .all(|word| word != name)
+                        .then(|| format!("({name})")),
+                );
+            } else {
+                parts.pop_if(|last| last == "agent");
+                parts.push(part.replace(word, name));
             }
-        });
-        named.collect::<Vec<_>>().join(" ")
+        }
+        parts.join(" ")
+    }
+}
+
+/// Whether an id begins with the eight random digits of a cluster or of a UUID.
+fn is_drawn(id: &str) -> bool {
+    let (digits, _) = id.split_once('-').unwrap_or_default();
+    digits.len() == 8 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+/// Keeps only the first part of a UUID, and drops the cluster from the id of an agent or an offer.
+fn shortened(word: &str) -> String {
+    let dash = word.match_indices('-').map(|(at, _)| at).find(|at| {
+        let start = at.checked_sub(8).and_then(|start| word.get(start..));
+        start.is_some_and(is_drawn)
+    });
+    let Some(dash) = dash else {
+        return word.to_owned();
+    };
+    let is_uuid = word
+        .get(dash..dash + 28)
+        .is_some_and(|rest| rest.matches('-').count() == 4);
+    match is_uuid {
+        true => format!("{}{}", &word[..dash], &word[dash + 28..]),
+        false => format!("{}{}", &word[..dash - 8], &word[dash + 1..]),
     }
 }
 
 /// A moment, such as `20.003s`.
 pub(crate) fn moment(at: u64) -> String {
-    format!("{}.{:03}s", at / 1_000_000_000, at / 1_000_000 % 1_000)
+    format!("{:.3}s", at as f64 / 1e9)
 }
 
 /// A duration, such as `1.5s`.

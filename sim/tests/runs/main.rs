@@ -3,5 +3,6 @@
 mod author;
 mod determinism;
 mod expectations;
+mod explain;
 mod progress;
 mod scenarios;

@@ -22,7 +22,8 @@ const UNSPELLED: [&str; 6] = [
 
 impl Plan {
     /// The variants and the random faults of a seed.
-    pub(crate) fn drawn(&self, seed: u64) -> Drawn {
+    #[must_use]
+    pub fn drawn(&self, seed: u64) -> Drawn {
         let tracer = Tracer::new(Trace::default());
         let outcome = traced(self, seed, &tracer);
         // After a panic, it is not known which kinds have happened.

@@ -125,7 +125,12 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         "/liveness/heal",
     ];
     let is_keyed = scenario.pointer(outer).is_some_and(Value::is_object);
-    if is_keyed && !stays.contains(&place) && !["/cluster", "/cluster/agents"].contains(&place) {
+    let is_name = ["name", "id"].contains(&key);
+    if is_keyed
+        && !is_name
+        && !stays.contains(&place)
+        && !["/cluster", "/cluster/agents"].contains(&place)
+    {
         all.push(None);
     }
     if let Some([only @ Value::String(_)]) = value.as_array().map(Vec::as_slice) {

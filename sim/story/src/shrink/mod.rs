@@ -45,6 +45,8 @@ pub struct Cause {
     pub key: String,
     /// The failure in words.
     pub text: String,
+    /// How much work the run was.
+    pub events: u64,
     /// Whether a correct cluster fails in this way if it is merely too small for its work.
     pub is_demand: bool,
     /// Whether something did not happen often enough, as is true in any empty scenario.
@@ -269,8 +271,10 @@ impl Shrinker<'_> {
             let Some(cause) = cause.filter(|cause| cause.key == self.cause.key) else {
                 continue;
             };
-            // Without this control, the cluster would shrink until its work no longer fits.
-            if self.needs_faults && !self.passes_calmly(&new, seed) {
+            // A default may mean more work than the key that was removed. And without the control,
+            // the cluster would shrink until its work no longer fits.
+            let is_larger = cause.events > 2 * self.cause.events + 10_000;
+            if is_larger || self.needs_faults && !self.passes_calmly(&new, seed) {
                 self.rejected.insert(text, u64::MAX);
                 return false;
             }

@@ -54,6 +54,7 @@ fn block(value: &Value, depth: usize, text: &mut String) {
             .map_or_else(|| entries(inner).len(), Vec::len);
         // Steps and workloads are easier to read and to delete if each has its own line.
         let is_list = depth == 0 && inner.is_array();
+        let is_list = is_list || head == "-" && parts == 1;
         if parts == 0 || !is_list && indent.len() + head.len() + short.len() < WIDTH {
             *text += &format!("{indent}{head} {short}\n");
         } else if head == "-" {
