@@ -11,12 +11,15 @@ const SCENARIO: &str = "
 cluster: { masters: 3, agents: 1 }
 faults:
   - { at: 5s, power_cut: random master, for: 5s }
-expect: { at_most: { failovers: 0 } }
+expect: { at_most: { leader_changes: 0 } }
 ";
 
 fn sim(folder: &Path, words: &str) -> (Option<i32>, String) {
     let mut command = tepui();
-    command.current_dir(folder).arg("sim").args(words.split(' '));
+    command
+        .current_dir(folder)
+        .arg("sim")
+        .args(words.split(' '));
     let output = command.output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).unwrap())
@@ -71,11 +74,38 @@ fn missing_damaged_and_foreign_shards_are_named() {
     fs::write(folder.join("cut"), &whole[..whole.len() - 9]).unwrap();
     fails("merge 1 cut 3", 2, "cut: a result is damaged");
 
-    let passing = SCENARIO.replace("failovers: 0", "failovers: 9");
+    let passing = SCENARIO.replace("changes: 0", "changes: 9");
     fs::write(folder.join("a.yaml"), passing).unwrap();
     let (status, other) = sim(folder, "run a.yaml --seeds 5..24 --shard 2/3");
     assert_eq!(status, Some(0), "{other}");
     fs::write(folder.join("other"), other).unwrap();
     fails("merge 1 other 3", 2, "from different runs");
     fails("merge other", 1, "missing or ended early: 1, 3.");
+
+    // This change does not show in the run of the first seed.
+    let varied = format!("{SCENARIO}variants: [ {{ name: rare, share: 1% }} ]");
+    fs::write(folder.join("a.yaml"), varied).unwrap();
+    let (_, other) = sim(folder, "run a.yaml --seeds 5..24 --shard 2/3");
+    fs::write(folder.join("other"), other).unwrap();
+    fails("merge 1 other 3", 2, "from different runs");
+}
+
+#[test]
+fn a_scenario_that_no_shard_has_finished_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    for name in ["a.yaml", "b.yaml"] {
+        fs::write(folder.join(name), "cluster: { masters: 1 }").unwrap();
+    }
+    let (_, whole) = sim(folder, "run a.yaml b.yaml --seeds 1..2 --shard 1/1");
+    fs::write(folder.join("whole"), &whole).unwrap();
+    assert_eq!(sim(folder, "merge whole").0, Some(0));
+    fs::write(
+        folder.join("cut"),
+        &whole[..whole.find("b.yaml: 2").unwrap()],
+    )
+    .unwrap();
+    let (status, text) = sim(folder, "merge cut");
+    assert_eq!(status, Some(1), "{text}");
+    assert!(text.contains("a result for b.yaml"), "{text}");
 }

@@ -5,7 +5,7 @@ use crate::support::client::Exchange;
 use crate::support::needs::python_with;
 use crate::support::{Folder, tepui};
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use tepui_mesos::media::{Codec, PROTOBUF};
@@ -56,6 +56,7 @@ fn a_pymesos_scheduler_that_does_not_reconcile_is_caught() {
         return;
     };
     ends(&output, 4, "of its tasks run, the scenario demands 3");
+    ends(&output, 4, "--seed 1 --speed 100 --patience 2min -- ");
     ends(&keeper(&scenario, &["--reconcile"]).unwrap(), 0, "PASSED");
 }
 
@@ -136,6 +137,43 @@ fn a_stream_in_protobuf_breaks_with_its_leader() {
     assert_eq!(in_protobuf(address, Some(&old), &teardown).status, 400);
     assert_eq!(in_protobuf(address, Some(&new), &teardown).status, 202);
     ends(&served.wait_with_output().unwrap(), 0, "PASSED");
+}
+
+#[test]
+fn a_scheduler_whose_acknowledgements_have_no_effect_is_caught() {
+    let Some(python) = python_with("pymesos") else {
+        return;
+    };
+    let folder = Folder::new();
+    let text = "cluster: { masters: 1, agents: 3 }\nliveness: { after: 2s, within: 1s }";
+    let keeper = std::fs::read_to_string(example("keeper.py")).unwrap();
+    let wrong = keeper.replace(
+        "Update(status)",
+        "Update(dict(status, task_id={'value': 'x'}))",
+    );
+    let mut command = serve(&written(&folder, text));
+    command.arg("--").arg(python.get_program());
+    let output = command.args(["-c", &wrong]).output().unwrap();
+    ends(&output, 4, "must acknowledge each update");
+}
+
+#[test]
+fn the_scheduler_ends_with_a_simulator_that_is_killed() {
+    let mut command = serve(&example("lost_launch.yaml"));
+    command.args(["--", "sh", "-c", "sleep 60; echo survived"]);
+    let mut served = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = BufReader::new(served.stderr.take().unwrap());
+    let first = (&mut log).lines().next().unwrap().unwrap();
+    let address = first.rsplit(' ').next().unwrap();
+    // The port answers only after the command has started.
+    let version = Exchange::begin(address, "GET", "/version", &[], &[]);
+    assert_eq!(version.status, 200);
+    served.kill().unwrap();
+    served.wait().unwrap();
+    // The pipe ends with the last process that can write to it.
+    let mut rest = String::new();
+    log.read_to_string(&mut rest).unwrap();
+    assert!(!rest.contains("survived"));
 }
 
 #[test]

@@ -280,6 +280,10 @@ impl Pacer for Bridge {
         self.keep_pace(world)
     }
 
+    fn flags(&self) -> String {
+        self.pacing.to_string()
+    }
+
     fn reached(&self, world: &World, goal: &str) -> Result<(), String> {
         let Outside { name, .. } = &self.demands;
         let is_done = self.links.is_torn_down || world.node(self.node).left;
@@ -294,6 +298,16 @@ impl Pacer for Bridge {
                      when heartbeats are missing"
                 ));
             }
+        }
+        if goal == "views.agree"
+            && !is_done
+            && let Some((task, state)) = self.links.outdated(world)
+        {
+            return Err(format!(
+                "{name} was last told {} of {task}: it must acknowledge each update, and \
+                 reconcile after each subscription",
+                state.name()
+            ));
         }
         if goal != "tasks.all-running" {
             return Ok(());

@@ -15,6 +15,7 @@ use bridge::Bridge;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, value_parser};
 use port::Port;
 use std::ffi::OsString;
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -25,7 +26,7 @@ use tepui_sim::author::Schedulers;
 use tepui_sim::cli::{Show, WatchInterrupts, exit_code, run_one};
 use tepui_sim::run::Plan;
 use tepui_sim::scenario;
-use tepui_sim::units::parse_duration;
+use tepui_sim::units::{parse_duration, show_duration};
 
 const EXIT_BAD: u8 = 2;
 
@@ -70,6 +71,24 @@ struct Pacing {
     /// TEPUI_MASTER, and in place of {master} in its arguments.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
+}
+
+/// The flags as a shell reads them, each with a space before it.
+impl fmt::Display for Pacing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let patience = show_duration(self.patience);
+        write!(f, " --speed {} --patience {patience}", self.speed)?;
+        if !self.command.is_empty() {
+            f.write_str(" --")?;
+        }
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=".contains(letter);
+        self.command.iter().try_for_each(|word| {
+            match !word.is_empty() && word.chars().all(is_plain) {
+                true => write!(f, " {word}"),
+                false => write!(f, " '{}'", word.replace('\'', r"'\''")),
+            }
+        })
+    }
 }
 
 /// Runs `tepui sim serve ARGUMENTS`. Scenarios may also start the simulated `schedulers`.

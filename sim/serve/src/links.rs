@@ -40,6 +40,8 @@ pub(crate) struct Links {
     open: BTreeMap<u64, Link>,
     /// The tasks for which the scheduler has received a final state.
     ended: BTreeSet<TaskId>,
+    /// The last state that the scheduler has received for each task, if that state is a transition.
+    changing: BTreeMap<(FrameworkId, TaskId), TaskState>,
     /// Whether the scheduler is no longer awaited to subscribe.
     is_absent: bool,
     /// Every id that the scheduler has had. It gets a new one if it forgets its old one.
@@ -64,6 +66,7 @@ impl Links {
             node,
             open: BTreeMap::new(),
             ended: BTreeSet::new(),
+            changing: BTreeMap::new(),
             is_absent: false,
             frameworks: BTreeSet::new(),
             is_torn_down: false,
@@ -77,6 +80,17 @@ impl Links {
     /// The frameworks whose streams the scheduler still reads. Their masters may be dead.
     pub(crate) fn subscribed(&self) -> impl Iterator<Item = &FrameworkId> {
         self.open.values().flat_map(|link| &link.framework)
+    }
+
+    /// A task that the scheduler still takes to be on its way. The simulator's own comparison
+    /// ignores these states, because Tepui's driver always acknowledges and reconciles.
+    pub(crate) fn outdated(&self, world: &World) -> Option<(&TaskId, TaskState)> {
+        let framework = self.subscribed().next()?;
+        let running: BTreeSet<_> = world.observer.tasks.running_of(framework).collect();
+        self.changing.iter().find_map(|((owner, task), state)| {
+            let is_true = *state == TaskState::Killing && running.contains(task);
+            (owner == framework && !is_true).then_some((task, *state))
+        })
     }
 
     /// What the scheduler is expected to do next. `None` while it waits for the cluster.
@@ -253,7 +267,17 @@ impl Links {
                 link.offers.extend(offers.iter().map(|one| one.id.clone()));
             }
             ToScheduler::Event(Event::Rescind { offer_id }) => _ = link.offers.remove(offer_id),
-            ToScheduler::Event(Event::Update { status }) => link.updates.extend(status.update_id),
+            ToScheduler::Event(Event::Update { status }) => {
+                use TaskState::{Killing, Staging, Starting};
+                link.updates.extend(status.update_id);
+                if let Some(framework) = link.framework.clone() {
+                    let task = (framework, status.task_id.clone());
+                    match status.state {
+                        Staging | Starting | Killing => self.changing.insert(task, status.state),
+                        _ => self.changing.remove(&task),
+                    };
+                }
+            }
             ToScheduler::Event(Event::Error { message }) => {
                 link.is_ending = true;
                 note(world, format!("receives the error: {message}"));

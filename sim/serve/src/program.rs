@@ -6,10 +6,15 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+/// Kills the process group `$0` when standard input ends. A simulator that is killed cannot do so.
+const GUARD: &str = r#"read -r _; kill -s KILL -- "-$0""#;
+
 /// A process with all that it has started. Dropping it kills them.
 #[derive(Debug)]
 pub(crate) struct Program {
     child: Child,
+    /// Runs [`GUARD`]. `None` on a host without a shell.
+    guard: Option<Child>,
     is_paused: bool,
 }
 
@@ -26,8 +31,19 @@ impl Program {
             .stdout(io::stderr())
             .process_group(0)
             .spawn()?;
-        let is_paused = false;
-        Ok(Program { child, is_paused })
+        let guard = Command::new("/bin/sh")
+            .args(["-c", GUARD, &child.id().to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            // Signals for the simulator's group, or for the scheduler's, must not reach it.
+            .process_group(0)
+            .spawn();
+        Ok(Program {
+            child,
+            guard: guard.ok(),
+            is_paused: false,
+        })
     }
 
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
@@ -53,6 +69,10 @@ impl Program {
 impl Drop for Program {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
+        if let Some(guard) = &mut self.guard {
+            let _ = guard.kill();
+            let _ = guard.wait();
+        }
         let _ = self.child.wait();
     }
 }

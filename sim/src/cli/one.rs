@@ -11,6 +11,9 @@ use std::time::Duration;
 use tepui_core::wire;
 use tepui_show::{say, say_part};
 
+/// With more events than this, the user has to wait for the explanation.
+const LONG_RUN: u64 = 1_000_000;
+
 /// Runs one seed, and shows it as the flags request. A run with a pacer is not repeated.
 ///
 /// # Errors
@@ -44,6 +47,7 @@ fn run(
         record: record.is_some(),
     };
     let filter = filter(show)?;
+    let flags = pacer.as_ref().map(|pacer| pacer.flags());
     let caught = catch(|| {
         let mut run = Run::new(plan, seed, options).filtered(&filter);
         if let Some((pacer, tracer)) = pacer.zip(tracer.as_ref()) {
@@ -69,7 +73,8 @@ fn run(
             Vec::new(),
         ))
     };
-    let (outcome, timeline, entries) = caught.unwrap_or_else(crashed)?;
+    let (mut outcome, timeline, entries) = caught.unwrap_or_else(crashed)?;
+    outcome.repeat.extend(flags);
     if let Some(path) = record {
         write(path, &wire::encode(&entries))?;
     }
@@ -93,6 +98,9 @@ fn add_story(
     let explains = outcome.verdict != Verdict::Passed && !show.json;
     if !explains && show.html.is_none() {
         return Ok(());
+    }
+    if outcome.events > LONG_RUN && tracer.is_none() {
+        eprintln!("The run is repeated to follow its causes. Ctrl-C skips that.");
     }
     let story = match tracer {
         Some(tracer) => explain::tell(outcome, tracer),

@@ -182,7 +182,7 @@ fn run_many(
     let summary = reporter.finish(busy);
     let worst = summary.worst();
     if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
-        shards::print(plan, all, shard, summary, busy);
+        shards::print(&arguments.files, plan, all, shard, summary, busy);
     }
     Ok(worst)
 }

@@ -13,7 +13,7 @@ use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 use tepui_show::say;
@@ -78,6 +78,8 @@ impl Shard {
 #[derive(Debug, Serialize, Deserialize)]
 struct Part {
     scenario: String,
+    /// The scenario that the shard runs after this one.
+    next: Option<String>,
     /// The seeds of all shards together.
     seeds: RangeInclusive<u64>,
     shard: Shard,
@@ -89,22 +91,24 @@ struct Part {
 
 /// Prints the line that `merge` reads. `all` has the seeds of all shards.
 pub fn print(
+    files: &[PathBuf],
     plan: &Plan,
     all: &RangeInclusive<u64>,
     shard: Shard,
     summary: Summary,
     busy: Duration,
 ) {
-    // A run depends on the code, the scenario and the files that it names. Only what is expected
-    // of it is not in its trace.
+    // The trace of one seed stands for the code, and for the files that the scenario names.
     let first = run_quietly(plan, *all.start(), false);
     let mut hasher = DefaultHasher::new();
     first.trace_hash.hash(&mut hasher);
-    for judged in &first.judged {
-        judged.expectation.hash(&mut hasher);
-    }
+    format!("{:?}", plan.scenario).hash(&mut hasher);
+    env!("CARGO_PKG_VERSION").hash(&mut hasher);
+    let files = files.iter().map(|file| file.display().to_string());
+    let mut later = files.skip_while(|file| *file != plan.file);
     let part = Part {
         scenario: plan.file.clone(),
+        next: later.find(|file| *file != plan.file),
         seeds: all.clone(),
         shard,
         fingerprint: hasher.finish(),
@@ -139,7 +143,17 @@ pub fn merge(arguments: &MergeArguments) -> Result<u8, String> {
             .into());
     }
     let verdicts = all.values().map(|parts| add_up(parts, arguments.verbose));
-    Ok(exit_code(verdicts.max().unwrap_or(Verdict::Passed)))
+    let mut worst = verdicts.max().unwrap_or(Verdict::Passed);
+    // A time limit can end all shards in the same scenario.
+    for ((_, first, last), parts) in &all {
+        let mut later = parts.values().filter_map(|part| part.next.as_ref());
+        if let Some(file) = later.find(|file| !all.contains_key(&((*file).clone(), *first, *last)))
+        {
+            say!("\nAll shards ended before they had a result for {file}. Run them again.");
+            worst = worst.max(Verdict::Expectation);
+        }
+    }
+    Ok(exit_code(worst))
 }
 
 fn read(input: &mut dyn BufRead, all: &mut Parts) -> Result<(), String> {
@@ -154,7 +168,10 @@ fn read(input: &mut dyn BufRead, all: &mut Parts) -> Result<(), String> {
         // Batch systems may put a time or the number of a task before each line.
         if let Some((_, json)) = line.split_once(MARK) {
             let damaged = |why: &dyn ToString| {
-                format!("a result is damaged ({}): run its shard again", why.to_string())
+                format!(
+                    "a result is damaged ({}): run its shard again",
+                    why.to_string()
+                )
             };
             let part: Part = serde_json::from_str(json).map_err(|error| damaged(&error))?;
             if !part.shard.is_valid() {
@@ -166,7 +183,11 @@ fn read(input: &mut dyn BufRead, all: &mut Parts) -> Result<(), String> {
 }
 
 fn add(part: Part, all: &mut Parts) -> Result<(), String> {
-    let key = (part.scenario.clone(), *part.seeds.start(), *part.seeds.end());
+    let key = (
+        part.scenario.clone(),
+        *part.seeds.start(),
+        *part.seeds.end(),
+    );
     let parts = all.entry(key).or_default();
     if let Some(other) = parts.values().next()
         && (other.fingerprint, other.shard.count) != (part.fingerprint, part.shard.count)

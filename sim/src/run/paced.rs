@@ -19,6 +19,9 @@ pub trait Pacer: fmt::Debug {
     /// # Errors
     /// Describes what is missing.
     fn reached(&self, world: &World, goal: &str) -> Result<(), String>;
+
+    /// What follows the seed in the command that starts this run again, with a space before it.
+    fn flags(&self) -> String;
 }
 
 impl Run<'_> {
