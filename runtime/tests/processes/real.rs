@@ -2,7 +2,8 @@
 
 #![cfg(feature = "tools")]
 
-use crate::support::{available, is_root, processes_with, tepui};
+use crate::support::needs::{available, is_root};
+use crate::support::{processes_with, tepui};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

@@ -68,6 +68,13 @@ pub(crate) fn text(simulated: &Simulated, real: &RealOutcome) {
         let seconds = last.at.as_secs_f64();
         say!("The simulated timings cover only the first {seconds:.0} s: the timeline is full.");
     }
+    let [few, many] = [&outcome.counts, &real.counts].map(|counts| counts["elections"]);
+    if many > few + 1 {
+        say!(
+            "The real run had {many} elections, and the simulated one {few}. If this host is busy, \
+              raise the timeouts in cluster.master.log."
+        );
+    }
     let (mut invariants, goals) = only_simulated(simulated);
     say!("The real run checks {}.", INVARIANTS.join(", "));
     let others = format!("{} other invariants (--json lists them)", invariants.len());

@@ -295,9 +295,12 @@ impl Watch {
                 },
             );
         }
-        let Some(occurrence) = occurrence else {
-            return;
-        };
+        if let Some(occurrence) = occurrence {
+            self.on_occurrence(at, node, occurrence, text);
+        }
+    }
+
+    fn on_occurrence(&mut self, at: Duration, node: usize, occurrence: &str, text: &str) {
         self.occurrences.push((occurrence.to_owned(), Some(node)));
         match occurrence {
             "leader-elected" => {
