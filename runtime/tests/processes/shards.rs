@@ -109,3 +109,12 @@ fn a_scenario_that_no_shard_has_finished_is_named() {
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("a result for b.yaml"), "{text}");
 }
+
+#[test]
+fn the_largest_seed_ends_a_run() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), SCENARIO).unwrap();
+    let words = format!("run a.yaml --seeds {}..{}", u64::MAX - 1, u64::MAX);
+    let (_, text) = sim(folder.path(), &words);
+    assert!(text.contains("a.yaml: 2 seeds"), "{text}");
+}

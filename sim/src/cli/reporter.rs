@@ -37,7 +37,7 @@ impl<'a> Reporter<'a> {
         file: &'a str,
         seeds: &RangeInclusive<u64>,
     ) -> Reporter<'a> {
-        let wanted = seeds.end() - seeds.start() + 1;
+        let wanted = (seeds.end() - seeds.start()).saturating_add(1);
         let bar = if arguments.show.json {
             ProgressBar::hidden()
         } else {
@@ -65,7 +65,7 @@ impl<'a> Reporter<'a> {
         self.done += 1;
         self.early.insert(outcome.seed, outcome);
         while let Some(outcome) = self.early.remove(&self.next) {
-            self.next += 1;
+            self.next = self.next.wrapping_add(1);
             self.report(&outcome);
             if self.arguments.until_failure && outcome.verdict != Verdict::Passed {
                 return true;
