@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 /// The most links that are followed, and the most events of a history.
 const LINKS_MAX: usize = 300;
-const HISTORY_MAX: usize = 40;
+const HISTORY_MAX: usize = 30;
 /// The most ids and the most nodes that are listed as concerned.
 const THINGS_MAX: usize = 6;
 /// A shorter gap between two messages is no silence.
@@ -293,15 +293,25 @@ impl Story {
                 && about.ids.iter().all(|id| id.starts_with('#'))
                 && (about.nodes.contains(&node) || named.any(|node| about.nodes.contains(&node)))
         };
-        let last = (0..end).rev().filter(concerns).take(50 * HISTORY_MAX);
+        let last = (0..end).rev().filter(concerns).take(100 * HISTORY_MAX);
         let (mut history, mut seen) = (Vec::from_iter(last), BTreeSet::new());
         history.reverse();
-        // Periodic reconciliation would displace everything else.
+        // Periodic reconciliations and health checks would displace everything else.
         history.retain(|index| {
             let event = &self.events[*index];
-            !event.text.contains("reconcil") || seen.insert((event.node, &event.text))
+            let is_periodic = event.text.contains("reconcil") || event.text.starts_with("health");
+            !is_periodic || seen.insert((event.node, &event.text))
         });
-        history.split_off(history.len().saturating_sub(HISTORY_MAX))
+        // Faults and other events have a limit each.
+        let mut counts = [0, 0];
+        history.reverse();
+        history.retain(|index| {
+            let count = &mut counts[usize::from(self.events[*index].node.is_none())];
+            *count += 1;
+            *count <= HISTORY_MAX
+        });
+        history.reverse();
+        history
     }
 }
 

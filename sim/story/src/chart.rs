@@ -371,7 +371,7 @@ impl Chart<'_> {
                 } else {
                     y(low) - 4.0
                 };
-                let x = self.x(at).max(self.left + 64.0);
+                let x = self.x(at).max(self.left + 84.0);
                 self.text((x - 4.0, y), "end", RED, &format!("lowest: {low}"));
             }
         }

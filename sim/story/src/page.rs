@@ -1,7 +1,7 @@
 //! One self-contained page about a run: the answer, its causes, the chart, and the messages.
 
 use crate::chart::View;
-use crate::text::Link;
+use crate::text::{Link, OTHER_FAULTS};
 use crate::words::moment;
 use crate::{Event, Explanation, Filter, Story, Weight};
 use tepui_show::{Page, escape, plain};
@@ -49,6 +49,12 @@ impl Story {
             let rows = links.iter().map(|link| self.row(link.event, &link.text));
             page.markup(&list("ol class=\"events chain\"", rows));
         }
+        let row = |event| self.row(event, &self.describe(event, &explanation.ids));
+        let faults = self.besides_chain(explanation, true);
+        if !faults.is_empty() {
+            page.text(OTHER_FAULTS);
+            page.markup(&list("ol class=\"events\"", faults.into_iter().map(row)));
+        }
         page.heading("The run");
         let caption = match self.failure {
             Some(_) => "Each leader has a colour. The red line is the failure; numbers are links.",
@@ -66,8 +72,7 @@ impl Story {
         if !explanation.history.is_empty() {
             page.heading("The things concerned, and the faults of their nodes");
             let events = explanation.history.iter().map(|index| &self.events[*index]);
-            let rows = events.map(|event| self.row(event, &self.describe(event, &explanation.ids)));
-            page.markup(&list("ol class=\"events\"", rows));
+            page.markup(&list("ol class=\"events\"", events.map(row)));
         }
         self.add_messages(&mut page, filter);
         if !self.repeat.is_empty() {

@@ -397,3 +397,31 @@ impl Recorder {
         story
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_keeps_its_faults_and_the_links_to_them() {
+        let mut recorder = Recorder::new(None);
+        recorder.add_node(0, "master-1", Role::Master);
+        let timer = |at, parent| Event {
+            at,
+            node: Some(0),
+            parent,
+            ..Event::default()
+        };
+        recorder.begin(timer(0, None));
+        recorder.end();
+        recorder.action(1, "fault");
+        let fault = recorder.current();
+        for at in 1..=EVENTS_MAX as u64 {
+            recorder.begin(timer(at, fault));
+        }
+        let story = recorder.finish();
+        assert!(story.dropped > 0 && story.events.len() < EVENTS_MAX);
+        let parent = story.events.last().unwrap().parent.unwrap();
+        assert_eq!(story.events[parent].text, "fault");
+    }
+}

@@ -9,12 +9,14 @@ use tepui_show::plain;
 /// The most links that are shown, and how many of these are from the beginning of the chain.
 const LINKS_SHOWN: usize = 20;
 const FIRST_SHOWN: usize = 7;
-/// How many events of the history a terminal shows, and how many notes of one event are shown.
-const HISTORY_SHOWN: usize = 12;
+/// How many events of the history are shown beside the chain, and how many notes of one.
+const HISTORY_SHOWN: usize = 7;
 const NOTES_SHOWN: usize = 4;
 
 /// Messages that only store or confirm something. Only the end of a chain shows them.
 const RECEIPTS: [&str; 4] = ["write", "stored", "acknowledge", "acknowledged"];
+
+pub(crate) const OTHER_FAULTS: &str = "Other faults and requests that concern these nodes:";
 
 /// A link of the chain, as it is shown.
 pub(crate) struct Link<'a> {
@@ -107,6 +109,15 @@ impl Story {
         }
     }
 
+    /// The last actions or the last other events of the history that are not in the chain.
+    pub(crate) fn besides_chain(&self, explanation: &Explanation, of_actions: bool) -> Vec<&Event> {
+        let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
+        let others = explanation.history.iter().filter(|index| !in_chain(index));
+        let others = others.map(|index| &self.events[*index]);
+        let mut others = Vec::from_iter(others.filter(|event| event.node.is_none() == of_actions));
+        others.split_off(others.len().saturating_sub(HISTORY_SHOWN))
+    }
+
     /// The ids and nodes that a failure names, as a list.
     pub(crate) fn concerned(&self, explanation: &Explanation) -> String {
         let ids = explanation.ids.iter().map(|id| match id.starts_with('#') {
@@ -144,17 +155,16 @@ impl Story {
             let who = event.node.map_or("* action", |_| self.who(event));
             format!("{:>11}  {who:<16} {text}", moment(event.at))
         };
-        let in_chain = |index: &&usize| explanation.chain.iter().any(|link| link.0 == **index);
-        let others = explanation.history.iter().filter(|index| !in_chain(index));
-        let others: Vec<&Event> = others.map(|index| &self.events[*index]).collect();
-        if !others.is_empty() {
-            lines.push(String::new());
-            lines.push("Other events about these things, and faults of their nodes:".into());
-            let last = &others[others.len().saturating_sub(HISTORY_SHOWN)..];
-            lines.extend(
-                last.iter()
-                    .map(|event| row(event, &self.describe(event, &explanation.ids))),
-            );
+        for (heading, of_actions) in [
+            ("The last other events about these things:", false),
+            (OTHER_FAULTS, true),
+        ] {
+            let events = self.besides_chain(&explanation, of_actions);
+            if !events.is_empty() {
+                lines.extend([String::new(), heading.into()]);
+            }
+            let describe = |event| row(event, &self.describe(event, &explanation.ids));
+            lines.extend(events.into_iter().map(describe));
         }
         if !explanation.chain.is_empty() {
             lines.push(String::new());

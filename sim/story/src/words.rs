@@ -96,7 +96,7 @@ impl Story {
                         .then(|| format!("({name})")),
                 );
             } else {
-                parts.pop_if(|last| last == "agent");
+                parts.pop_if(|last| last.eq_ignore_ascii_case("agent"));
                 parts.push(part.replace(word, name));
             }
         }
