@@ -11,6 +11,7 @@ use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_commands::code;
 use tepui_core::rng::SplitMix64;
+use tepui_page::schedulers;
 use tepui_services::{App, PathId};
 use tepui_what_if::{Loss, TASKS_MAX};
 
@@ -65,6 +66,14 @@ fn absolute(id: &str) -> String {
 /// Whether a file defines a job. `tepui run` decides in the same way.
 pub fn is_job(definition: &Value) -> bool {
     definition.get("id").is_none() && definition.get("name").is_some()
+}
+
+/// A sentence about misspelt keys of a file, which change nothing.
+pub fn ignored_keys(definition: Value) -> Option<String> {
+    match is_job(&definition) {
+        true => schedulers::Change::PutJob { definition }.ignored_keys(),
+        false => schedulers::Change::put_app_or_group(definition).ignored_keys(),
+    }
 }
 
 fn is_group(definition: &Value) -> bool {
@@ -163,7 +172,7 @@ impl Change {
     ) -> Result<(), String> {
         if twin.roles[usize::from(is_job(file))].is_none() {
             return Err(
-                "the cluster has no scheduler for it: start `tepui service` for apps, \
+                "no scheduler for it is visible: start `tepui service` for apps, \
                         or `tepui cron` for jobs"
                     .into(),
             );

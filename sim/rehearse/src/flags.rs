@@ -76,7 +76,9 @@ pub struct Flags {
 #[command(next_help_heading = "Programs")]
 pub(crate) struct Programs {
     /// How long a program takes from its start until it serves.
-    #[arg(long, value_name = "TIME[..TIME]", default_value = "1s..10s", value_parser = times)]
+    // The default is shorter than the 5 s after which the scheduler trusts a task without health
+    // checks. Otherwise the assumption alone would fail every upgrade of such an app.
+    #[arg(long, value_name = "TIME[..TIME]", default_value = "1s..4s", value_parser = times)]
     pub healthy_after: [Duration; 2],
     /// How long a program takes to end after SIGTERM.
     #[arg(long, value_name = "TIME[..TIME]", default_value = "0s..1s", value_parser = times)]
@@ -93,7 +95,8 @@ pub(crate) struct Programs {
 #[command(next_help_heading = "Runs")]
 pub(crate) struct Outputs {
     /// How many seeds to try. Fewer are tried once a run has gone wrong.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 1000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub runs: u64,
     /// How many runs at once [default: one for each core].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]

@@ -27,7 +27,7 @@ pub use flags::Flags;
 
 use change::Change;
 use rehearsal::{Rehearsal, Say};
-use runs::{Played, Player, Wrong};
+use runs::{Player, Wrong};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::ExitCode;
@@ -92,6 +92,7 @@ fn rehearse(flags: &Flags, say: Say<'_>, watch: &dyn Fn(Arc<AtomicBool>)) -> Res
         let text = "The file replaces all instances: a copy has no commands to compare it with.";
         twin.doubts.push(text.into());
     }
+    twin.doubts.extend(file.and_then(change::ignored_keys));
     let interrupted = Arc::new(AtomicBool::new(false));
     watch(Arc::clone(&interrupted));
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
@@ -180,28 +181,29 @@ fn conclude(
         None => ("fits", code::DONE),
     };
     if outputs.json {
-        let mut all = json!({ "verdict": verdict, "answer": answer, "notes": rehearsal.notes });
+        let mut all = as_json(rehearsal);
+        all["verdict"] = verdict.into();
         (all["would_help"], all["assumed"]) = (remedies.into(), assumed.into());
-        (all["runs"], all["runs_wrong"]) = (rehearsal.count.into(), rehearsal.wrong.into());
-        let times = rehearsal
-            .times()
-            .map(|times| times.map(|time| time.as_secs_f64()));
-        all["done_after_s"] = times
-            .map(|[median, most]| json!({ "median": median, "most": most }))
-            .into();
-        all["run"] = run_as_json(change, shown);
         say(&all.to_string());
     }
     Ok(code)
 }
 
-fn run_as_json(change: &Change, run: &Played) -> Value {
+fn as_json(rehearsal: &Rehearsal) -> Value {
+    let run = rehearsal.shown();
     let apps = run.apps.iter().map(|(id, one)| {
         json!({
             "id": id, "instances": one.wanted, "must_serve": one.floor, "least_serving": one.least,
             "serving_at_end": one.at_end, "too_few_for_s": one.short_for.as_secs_f64(),
         })
     });
-    let lost = change.lost(run.seed).map(|hosts| &hosts.name);
-    json!({ "seed": run.seed, "lost": lost, "apps": Value::from_iter(apps) })
+    let lost = rehearsal.change.lost(run.seed).map(|hosts| &hosts.name);
+    let times = rehearsal.times().map(
+        |[median, most]| json!({ "median": median.as_secs_f64(), "most": most.as_secs_f64() }),
+    );
+    json!({
+        "answer": rehearsal.answer(), "notes": rehearsal.notes, "done_after_s": times,
+        "runs": rehearsal.count, "runs_wrong": rehearsal.wrong,
+        "run": { "seed": run.seed, "lost": lost, "apps": Value::from_iter(apps) },
+    })
 }

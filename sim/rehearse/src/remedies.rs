@@ -34,23 +34,19 @@ pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<Str
             !player.is_interrupted() && player.one(other, run.seed).is_ok_and(is_better)
         })
     };
-    let mut found = Vec::new();
-    if matches!(run.wrong, Some(Wrong::NotDone(_))) {
-        let mut trials = of_definition(change, run);
+    let is_stuck = matches!(run.wrong, Some(Wrong::NotDone(_)));
+    let mut trials = of_definition(change, run, is_stuck);
+    if is_stuck {
+        trials.extend(fewer(change, run));
         trials.extend(without_limits(player, change));
         trials.extend(longer(player, change, run));
-        found.extend(
-            trials
-                .into_iter()
-                .filter(|(_, other)| helps(other))
-                .map(|(text, _)| text),
-        );
-        found.extend(more_agents(player, change, run, &helps));
     }
-    let tried = counted(failed.len(), "run");
-    found
-        .iter_mut()
-        .for_each(|text| *text += &format!(" (tried in {tried})."));
+    trials.extend(working_program(change));
+    trials.retain(|(_, other)| helps(other));
+    let agents = is_stuck.then(|| more_agents(player, change, run, &helps));
+    let texts = trials.into_iter().map(|(text, _)| text);
+    let tried = |text| format!("{text} (tried in {}).", counted(failed.len(), "run"));
+    let mut found: Vec<String> = texts.chain(agents.flatten()).map(tried).collect();
     found.extend(spread(player, change, run));
     found
 }
@@ -62,75 +58,89 @@ fn short(run: &Played) -> impl Iterator<Item = (&String, &Serving)> {
         .filter(|(_, serving)| serving.at_end < serving.wanted)
 }
 
-/// Other settings, if one app is changed.
-fn of_definition(change: &Change, run: &Played) -> Vec<(String, Change)> {
+/// As many instances as there was room for, if one app is scaled.
+fn fewer(change: &Change, run: &Played) -> Option<(String, Change)> {
+    let (id, serving) = short(run).find(|(id, _)| change.scale.iter().any(|one| one.0 == **id))?;
+    let (mut other, count) = (change.clone(), serving.at_end);
+    other.scale.iter_mut().find(|one| one.0 == *id)?.1 = count;
+    other.after.get_mut(id)?.instances = count;
+    (count > serving.before).then(|| (format!("Scale {id} to {count} instead"), other))
+}
+
+/// Other settings, if one definition is deployed and it is no group.
+fn of_definition(change: &Change, run: &Played, is_stuck: bool) -> Vec<(String, Change)> {
     let mut trials = Vec::new();
-    let Some((id, app)) = change
-        .after
-        .first_key_value()
-        .filter(|_| change.after.len() == 1)
-    else {
-        return trials;
-    };
-    let serving = run.apps.get(id).copied().unwrap_or_default();
-    if let ([_], 1..) = (
-        &change.scale[..],
-        serving.wanted.saturating_sub(serving.at_end),
+    let read = |definition: &Value| tepui_definitions::apps(definition).ok()?.pop();
+    let (app, definition) = match (
+        change.definitions.first().and_then(read),
+        &change.definitions[..],
     ) {
+        (Some(app), [definition]) if definition["apps"].is_null() => (app, definition),
+        _ => return trials,
+    };
+    let mut with = |text: String, key: &str, value: Value| {
         let mut other = change.clone();
-        other.scale[0].1 = serving.at_end;
+        other.definitions[0][key] = value;
+        let edited = read(&other.definitions[0]);
         other
             .after
-            .values_mut()
-            .for_each(|app| app.instances = serving.at_end);
-        let text = format!("Scale {id} to {} instead", serving.at_end);
-        trials.extend((serving.at_end > serving.before).then_some((text, other)));
+            .extend(edited.map(|app| (app.id.to_string(), app)));
+        trials.push((text, other));
+    };
+    let slowest = change.programs.healthy_after[1];
+    let grace = 2 * slowest.as_secs().max(1);
+    if app.health_checks.is_empty() {
+        let text = "Add a health check, so that old instances stay until new ones serve";
+        let check = json!({ "protocol": "COMMAND", "command": { "value": "check" },
+            "gracePeriodSeconds": grace.max(300) });
+        with(text.into(), "healthChecks", json!([check]));
+    } else if app
+        .health_checks
+        .iter()
+        .any(|one| one.grace_period < slowest)
+    {
+        let mut checks = definition["healthChecks"].clone();
+        (items_at(&mut checks, "").iter_mut())
+            .for_each(|one| one["gracePeriodSeconds"] = grace.into());
+        let text = format!("Set gracePeriodSeconds of its health checks to {grace}");
+        with(text, "healthChecks", checks);
     }
-    let [definition] = &change.definitions[..] else {
-        return trials;
-    };
-    let mut with = |text: String, edit: &dyn Fn(&mut Value)| {
-        let (mut other, mut definition) = (change.clone(), definition.clone());
-        edit(&mut definition);
-        // The edits do not apply to a group, which then has other apps than this one.
-        if let Ok([app]) = tepui_definitions::apps(&definition).as_deref() {
-            other.after.insert(id.clone(), app.clone());
-            other.definitions = vec![definition];
-            trials.push((text, other));
-        }
-    };
+    // The other settings lower the number that must serve. That is no remedy for too few.
     let count = app.instances as usize;
-    if count > 0 && app.upgrade.min_healthy(count) == count {
-        let share = ((count - 1) * 100 / count) as f64 / 100.0;
-        let least = (count * ((count - 1) * 100 / count)).div_ceil(100);
+    if is_stuck && count > 0 && app.upgrade.min_healthy(count) == count {
+        let percent = (count - 1) * 100 / count;
+        let (share, least) = (percent as f64 / 100.0, (count * percent).div_ceil(100));
         let text = format!(
             "Set upgradeStrategy.minimumHealthCapacity to {share}, so that an old instance ends \
              first; {least} of {count} then serve"
         );
         let over = app.upgrade.maximum_over_capacity.to_f64();
         let strategy = json!({ "minimumHealthCapacity": share, "maximumOverCapacity": over });
-        with(text, &|app| app["upgradeStrategy"] = strategy.clone());
+        with(text, "upgradeStrategy", strategy);
     }
-    let slowest = change.programs.healthy_after[1];
-    if app
-        .health_checks
-        .iter()
-        .any(|check| check.grace_period < slowest)
-    {
-        let seconds = 2 * slowest.as_secs().max(1);
+    let served = run.apps.get(app.id.as_str()).map_or(0, |one| one.at_end);
+    if is_stuck && (1..app.instances).contains(&served) {
         with(
-            format!("Set gracePeriodSeconds of its health checks to {seconds}"),
-            &|app| {
-                let checks = items_at(app, "/healthChecks").iter_mut();
-                checks.for_each(|check| check["gracePeriodSeconds"] = seconds.into());
-            },
+            format!("Set instances to {served}"),
+            "instances",
+            served.into(),
         );
     }
-    if (1..serving.wanted).contains(&serving.at_end) {
-        let text = format!("Set instances to {}", serving.at_end);
-        with(text, &|app| app["instances"] = serving.at_end.into());
-    }
     trials
+}
+
+/// While a broken program occupies the only free room, the scheduler reports a lack of room.
+fn working_program(change: &Change) -> Option<(String, Change)> {
+    let mut other = change.clone();
+    let programs = &mut other.programs;
+    let is_broken =
+        std::mem::take(&mut programs.never_healthy) | programs.crashes_after.take().is_some();
+    is_broken.then(|| {
+        (
+            "Deploy a version that works: nothing else is in the way".into(),
+            other,
+        )
+    })
 }
 
 fn without_limits(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {

@@ -165,7 +165,12 @@ fn wrong(outcome: &Outcome, apps: &BTreeMap<String, Serving>) -> Option<Wrong> {
         all.find(|one| !one.held && one.expectation.starts_with(start))
     };
     let first = outcome.violations.first();
-    let found = first.map(|one| one.found.clone()).unwrap_or_default();
+    let found = first.map_or("", |one| &one.found);
+    // Users do not see the names of the simulated schedulers anywhere else.
+    let found = found
+        .trim_start_matches("services: ")
+        .trim_start_matches("cron: ")
+        .to_owned();
     let short = apps
         .iter()
         .filter(|(id, _)| broken(&format!("serving: {id} ")).is_some());

@@ -23,6 +23,9 @@ const SCALARS: [Dimension; 4] = [
     Dimension::Gpu,
 ];
 
+/// The master has noticed a lost host after this time: five pings have had no answer.
+const LOSS_NOTICED: Duration = Duration::from_secs(100);
+
 /// The cluster of one run.
 struct Stage<'a> {
     twin: &'a Twin,
@@ -352,9 +355,18 @@ impl Stage<'_> {
         }
         let jobs = jobs(self.twin, change, self.seed);
         if !jobs.is_empty() {
-            // The runs must not start on hosts that are about to go.
-            let wait = Duration::from_secs(change.removes_hosts().into());
+            // A run must not be launched on a host that is about to go, or whose loss the master
+            // has not noticed yet. It would count as started.
+            let wait = match change.losses.is_empty() {
+                true => Duration::from_secs(change.removes_hosts().into()),
+                false => LOSS_NOTICED,
+            };
             let after = begin + drain.max(loss) + wait;
+            // A run that finds no room must wait until the end, and not be given up as missed.
+            let mut jobs: Vec<Value> = jobs.into_iter().cloned().collect();
+            let epsilon = change.within.as_secs() + 60;
+            jobs.iter_mut()
+                .for_each(|job| job["epsilon"] = epsilon.into());
             steps.push(step(after, "deploy", json!({ "definitions": jobs })));
         }
         steps

@@ -40,7 +40,8 @@ const APP: &str = r#"{"id":1,"instances":1,"cpus":1,"mem":1,"disk":1,"gpus":1,"r
         "volumes":{"containerPath":1,"mode":1,"persistent":{"size":1}},
         "portMappings":{"containerPort":1,"hostPort":1,"servicePort":1,"name":1,"protocol":1},
         "docker":{"image":"image","network":1,
-            "portMappings":{"containerPort":1,"hostPort":1,"servicePort":1,"name":1,"protocol":1}}}}"#;
+            "portMappings":{"containerPort":1,"hostPort":1,"servicePort":1,"name":1,"protocol":1}
+        }}}"#;
 
 const JOB: &str = r#"{"name":1,"cpus":1,"mem":1,"disk":1,"constraints":1,"disabled":1}"#;
 

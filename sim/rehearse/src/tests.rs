@@ -130,6 +130,11 @@ fn new_versions_that_do_not_work_go_wrong() {
     let folder = Folder::with(|_| {});
     folder.write("shop.json", &shop(0.75));
     folder.expect(
+        "--restart /api --healthy-after 20s",
+        1,
+        &["Add a health check"],
+    );
+    folder.expect(
         "@shop.json --never-healthy --within 5min",
         1,
         &["is not over"],
@@ -232,4 +237,37 @@ fn a_copy_has_its_version_and_no_values_that_could_be_secret() {
     assert_eq!(copy["slaves"], state["slaves"]);
     assert_eq!(copy["apps"]["items"][0]["definition"]["cpus"], 2.5);
     assert!(!copy.to_string().contains("hunter2"), "{copy}");
+}
+
+#[test]
+fn a_job_must_find_room_for_one_run() {
+    let folder = Folder::with(|_| {});
+    for (cpus, code, answer) in [(1, 0, "Fits."), (2, 1, "Add 1 agent")] {
+        folder.write(
+            "job.json",
+            &json!({ "name": "report", "command": "x", "cpus": cpus }),
+        );
+        folder.expect("@job.json --within 5min", code, &[answer]);
+    }
+}
+
+#[test]
+fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
+    let folder = Folder::with(|_| {});
+    let docker =
+        json!({ "image": "a", "network": "BRIDGE", "portMappings": [{ "containerPort": 80 }] });
+    let volumes = json!([
+        { "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } },
+        { "containerPath": "/etc/a", "mode": "RO", "hostPath": "/hunter2" },
+    ]);
+    // These fit only because the group removes /shop.
+    let group = json!({ "id": "/", "groups": [{ "id": "new", "apps": [
+        { "id": "web", "cpus": 2, "container": { "docker": docker }, "dependencies": ["../db"],
+          "healthChecks": [{ "intervalSeconds": 2 }] },
+        { "id": "db", "cmd": "x", "cpus": 2, "container": { "volumes": volumes } },
+        { "id": "logs", "args": ["x"], "cpus": 0.1, "labels": { "TEPUI_EVERY_AGENT": "true" } },
+    ]}], "apps": [] });
+    folder.write("group.json", &group);
+    folder.expect("@group.json --scenario @s.yaml", 0, &["Fits."]);
+    assert!(!folder.read("s.yaml").contains("hunter2"));
 }

@@ -86,6 +86,20 @@ impl Twin {
         let added = added.and_then(|()| twin.add_jobs(copy));
         added.map_err(|why| format!("{name}: {why}"))?;
         twin.add_ports(copy);
+        // A secure cluster lists only the roles that the caller may see.
+        let is_hidden = |role: &&String| {
+            items(&copy["roles"])
+                .iter()
+                .all(|one| one["name"] != **role)
+        };
+        if let Some(role) = twin.roles[0]
+            .iter()
+            .filter(|role| *role != "*")
+            .find(is_hidden)
+        {
+            let text = format!("Role {role} is hidden from you, and is taken to have no quota.");
+            twin.doubts.push(text);
+        }
         Ok(twin)
     }
 

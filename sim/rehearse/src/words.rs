@@ -68,6 +68,10 @@ pub fn fits(worst: &Played, runs: usize, times: [Duration; 2]) -> String {
     let Some((id, serving, size)) = weakest(worst) else {
         return format!("Fits. In {which}, it is {done}.");
     };
+    if serving.least == 0 {
+        let outage = format!("for a while no instance of {id} serves, which is allowed");
+        return format!("Fits, but {outage} (--at-least). In {which}, it is {done}.");
+    }
     let (least, all) = (serving.least.min(size), counted(size, "instance"));
     let serve = by_number(&least, "serves", "serve");
     format!("Fits. At least {least} of {all} of {id} {serve} in {which}, and it is {done}.")
@@ -191,11 +195,11 @@ pub fn assumed(twin: &Twin, change: &Change, run: &Played, runs: usize) -> Vec<S
     let tasks: usize = apps.values().map(|service| service.tasks.len()).sum();
     let job_runs = jobs(twin, change, run.seed).len();
     all.push(format!(
-        "Simulated: {}, {} and {}. The other {} keep their resources, and no others start.",
+        "Simulated: {}, {} and {}. Other tasks ({}) keep their resources, and none start.",
         counted(snapshot.machines.len(), "agent"),
         counted(run.apps.len(), "app"),
         counted(job_runs, "job run"),
-        counted(snapshot.running.len() - tasks, "task"),
+        snapshot.running.len() - tasks,
     ));
     all.push("Masters and schedulers have their default settings, and do not fail.".into());
     all.extend(doubts(twin, change, run.seed));

@@ -77,14 +77,18 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         say_steps(&mut plan, forced, &same, &current)?;
     } else {
         say_steps(&mut plan, forced, change, &current)?;
-        let DryRun { steps } = forced.read()?;
-        let mut actions = steps.iter().flat_map(|step| &step.actions);
-        let replaces = actions.any(|one| one.action == "RestartApplication");
-        super::fit::of_app(&mut plan, to, change, (&current, replaces));
+        super::fit::of_app(&mut plan, to, change, (&current, replaces(forced)?));
     }
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
+}
+
+/// Whether a dry run replaces instances.
+fn replaces(dry_run: &Reply) -> Result<bool, Refusal> {
+    let DryRun { steps } = dry_run.read()?;
+    let mut actions = steps.iter().flat_map(|step| &step.actions);
+    Ok(actions.any(|one| one.action == "RestartApplication"))
 }
 
 /// Whether a change that ends all instances needs no `--force`. The deployment of an app that

@@ -142,6 +142,12 @@ pub(crate) struct Plan {
 }
 
 impl Change {
+    /// A sentence about the keys of its definition that the scheduler will ignore.
+    #[must_use]
+    pub fn ignored_keys(&self) -> Option<String> {
+        keys::ignored(self)
+    }
+
     /// A definition with `apps` or `groups` is that of a group.
     #[must_use]
     pub fn put_app_or_group(definition: Value) -> Change {
