@@ -148,7 +148,8 @@ fn run_many(
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) && !interrupted.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed > *seeds.end() {
+                    // After the largest seed, the counter wraps.
+                    if !seeds.contains(&seed) {
                         break;
                     }
                     let started = Stopwatch::start();
