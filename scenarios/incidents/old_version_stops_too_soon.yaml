@@ -1,6 +1,6 @@
 # What breaks: a new version needs minutes until it serves, but counts as ready after a fixed time.
 # What must hold: old instances stop only when new ones serve. A health check ensures that.
-# After https://github.com/kubernetes/kubernetes/issues/15557
+# After https://github.com/kubernetes/kubernetes/issues/15557, where the tool ignored the checks.
 cluster: { masters: 3, agents: 3 }
 workload:
   - apps:

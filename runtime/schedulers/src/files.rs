@@ -9,11 +9,11 @@ use tepui_core::time::Wall;
 use tepui_jobs::Job;
 use tepui_services::{Change, Mode, PathId};
 
-/// Reads an app or a group as the change that creates or replaces it.
+/// Reads an app or a group as the change that creates or replaces it. Also returns the API's hints.
 ///
 /// # Errors
 /// Each invalid field, with its path.
-pub fn app_or_group(definition: &Value) -> Result<Change, String> {
+pub fn app_or_group(definition: &Value) -> Result<(Change, Vec<String>), String> {
     let (hints, mode) = (Hints::default(), Mode::Put);
     let change = match definition.get("apps").or(definition.get("groups")) {
         Some(_) => marathon::group_change(definition, &PathId::root(), mode, &hints),
@@ -22,7 +22,8 @@ pub fn app_or_group(definition: &Value) -> Result<Change, String> {
             mode,
         }),
     };
-    change.map_err(|error| {
+    let read = change.map(|change| (change, hints.list()));
+    read.map_err(|error| {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let details = error.body["details"].as_array().into_iter().flatten();
         let one = |item: &Value| format!("{}: {}", text(&item["path"]), text(&item["errors"][0]));
@@ -34,11 +35,14 @@ pub fn app_or_group(definition: &Value) -> Result<Change, String> {
     })
 }
 
-/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`.
+/// Reads a job, with the defaults of `tepui cron`. One without a trigger is due at `now`. Also
+/// returns the API's hints.
 ///
 /// # Errors
 /// The first invalid field.
-pub fn job(definition: &Value, now: Wall) -> Result<Job, String> {
+pub fn job(definition: &Value, now: Wall) -> Result<(Job, Vec<String>), String> {
     let post = chronos::read_job(definition, &Defaults::default(), now)?;
-    Ok(Arc::unwrap_or_clone(post.job))
+    let hints = Hints::default();
+    chronos::add_hints(definition, &post.job, &hints);
+    Ok((Arc::unwrap_or_clone(post.job), hints.list()))
 }

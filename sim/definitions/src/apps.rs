@@ -25,7 +25,8 @@ use tepui_workload::SecretVersions;
 pub fn apps(json: &Value) -> Result<Vec<App>, String> {
     let mut all = Vec::new();
     for json in sources::split(json.clone()) {
-        each_app(&mut app_or_group(&json)?, &mut |app| all.push(app.clone()));
+        let (mut change, _) = app_or_group(&json)?;
+        each_app(&mut change, &mut |app| all.push(app.clone()));
     }
     Ok(all)
 }
@@ -56,6 +57,7 @@ struct Reader {
     /// The ids of all apps so far.
     names: Vec<String>,
     secrets: BTreeMap<String, u64>,
+    hints: Vec<String>,
 }
 
 impl Reader {
@@ -65,7 +67,9 @@ impl Reader {
         let (mut changes, mut ids) = (Vec::new(), Vec::new());
         let (mut apps, mut singles) = (Vec::new(), Vec::new());
         for source in sources {
-            let mut change = app_or_group(&source.json).map_err(|why| source.error(&why))?;
+            let read = app_or_group(&source.json);
+            let (mut change, hints) = read.map_err(|why| source.error(&why))?;
+            source.keep_hints(hints, &mut self.hints)?;
             each_app(&mut change, &mut |app| {
                 ids.push(app.id.clone());
                 let secrets = app.secrets.names().into_iter();
@@ -149,6 +153,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         validator: validator(&config),
         names: Vec::new(),
         secrets: BTreeMap::new(),
+        hints: Vec::new(),
     };
     let sources = sources::collect(folder, &entry.files, &entry.definitions)?;
     if let Some(job) = sources.iter().find(|source| source.is_job()) {
@@ -194,6 +199,7 @@ fn script(scenario: &Scenario, entry: &Apps, folder: &Path) -> Result<AppScript,
         reader.id("after_each_fault", app)?;
     }
     script.secrets = SecretVersions::new(reader.secrets);
+    script.hints = reader.hints;
     Ok(script)
 }
 

@@ -19,14 +19,18 @@ use tepui_workload::SecretVersions;
 /// # Errors
 /// The first field that Chronos' API cannot read.
 pub fn job(json: &Value) -> Result<Job, String> {
-    let mut job = tepui_schedulers::files::job(json, START.wall)?;
+    Ok(with_hints(json)?.0)
+}
+
+fn with_hints(json: &Value) -> Result<(Job, Vec<String>), String> {
+    let (mut job, hints) = tepui_schedulers::files::job(json, START.wall)?;
     // A job without a trigger is due when it is posted, which may be long after the start.
     if let Trigger::Schedule(schedule) = &mut job.trigger
         && Ok(&*schedule) == Schedule::once(START.wall).as_ref()
     {
         *schedule = Schedule::parse(schedule.text(), "").map_err(|why| why.to_string())?;
     }
-    Ok(job)
+    Ok((job, hints))
 }
 
 /// Reads jobs, each with its behaviour from the first of `lists` that has one.
@@ -34,10 +38,12 @@ fn read(
     validator: &mut tepui_jobs::Jobs,
     sources: &[Source],
     lists: &[&BTreeMap<String, Behaviour>],
+    hints: &mut Vec<String>,
 ) -> Result<Vec<JobVersion>, String> {
     let mut jobs = Vec::new();
     for source in sources {
-        let job = job(&source.json).map_err(|why| source.error(&why))?;
+        let (job, new) = with_hints(&source.json).map_err(|why| source.error(&why))?;
+        source.keep_hints(new, hints)?;
         let (name, mut lists) = (&job.name, lists.iter());
         let how = lists.find_map(|list| sources::behaviour(list, name.as_str()));
         let how = how.unwrap_or_default();
@@ -75,7 +81,8 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
     if let Some(other) = sources.iter().find(|source| !source.is_job()) {
         return Err(other.error("a job has a \"name\" and no \"id\": list apps in `apps`"));
     }
-    let first = read(&mut validator, &sources, &[&entry.behave])?;
+    let mut hints = Vec::new();
+    let first = read(&mut validator, &sources, &[&entry.behave], &mut hints)?;
     let mut steps = BTreeMap::new();
     for (index, step) in sources::steps(scenario) {
         let AppStep::Deploy(step) = step else {
@@ -86,7 +93,7 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
         sources.retain(Source::is_job);
         if !sources.is_empty() {
             let lists = [&step.behave, &entry.behave];
-            steps.insert(index, read(&mut validator, &sources, &lists)?);
+            steps.insert(index, read(&mut validator, &sources, &lists, &mut hints)?);
         }
     }
     let all = first.iter().chain(steps.values().flatten());
@@ -108,6 +115,7 @@ fn script(scenario: &Scenario, entry: &Jobs, folder: &Path) -> Result<JobScript,
         first,
         steps,
         secrets,
+        hints,
         on_time,
     })
 }

@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use tepui_page::schedulers::Change;
 use tepui_sim::scenario::{Action, AppStep, Behaviour, Scenario, Workload, nearest};
 use tepui_sim::units::Chance;
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// So many hints of one workload are shown.
+const HINTS_MAX: usize = 20;
 
 /// One app, group or job.
 pub struct Source {
@@ -26,7 +30,31 @@ impl Source {
     }
 
     pub(crate) fn error(&self, why: &str) -> String {
+        let why = why.replace(
+            "start the scheduler with --mesos_role",
+            "add `role: web` to the workload `apps`",
+        );
         format!("{}: {why}", self.origin)
+    }
+
+    /// Adds the API's hints and the misspelt keys to `all`. Simulated agents would start any task,
+    /// so one that real agents refuse is an error.
+    pub(crate) fn keep_hints(&self, new: Vec<String>, all: &mut Vec<String>) -> Result<(), String> {
+        let definition = self.json.clone();
+        let change = match self.is_job() {
+            true => Change::PutJob { definition },
+            false => Change::put_app_or_group(definition),
+        };
+        let misspelt = change.ignored_keys().map(|text| self.error(&text));
+        for hint in new.into_iter().chain(misspelt) {
+            if hint.contains("its tasks cannot start") {
+                return Err(self.error(&hint));
+            }
+            if all.len() < HINTS_MAX && !all.contains(&hint) {
+                all.push(hint);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -51,7 +51,7 @@ pub const COUNTS: &[&str] = &[
     "faults",
     // Deployments of steps that are done.
     "deployments",
-    // The longest time from the request of such a deployment until it was done.
+    // The longest time from the request of such a deployment until it was done or superseded.
     "deployment_ms",
     // Runs of `jobs` that ended.
     "job_runs",

@@ -134,6 +134,9 @@ impl Scenario {
         let last = steps.map(|step| step.ends(&self.cluster)).max();
         let last = last.unwrap_or_default();
         let random = self.random.as_ref().and_then(|random| random.until);
-        last.max(random.unwrap_or_default().0) + std::time::Duration::from_secs(20)
+        // The healing must not be what makes such a bound hold.
+        let bound = self.expect.after_each_fault.values().max();
+        let last = last.max(random.unwrap_or_default().0);
+        last + bound.copied().unwrap_or_default().0 + std::time::Duration::from_secs(20)
     }
 }

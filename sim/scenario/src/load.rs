@@ -76,7 +76,7 @@ fn read(path: &Path) -> io::Result<String> {
 /// Whether a text sets nothing but a seed. Every key has a default, so it would pass without
 /// testing anything.
 fn is_empty(text: &str) -> bool {
-    let lines = text.trim_start_matches('\u{feff}').lines();
+    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
     let lines = lines.filter(|line| !line.starts_with("seed:"));
     let mut words = lines.flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace));
     words.all(|word| {
@@ -98,7 +98,9 @@ pub fn parse(file: &str, text: &str) -> Result<Scenario, Bad> {
     let parsed = serde_saphyr::from_str_with_options(text, parser::options());
     let mut scenario: Scenario = parsed.map_err(|error| {
         let line = error.location().map(|at| at.line());
-        bad(line, explain(&error.without_snippet().to_string()))
+        let message = explain(&error.without_snippet().to_string());
+        let written = line.and_then(|line| text.lines().nth(line.checked_sub(1)? as usize));
+        bad(line, parser::advise(message, written.unwrap_or_default()))
     })?;
     check(&scenario).map_err(|message| bad(None, message))?;
     if !scenario.liveness.heal && scenario.cluster.kind == Kind::Whole {
@@ -316,6 +318,7 @@ mod tests {
         ] {
             assert!(is_empty(text), "{text}");
         }
+        assert!(!is_empty("# A comment.\rcluster: { agents: 1 }"));
         let empty = load(Path::new("/dev/null")).unwrap_err();
         assert!(empty.message.contains("is empty"), "{empty}");
     }

@@ -46,6 +46,40 @@ const WORDS: [(&str, &str); 17] = [
     ("a nonzero u32", "a number from 1 on"),
 ];
 
+/// Likely guesses for the keys of apps: a part of the error, a part of its line, and the advice.
+const GUESSES: [(&str, &str, &str); 4] = [
+    (
+        "a value or settings inside",
+        "apps:",
+        "Your own apps are the workload `apps: { files: [shop.json] }`",
+    ),
+    (
+        "unknown field `constraints`",
+        "",
+        "Constraints belong to an app: `apps: { definitions: [{ id: /shop, cmd: ./shop, \
+         constraints: [[rack, CLUSTER, a]] }] }`",
+    ),
+    (
+        "expected keys",
+        "deploy:",
+        "Write `deploy: { files: [shop.json] }`",
+    ),
+    (
+        "",
+        "running: {",
+        "A demand for instances of an app is `expect: { serving: { /shop: 4 } }`",
+    ),
+];
+
+/// Adds the right key to the error for the line `written`.
+pub(crate) fn advise(message: String, written: &str) -> String {
+    let mut guesses = GUESSES.iter();
+    match guesses.find(|(error, line, _)| message.contains(error) && written.contains(line)) {
+        Some((.., advice)) => format!("{message}. {advice}"),
+        None => message,
+    }
+}
+
 pub(crate) fn options() -> Options {
     let mut options = Options::default();
     if let Some(budget) = &mut options.budget {

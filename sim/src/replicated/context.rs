@@ -89,6 +89,12 @@ impl<'a, L: Replicated> Context<'a, L> {
         self.world.now.since(SimTime::ZERO)
     }
 
+    /// How many faults have begun.
+    #[must_use]
+    pub fn faults(&self) -> u64 {
+        self.world.counts.faults
+    }
+
     /// What a correct wall clock shows. Runs start at 2026-01-01T00:00:00Z.
     #[must_use]
     pub fn wall(&self) -> Wall {

@@ -16,10 +16,22 @@ use tepui_core::words::counted;
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
     last_fault: Option<SimTime>,
+    /// At how many different times faults began.
+    faults: u64,
     /// By the place of a bound in the scenario: how often it held.
     held: BTreeMap<usize, u64>,
     /// The same for its first failure.
     broken: BTreeMap<usize, (Duration, String)>,
+}
+
+impl Bounds {
+    fn describe_held(&self, times: u64) -> String {
+        let held = format!("held after {}", counted(&times, "fault"));
+        match self.faults - times {
+            0 => held,
+            left => format!("{held}; not checked for {left}, because the next one came sooner"),
+        }
+    }
 }
 
 impl Run<'_> {
@@ -29,6 +41,7 @@ impl Run<'_> {
         if self.bounds.last_fault.replace(now) == Some(now) {
             return;
         }
+        self.bounds.faults += 1;
         let bounds = self.plan.scenario.expect.after_each_fault.values();
         for (place, within) in bounds.enumerate() {
             self.plan(now + within.0, Planned::Bound(place, now));
@@ -88,7 +101,7 @@ impl Run<'_> {
             let (broken_at, found) = match self.bounds.broken.get(&place) {
                 Some((at, found)) => (Some(*at), found.clone()),
                 None => match self.bounds.held.get(&place) {
-                    Some(times) => (None, format!("held after {}", counted(times, "fault"))),
+                    Some(times) => (None, self.bounds.describe_held(*times)),
                     None => (Some(end), "no fault happened so long before the end".into()),
                 },
             };
@@ -107,7 +120,23 @@ impl Run<'_> {
             })),
             found: finding.found,
         };
-        of_users.chain(bounds).map(judged).collect()
+        let all = of_users.chain(bounds).chain(self.no_run_ended());
+        all.map(judged).collect()
+    }
+
+    /// A bound for failed runs says nothing if no run has ended.
+    fn no_run_ended(&self) -> Option<Finding> {
+        let expect = &self.plan.scenario.expect;
+        expect.at_most.get("job_runs_failed")?;
+        let end = self.world.now.since(SimTime::ZERO);
+        (self.count_of_users("job_runs") == 0).then(|| Finding {
+            demand: "job_runs_failed is tested".into(),
+            found: format!(
+                "no run of a job ended within {}: set a later `liveness: {{ after: 1h }}`",
+                show_duration(end)
+            ),
+            broken_at: Some(end),
+        })
     }
 
     /// One of the counts that the users of apps and jobs keep.

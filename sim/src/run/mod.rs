@@ -190,6 +190,7 @@ impl<'a> Run<'a> {
             self.advance(self.healed_at);
         } else {
             self.await_steps(self.healed_at);
+            self.await_notice();
             self.healed_at = self.world.now;
         }
         if self.world.observer.violations().is_empty() {

@@ -178,7 +178,9 @@ impl Run<'_> {
             OperatorStep::MachinesDown(target) => {
                 self.with_nodes(target, |run, nodes| run.take_down(&nodes))
             }
-            OperatorStep::MachinesUp(target) => self.with_nodes(target, Run::take_up),
+            OperatorStep::MachinesUp(target) => {
+                self.with_nodes(target, |run, nodes| run.take_up(&nodes))
+            }
             OperatorStep::JoinHost(_)
             | OperatorStep::RevokeHost(_)
             | OperatorStep::CreateToken(_)
@@ -291,30 +293,54 @@ impl Run<'_> {
             start_nanos,
             duration_nanos,
         };
-        for node in nodes {
-            self.operators.schedule.insert(*node, unavailability);
+        for node in self.with_siblings(nodes) {
+            self.operators.schedule.insert(node, unavailability);
         }
         self.order(Want::Schedule);
     }
 
     pub(super) fn take_down(&mut self, nodes: &[NodeIndex]) {
-        self.operators.down.extend(nodes);
         let machines = self.machines_of(nodes);
+        for node in self.with_siblings(nodes) {
+            self.operators.down.insert(node);
+            // The observer finds only the agents that are named after their host.
+            if self.machine_of(node).hostname != self.world.node(node).name {
+                self.world.observer.tasks.on_host_down(node);
+            }
+        }
         self.order(Want::Ask(Request::StartMaintenance { machines }));
     }
 
-    pub(super) fn take_up(&mut self, nodes: Vec<NodeIndex>) {
-        self.order(Want::Up(nodes));
+    pub(super) fn take_up(&mut self, nodes: &[NodeIndex]) {
+        self.order(Want::Up(self.with_siblings(nodes)));
     }
 
-    fn machines_of(&self, nodes: &[NodeIndex]) -> Vec<MachineId> {
-        let machine = |node: &NodeIndex| MachineId {
-            hostname: (self.agent_info(*node))
-                .map_or(&self.world.node(*node).name, |info| &info.hostname)
+    /// These nodes, and then the other agents on their hosts. Maintenance is for whole hosts.
+    fn with_siblings(&self, nodes: &[NodeIndex]) -> Vec<NodeIndex> {
+        let host = |node: &NodeIndex| Some(&self.agent_info(*node)?.hostname);
+        let hosts: BTreeSet<&String> = nodes.iter().filter_map(host).collect();
+        let is_sibling = |node: &NodeIndex| {
+            host(node).is_some_and(|name| hosts.contains(name)) && !nodes.contains(node)
+        };
+        let siblings = self.world.indices().filter(is_sibling);
+        nodes.iter().copied().chain(siblings).collect()
+    }
+
+    fn machine_of(&self, node: NodeIndex) -> MachineId {
+        MachineId {
+            hostname: (self.agent_info(node))
+                .map_or(&self.world.node(node).name, |info| &info.hostname)
                 .clone(),
             ip: String::new(),
-        };
-        nodes.iter().map(machine).collect()
+        }
+    }
+
+    /// Each machine once: the masters refuse a request that repeats one.
+    fn machines_of(&self, nodes: &[NodeIndex]) -> Vec<MachineId> {
+        let mut seen = BTreeSet::new();
+        let all = nodes.iter().map(|node| self.machine_of(*node));
+        all.filter(|one| seen.insert(one.hostname.clone()))
+            .collect()
     }
 
     pub(super) fn order(&mut self, what: Want) {
@@ -372,7 +398,9 @@ impl Run<'_> {
             machines: self.machines_of(&[*node]),
             unavailability: *unavailability,
         };
-        let windows = self.operators.schedule.iter().map(entry).collect();
+        let mut windows: Vec<Window> = self.operators.schedule.iter().map(entry).collect();
+        let mut seen = BTreeSet::new();
+        windows.retain(|window| seen.insert(window.machines[0].hostname.clone()));
         Request::UpdateMaintenanceSchedule { windows }
     }
 

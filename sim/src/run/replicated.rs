@@ -85,7 +85,10 @@ impl Run<'_> {
             if let Some(missing) = group.users().missing(&self.world, index) {
                 return Err(format!("{}: {missing}", group.name()));
             }
-            self.knows_its_tasks(node, leader.driver(), leader.tasks())?;
+            // A scheduler rightly gives up the tasks of an agent that never returns.
+            if self.plan.scenario.liveness.heal || self.silent_agents().is_empty() {
+                self.knows_its_tasks(node, leader.driver(), leader.tasks())?;
+            }
         }
         Ok(())
     }

@@ -177,7 +177,7 @@ impl Run<'_> {
         }
         match what {
             Planned::Down(node) => self.take_down(&[node]),
-            Planned::Up(node) => self.take_up(vec![node]),
+            Planned::Up(node) => self.take_up(&[node]),
             Planned::Reactivate(agent_id) => {
                 self.order(Want::Ask(Request::ReactivateAgent { agent_id }));
             }
@@ -221,7 +221,7 @@ impl Run<'_> {
         }
         let down: Vec<NodeIndex> = self.operators.down.iter().copied().collect();
         for node in down {
-            self.take_up(vec![node]);
+            self.take_up(&[node]);
         }
         for agent_id in self.operators.aside.clone() {
             self.order(Want::Ask(Request::ReactivateAgent { agent_id }));

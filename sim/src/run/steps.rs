@@ -12,6 +12,9 @@ use std::time::Duration;
 /// election, for example.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
+/// How long a run without a healing waits at most until the masters notice a silent agent.
+const NOTICE_MAX: Duration = Duration::from_secs(15 * 60);
+
 /// The name of the list whose steps count as faults.
 const FAULTS: &str = "faults";
 
@@ -97,6 +100,40 @@ impl Run<'_> {
             }
             self.advance((now + super::LOOK_EVERY).min(until));
         }
+    }
+
+    /// Advances until the masters have given up the silent agents whose tasks still run. Until
+    /// then the cluster looks settled, although the fault has had no effect yet.
+    pub(super) fn await_notice(&mut self) {
+        let until = self.world.now + NOTICE_MAX;
+        let mut is_open = self.has_unnoticed_agent();
+        while is_open && self.world.now < until && self.world.observer.violations().is_empty() {
+            is_open = self.has_unnoticed_agent();
+            // The last round lets the schedulers receive the updates.
+            self.advance(self.world.now + Duration::from_secs(1));
+        }
+    }
+
+    /// The agents with containers that are not running, or are cut off from the leader.
+    pub(super) fn silent_agents(&self) -> Vec<NodeIndex> {
+        let (world, leader) = (&self.world, self.leader());
+        let masters = leader.map_or_else(|| self.members(), |leader| vec![leader]);
+        let is_cut = |a, b| world.net.partitions.blocks(a, b) || world.net.partitions.blocks(b, a);
+        let is_silent = |index: &NodeIndex| {
+            let node = world.node(*index);
+            !node.host.containers.is_empty()
+                && (!node.is_up() || masters.iter().any(|master| is_cut(*master, *index)))
+        };
+        world.indices().filter(is_silent).collect()
+    }
+
+    fn has_unnoticed_agent(&self) -> bool {
+        let silent = self.silent_agents();
+        let Some(registry) = self.leader().and_then(|leader| self.world.registry(leader)) else {
+            return !silent.is_empty();
+        };
+        let ids = self.agent_ids(&silent);
+        ids.iter().any(|id| registry.admitted().contains_key(id))
     }
 
     /// Called when something happened that a step may wait for.

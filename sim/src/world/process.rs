@@ -170,8 +170,9 @@ impl World {
     pub fn crash(&mut self, index: NodeIndex, death: Death) {
         let node = &mut self.nodes[index.slot()];
         if node.process == Process::Down {
-            if death == Death::PowerCut {
-                node.host_up = false;
+            // The containers of a killed agent have gone on running.
+            if death == Death::PowerCut && std::mem::take(&mut node.host_up) {
+                self.reboot_host(index);
             }
             return;
         }

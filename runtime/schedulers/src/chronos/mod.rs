@@ -20,7 +20,7 @@ mod write;
 pub use error::refuse;
 pub use notify::{Receiver, ReceiverKind};
 pub use read::Defaults;
-pub(crate) use read::post as read_job;
+pub(crate) use read::{add_hints, post as read_job};
 pub use rights::{need, paths};
 
 use crate::instance::{Instance, Parameters};

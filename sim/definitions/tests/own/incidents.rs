@@ -3,7 +3,7 @@
 use crate::{failures, incidents, passes, run};
 use std::fs;
 
-const WITHOUT_CURE: [(&str, &str); 9] = [
+const WITHOUT_CURE: [(&str, &str); 10] = [
     (
         "checks_across_a_partition",
         "serving: /api 4: 3 of /api serve at 9",
@@ -20,6 +20,7 @@ const WITHOUT_CURE: [(&str, &str); 9] = [
         "one_port_on_every_host",
         "port 31080 is not offered by 5 agents",
     ),
+    ("rack_without_power", "rack:MAX_PER:2 rule out"),
     ("site_cut_off", "serving: /shop 4: 3 of /shop serve at 126"),
     (
         "why_waiting",

@@ -3,6 +3,7 @@
 mod behaviours;
 mod incidents;
 mod refusals;
+mod verdicts;
 
 use std::path::PathBuf;
 use tepui_sim::run::{Options, Outcome, Plan, Run, Verdict};

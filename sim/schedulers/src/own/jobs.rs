@@ -36,6 +36,8 @@ pub struct JobScript {
     pub steps: BTreeMap<usize, Vec<JobVersion>>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
+    /// What the API would say about settings that have no effect.
+    pub hints: Vec<String>,
     /// How long after each due time a run must have started.
     pub on_time: BTreeMap<JobName, Duration>,
 }
@@ -339,7 +341,8 @@ impl Users for JobUsers {
             }
         };
         let windows = self.windows.iter().map(finding);
-        self.refused.iter().cloned().chain(windows).collect()
+        let all = super::hints(&self.script.hints).chain(self.refused.clone());
+        all.chain(windows).collect()
     }
 
     fn count(&self, name: &str) -> u64 {

@@ -16,7 +16,7 @@ use tepui_core::executor::Watch;
 use tepui_core::frameworks::Script;
 use tepui_core::model::FrameworkInfo;
 use tepui_core::rng::Rng;
-use tepui_sim::replicated::{Process, Program};
+use tepui_sim::replicated::{Finding, Process, Program};
 use tepui_sim::scenario::Behaviour;
 
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
@@ -41,6 +41,15 @@ fn program(how: &Behaviour, script: Option<Script>, process: &Process, rng: &mut
         watch: Watch::default(),
         check_timeout: Duration::ZERO,
     }
+}
+
+/// Hints are listed with the results. They do not fail a run.
+fn hints(all: &[String]) -> impl Iterator<Item = Finding> {
+    all.iter().map(|hint| Finding {
+        demand: "accepted with a hint".into(),
+        found: hint.clone(),
+        broken_at: None,
+    })
 }
 
 /// Adds the capabilities with which `tepui service` and `tepui cron` subscribe.

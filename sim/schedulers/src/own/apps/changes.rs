@@ -27,6 +27,8 @@ struct Open {
     name: String,
     since: Duration,
     apps: BTreeSet<PathId>,
+    /// False if the scheduler had these definitions already.
+    has_effect: bool,
 }
 
 #[derive(Debug, Default)]
@@ -87,7 +89,10 @@ impl AppUsers {
             let took = cx.now() - open.since;
             self.changes.done += 1;
             self.changes.longest = self.changes.longest.max(took);
-            let found = format!("done after {}", show_duration(took));
+            let found = match open.has_effect {
+                true => format!("done after {}", show_duration(took)),
+                false => "nothing changed, so no task was replaced".into(),
+            };
             self.changes.record(cx, open.name, found, false);
             cx.occur("deployment-done");
         }
@@ -128,10 +133,17 @@ impl AppUsers {
         let is_cancelled = |open: &mut Open| !open.apps.is_disjoint(&apps);
         let cancelled = Vec::from_iter(self.changes.open.extract_if(.., is_cancelled));
         cx.note(|| name.clone());
-        self.changes.open.push(Open { name, since, apps });
+        self.changes.open.push(Open {
+            name,
+            since,
+            apps,
+            has_effect: false,
+        });
         cx.gauge("deployments".into(), self.changes.open.len());
         for open in cancelled {
-            let found = format!("superseded after {}", show_duration(cx.now() - open.since));
+            let took = cx.now() - open.since;
+            self.changes.longest = self.changes.longest.max(took);
+            let found = format!("superseded after {}", show_duration(took));
             self.changes.record(cx, open.name, found, false);
         }
         for change in changes {
@@ -144,6 +156,10 @@ impl AppUsers {
             self.serving.on_changed(leader);
         }
         let is_step = matches!(one.label, Label::Step);
+        // The first attempt may have made the change.
+        if let Some(open) = self.changes.open.last_mut().filter(|_| is_step) {
+            open.has_effect |= one.was_repeated;
+        }
         let why = match one.answer {
             // The first attempt of this rollback has ended the deployment.
             Ok(Err(Error::NoDeployment(_))) if one.was_repeated => None,
@@ -155,6 +171,7 @@ impl AppUsers {
                     && let Some(open) = self.changes.open.last_mut()
                 {
                     let apps = changed.deployment.apps.iter();
+                    open.has_effect |= apps.len() > 0;
                     open.apps.extend(apps.map(|app| app.id.clone()));
                 }
                 None

@@ -50,6 +50,8 @@ pub struct AppScript {
     pub steps: BTreeMap<usize, AppOrder>,
     /// The secrets that the definitions name.
     pub secrets: SecretVersions,
+    /// What the API would say about settings that have no effect.
+    pub hints: Vec<String>,
     /// How many instances must serve.
     pub serving: BTreeMap<PathId, u32>,
     /// The node from which instances must be reached.
@@ -264,8 +266,9 @@ impl Users for AppUsers {
     fn findings(&self, cx: &Context<'_>) -> Vec<Finding> {
         let placed = (!self.script.placed.is_empty()).then(|| self.start.finding(cx));
         let changes = self.changes.findings.iter().cloned();
-        let serving = self.serving.findings(cx, &self.script.serving);
-        placed.into_iter().chain(changes).chain(serving).collect()
+        let serving = self.serving.findings(cx, &self.script);
+        let all = super::hints(&self.script.hints).chain(placed);
+        all.chain(changes).chain(serving).collect()
     }
 
     fn count(&self, name: &str) -> u64 {

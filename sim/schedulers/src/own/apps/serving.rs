@@ -25,9 +25,29 @@ struct Instance {
 /// What is known about a demand, once enough instances have served.
 #[derive(Debug)]
 struct Watched {
+    /// When enough served for the first time, and how many faults had begun by then.
+    since: (Duration, u64),
     fewest: usize,
     /// The first moment with too few, and what happened then.
     broken: Option<(Duration, String)>,
+}
+
+impl Watched {
+    /// `needs_fault` tells that only a later fault can test the demand.
+    fn result(&self, cx: &Context<'_>, needs_fault: bool) -> (Option<Duration>, String) {
+        let (fewest, (at, faults)) = (self.fewest, self.since);
+        let since = show_duration(at);
+        match &self.broken {
+            Some((at, what)) => (Some(*at), format!("{what}; at worst {fewest}")),
+            None if faults == 0 => (None, format!("never fewer than {fewest}")),
+            None if needs_fault && faults == cx.faults() => {
+                let advice = "begin the faults later, or use `placed`";
+                let found = format!("enough first serve at {since}, after the last fault began");
+                (Some(at), format!("{found}: {advice}"))
+            }
+            None => (None, format!("never fewer than {fewest} from {since} on")),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -140,17 +160,18 @@ impl Serving {
             })
     }
 
-    pub fn findings(&self, cx: &Context<'_>, demands: &BTreeMap<PathId, u32>) -> Vec<Finding> {
+    pub fn findings(&self, cx: &Context<'_>, script: &AppScript) -> Vec<Finding> {
         let finding = |(id, least): (&PathId, &u32)| {
             let (broken_at, found) = match self.watched.get(id) {
+                None if *least == 0 => (None, "never fewer than 0".into()),
                 None => {
                     let found = format!("{least} instances of {id} never served{}", why(cx, id));
                     (Some(cx.now()), found)
                 }
-                Some(Watched { fewest, broken }) => match broken {
-                    Some((at, what)) => (Some(*at), format!("{what}; at worst {fewest}")),
-                    None => (None, format!("never fewer than {fewest}")),
-                },
+                Some(watched) => {
+                    let is_unchanged = script.steps.is_empty() && !script.placed.contains_key(id);
+                    watched.result(cx, is_unchanged)
+                }
             };
             Finding {
                 demand: format!("serving: {id} {least}"),
@@ -158,7 +179,7 @@ impl Serving {
                 broken_at,
             }
         };
-        demands.iter().map(finding).collect()
+        script.serving.iter().map(finding).collect()
     }
 }
 
@@ -203,8 +224,12 @@ impl AppUsers {
                 watched.broken = Some((now, found));
             }
         } else if count >= least {
-            let (fewest, broken) = (count, None);
-            (serving.watched).insert(app.clone(), Watched { fewest, broken });
+            let watched = Watched {
+                since: (now, cx.faults()),
+                fewest: count,
+                broken: None,
+            };
+            serving.watched.insert(app.clone(), watched);
         }
     }
 }
