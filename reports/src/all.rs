@@ -73,7 +73,7 @@ const REPORTS: [Entry; 18] = [
     entry("allocation", 6, &[]),
     entry("clusters", 6, &[Binary]),
     entry("kills", 7, &[Binary, Root]),
-    entry("timings", 10, &[Binary, Root]),
+    entry("timings", 3, &[Binary, Root]),
     entry("swarm", 15, &[Binary]),
     entry("agent-order", 15, &[Optimised, OPENB]),
     entry("soak", 30, &[Binary]),

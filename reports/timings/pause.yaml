@@ -3,7 +3,12 @@ cluster:
   masters: 3
   agents: 5
   # The timeouts that `tepui master` has by default.
-  master: { log: { heartbeat_interval: 150ms, lease_timeout: 750ms, election_timeout_min: 900ms, election_timeout_max: 1800ms } }
+  master:
+    log:
+      heartbeat_interval: 150ms
+      lease_timeout: 750ms
+      election_timeout_min: 900ms
+      election_timeout_max: 1800ms
 workload:
   - service: { name: web, instances: 10 }
   - batch: { name: etl, jobs: 40, every: 1s, lasts: [500ms, 2s] }

@@ -1,9 +1,14 @@
-# All masters are restarted one after the other, five times.
+# All masters are restarted one after the other, ten times.
 cluster:
   masters: 3
   agents: 5
   # The timeouts that `tepui master` has by default.
-  master: { log: { heartbeat_interval: 150ms, lease_timeout: 750ms, election_timeout_min: 900ms, election_timeout_max: 1800ms } }
+  master:
+    log:
+      heartbeat_interval: 150ms
+      lease_timeout: 750ms
+      election_timeout_min: 900ms
+      election_timeout_max: 1800ms
 workload:
   - service: { name: web, instances: 10 }
   - batch: { name: etl, jobs: 40, every: 1s, lasts: [500ms, 2s] }
@@ -12,8 +17,11 @@ workload:
 operations:
   - { at: 44500ms, scale: { service: waiting, instances: 0 } }
 faults:
-  - { at: 5s, rolling_restart: { of: all masters, down: 1s, pause: 1500ms }, every: 8s, times: 5 }
+  - at: 5s
+    rolling_restart: { of: all masters, down: 100ms, pause: 1200ms }
+    every: 4s
+    times: 10
 liveness: { after: 45s, within: 60s }
 expect:
   at_most: { task_restarts: 0 }
-  at_least: { elections: 6, jobs_over: 40 }
+  at_least: { elections: 11, jobs_over: 40 }

@@ -5,7 +5,10 @@ use super::{Error, at};
 use crate::{Report, Setup};
 use clap::Args;
 use serde_json::Value;
+use std::path::Path;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 use tepui_show::Table;
 
 /// The scenarios in `reports/timings`.
@@ -23,11 +26,41 @@ const TIMINGS: [&str; 3] = ["failover", "re-registration", "launch"];
 /// The goal for the difference of the medians, in percent of the real one.
 const GOAL_PERCENT: f64 = 25.0;
 
+/// The scenarios run side by side, because they mostly wait. Each begins so much later than the one
+/// before, so that their starts, faults and jobs do not coincide.
+const APART: Duration = Duration::from_millis(1_170);
+
+/// Where the two sides differ. The simulator's times are the defaults of its `HostConfig` and
+/// `NetworkConfig`.
+const REASONS: [&str; 4] = [
+    "Launch: the simulator gives every launch a fixed 12 ms on its host (10 for the container, 2 \
+     for the process), and each message 0.2 to 2 ms on the network. It computes in no time, and \
+     launches never slow each other down. A real agent creates the sandbox, starts a supervisor, \
+     records the container, and waits until the program runs. Most of a real launch is the start \
+     of the container, between TASK_STARTING and TASK_RUNNING in the agent's log. This work needs \
+     a core, so it takes longer on a busy host and when many tasks start at once. On a fast, idle \
+     host it can take less than the simulator assumes: here the messages cross no wire, and tasks \
+     have no isolation.",
+    "Failover and re-registration in `crash` and `rolling_restart`: the connections break at \
+     once, so nobody waits for a timeout. Most of the time is random waits, by the same code on \
+     both sides: up to 40 ms until a follower asks for votes, and up to 100 ms between the first \
+     attempts of an agent or a scheduler to find the leader. An attempt that comes before the \
+     election, or goes to the dead master, costs another wait. So single failovers differ \
+     tenfold, and the two medians can differ by a quarter through chance alone.",
+    "The simulator also gives no time to some real work after a crash: the kernel ends the \
+     process before it closes its sockets, and all other nodes then connect, handle messages and \
+     write their logs at once, on the cores of one host. A later election makes more attempts \
+     fail, so a few ms of such work can add a whole wait.",
+    "The other faults break no connection at once, so failover and re-registration mostly wait \
+     for timeouts, which depend little on the host. The election timeout is drawn from 900 to \
+     1,800 ms on both sides, so these medians vary between runs too.",
+];
+
 /// How many runs are made.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Each scenario runs with the seeds from 1 to this. A run takes about a minute.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Each scenario runs with the seeds from 1 to this. A seed takes about 50 s.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// Only these scenarios [default: all].
     #[arg(long, value_delimiter = ',', value_parser = SCENARIOS)]
@@ -50,21 +83,34 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         goal.as_str(),
     ]);
     let is_wanted = |name: &&str| options.only.is_empty() || options.only.iter().any(|n| n == name);
-    for name in SCENARIOS.into_iter().filter(is_wanted) {
-        let runs = (1..=options.seeds).map(|seed| measure(name, seed, setup));
-        let runs = runs.collect::<Result<Vec<_>, _>>()?;
+    let (names, tepui) = (SCENARIOS.into_iter().filter(is_wanted), setup.tepui()?);
+    let all = thread::scope(|scope| {
+        let start = |name| {
+            let seeds = (1..=options.seeds).map(move |seed| measure(name, seed, tepui));
+            let runs = scope.spawn(|| seeds.collect::<Result<Vec<_>, _>>());
+            thread::sleep(APART);
+            runs
+        };
+        let started: Vec<_> = names.clone().map(start).collect();
+        let ended = started
+            .into_iter()
+            .map(|runs| runs.join().expect("no run panics"));
+        ended.collect::<Result<Vec<_>, _>>()
+    })?;
+    for (name, runs) in names.zip(all) {
         for timing in TIMINGS {
             let none = || Error(format!("{name} has no sample of {timing}"));
-            let (simulated, _) = median(&runs, "simulated", timing).ok_or_else(none)?;
-            let (real, samples) = median(&runs, "real", timing).ok_or_else(none)?;
+            let sides = ["simulated", "real"].map(|side| samples(&runs, side, timing));
+            let [simulated, real] = sides.each_ref().map(|side| median(side).ok_or_else(none));
+            let (simulated, real) = (simulated?, real?);
             let percent = 100.0 * (simulated - real) / real;
             let is_within = percent.abs() <= GOAL_PERCENT;
             table.row([
                 name.to_owned(),
                 timing.to_owned(),
-                format!("{simulated:.1}"),
-                format!("{real:.1}"),
-                samples.to_string(),
+                format!("{simulated:.1} ({})", middle_half(&sides[0])),
+                format!("{real:.1} ({})", middle_half(&sides[1])),
+                sides[1].len().to_string(),
                 format!("{percent:+.0} %"),
                 if is_within { "yes" } else { "no" }.to_owned(),
             ]);
@@ -74,26 +120,24 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     let mut report = Report::new("Simulated and real timings", isolation);
     report.text(format!(
         "The scenarios in `reports/timings`, each with the seeds 1 to {}, in the simulator and on \
-         real processes of one host (`tepui sim run --real`). Medians in ms. Failover is the time \
-         from the leader's fault to its successor's first offer, re-registration from that fault \
-         to each agent's return, and launch from an accepted offer to TASK_RUNNING.",
+         real processes of one host (`tepui sim run --real`), where the scenarios run side by \
+         side. Medians in ms, and in brackets the range of the middle half of the samples. \
+         Failover is the time from the leader's fault to its successor's first offer, \
+         re-registration from that fault to each agent's return, and launch from an accepted \
+         offer to TASK_RUNNING.",
         options.seeds
     ));
     report.table(table);
-    report.text(
-        "The simulator draws the latencies of its network and disks from fixed distributions, \
-         takes a fixed time to start a task, and computes in no time. So timings that mostly wait \
-         for a timeout depend little on the host, and those of a few ms depend on its disk and \
-         its cores. Election timeouts are drawn at random on both sides, so the median of a few \
-         failovers varies between runs.",
-    );
+    for reason in REASONS {
+        report.text(reason);
+    }
     report.write(setup, "timings")
 }
 
-fn measure(name: &str, seed: u64, setup: &Setup) -> Result<Value, Error> {
+fn measure(name: &str, seed: u64, tepui: &Path) -> Result<Value, Error> {
     let words = format!("sim run reports/timings/{name}.yaml --real --json --seed {seed}");
     eprintln!("tepui {words}");
-    let output = Command::new(setup.tepui()?).args(words.split(' ')).output();
+    let output = Command::new(tepui).args(words.split(' ')).output();
     let output = at(&words, output)?;
     if !output.status.success() {
         let text = [output.stderr, output.stdout].concat();
@@ -103,13 +147,22 @@ fn measure(name: &str, seed: u64, setup: &Setup) -> Result<Value, Error> {
     at(words, serde_json::from_slice(&output.stdout))
 }
 
-/// The median of a timing over all runs of one side, and the number of samples.
-fn median(runs: &[Value], side: &str, timing: &str) -> Option<(f64, usize)> {
+/// The samples of a timing in all runs of one side, shortest first.
+fn samples(runs: &[Value], side: &str, timing: &str) -> Vec<f64> {
     let lists = runs.iter();
     let lists = lists.filter_map(|run| run[side]["timings_ms"][timing].as_array());
     let mut samples: Vec<f64> = lists.flatten().filter_map(Value::as_f64).collect();
     samples.sort_by(f64::total_cmp);
-    let count = samples.len();
-    let upper = samples.get(count / 2)?;
-    Some((upper.midpoint(samples[(count - 1) / 2]), count))
+    samples
+}
+
+fn median(sorted: &[f64]) -> Option<f64> {
+    let upper = sorted.get(sorted.len() / 2)?;
+    Some(upper.midpoint(sorted[(sorted.len() - 1) / 2]))
+}
+
+/// There must be a sample.
+fn middle_half(sorted: &[f64]) -> String {
+    let [low, high] = [1, 3].map(|quarters| sorted[sorted.len() * quarters / 4]);
+    format!("{low:.0} to {high:.0}")
 }

@@ -35,9 +35,28 @@ expect:
   at_least: { elections: 2, task_starts: 5, deployments: 1 }
 "#;
 
-/// The command that runs the scenario, with its temporary files in `folder`.
-fn real(folder: &Path) -> Command {
-    let text = SCENARIO.replace("FOLDER", folder.to_str().unwrap());
+/// The cluster looks settled right after the last step, and `/late` serves only after it.
+const UNTESTED: &str = r#"
+cluster:
+  masters: 1
+  agents: 1
+  master: { leading: { agent_ping_timeout: 1s, max_agent_ping_timeouts: 3 } }
+workload:
+  - apps:
+      schedulers: 1
+      definitions: [ { id: /late, cmd: a }, { id: /none, cmd: a, instances: 0 } ]
+      behave: { /late: { healthy_after: 2s } }
+faults: [ { when: task-running, pause: agent-1 } ]
+liveness: { heal: false, after: 2min }
+expect:
+  eventually: [leader]
+  serving: { /late: 1, /none: 0 }
+  at_most: { agents_unreachable: 0 }
+"#;
+
+/// The command that runs a scenario, with its temporary files in `folder`.
+fn real(folder: &Path, scenario: &str) -> Command {
+    let text = scenario.replace("FOLDER", folder.to_str().unwrap());
     fs::write(folder.join("a.yaml"), text).unwrap();
     let mut command = tepui();
     command.current_dir(folder).env("TMPDIR", folder);
@@ -58,7 +77,7 @@ fn a_scenario_passes_on_real_processes_and_both_runs_are_measured() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let output = real(folder.path()).output().unwrap();
+    let output = real(folder.path(), SCENARIO).output().unwrap();
     let text = String::from_utf8_lossy(&[&output.stderr[..], &output.stdout].concat()).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}");
     let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -73,12 +92,28 @@ fn a_scenario_passes_on_real_processes_and_both_runs_are_measured() {
 }
 
 #[test]
+fn a_real_run_does_not_pass_before_its_faults_have_had_an_effect() {
+    if !is_root() || !available(&["ip"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let output = real(folder.path(), UNTESTED).output().unwrap();
+    let runs: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let judged = runs["real"]["judged"].as_array().unwrap().iter();
+    let failed = judged.filter(|one| one["held"] == false);
+    let failed: Vec<_> = failed.map(|one| &one["expectation"]).collect();
+    let expected = ["at_most: agents_unreachable 0", "serving: /late 1"];
+    assert_eq!(failed, expected, "{}", runs["real"]);
+}
+
+#[test]
 fn an_interrupted_run_leaves_nothing() {
     if !is_root() || !available(&["ip"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
-    let mut child = real(folder.path()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut command = real(folder.path(), SCENARIO);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
     assert!(progress.any(|line| line.unwrap().contains("kill -9")));
     kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();

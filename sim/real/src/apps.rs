@@ -61,35 +61,20 @@ impl<'a> AppUser<'a> {
     }
 
     /// A stand-in gets a new command exactly if the user's definition would replace its tasks.
-    fn with_command(
-        &mut self,
-        Definition {
-            app,
-            mut json,
-            program,
-        }: Definition,
-    ) -> Value {
+    fn with_command(&mut self, definition: Definition) -> Value {
+        let (app, mut json, program) = (definition.app, definition.json, definition.program);
+        let (start, own, version) = (record_start(), std::process::id(), self.known.len());
+        let new = format!("exec /proc/{own}/exe sim run --real --as_app '{program}' # {version}");
         let known = self.known.iter().find(|(other, _)| other.same_tasks(&app));
-        json["cmd"] = known
-            .map(|(_, command)| command.clone())
-            .unwrap_or_else(|| {
-                let (start, own, version) = (record_start(), std::process::id(), self.known.len());
-                format!(
-                    "{start}; exec /proc/{own}/exe sim run --real --as_app '{program}' # {version}"
-                )
-            })
-            .into();
-        self.known.push((app, text(&json["cmd"]).to_owned()));
+        let command = known.map_or(format!("{start}; {new}"), |(_, command)| command.clone());
+        json["cmd"] = command.as_str().into();
+        self.known.push((app, command));
         json
     }
 
     fn finish(&mut self, open: Open, held: bool, found: String) {
         self.findings.push(judged(open.name, held, found));
     }
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 /// The id of an app with its leading slash, which scenarios may omit.
@@ -122,12 +107,10 @@ impl Trial<'_> {
             let agents = plan.scenario.cluster.agents.count() as usize;
             let is_booting = now < BOOT_TAKES && self.watch.agent_ids.len() < agents;
             self.apps.has_begun = definitions::workload(plan).is_some() && !is_booting;
-            return self
-                .apps
-                .has_begun
-                .then(|| self.deploy(None))
-                .transpose()
-                .map(drop);
+            if self.apps.has_begun {
+                self.deploy(None)?;
+            }
+            return Ok(());
         }
         if let Some((request, response)) = self.apps.requests.next_answer() {
             let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
@@ -135,36 +118,27 @@ impl Trial<'_> {
             if request.path == APPS {
                 (self.apps.read, self.apps.read_at) = (json["apps"].as_array().cloned(), now);
                 self.on_read()?;
-            } else if let (Some(app), true) =
-                (request.path.strip_suffix(VERSIONS), version.is_string())
+            } else if let Some(app) = request.path.strip_suffix(VERSIONS)
+                && version.is_string()
             {
-                self.send(
-                    "PUT",
-                    &format!("{app}?force=true"),
-                    json!({ "version": version }),
-                )?;
+                let body = json!({ "version": version });
+                self.send("PUT", &format!("{app}?force=true"), body)?;
             } else if request.method == "GET" || response.status >= 300 {
                 let why = match response.status {
                     200 => String::from("refused: no other definition of the app has served"),
                     _ => format!("refused: {}", response.text()),
                 };
                 // Only the first definitions belong to no step. The simulator has accepted them.
-                let open = self
-                    .apps
-                    .open
-                    .pop()
-                    .ok_or_else(|| io::Error::other(why.clone()))?;
+                let Some(open) = self.apps.open.pop() else {
+                    return Err(io::Error::other(why));
+                };
                 self.apps.finish(open, false, why);
             } else {
-                let is_step = !self.apps.open.is_empty();
-                let name = if is_step {
-                    "deployment-started"
-                } else {
-                    "apps-placed"
+                let name = match self.apps.open.is_empty() {
+                    true => "apps-placed",
+                    false => "deployment-started",
                 };
-                self.watch
-                    .occurrences
-                    .push((name.into(), self.watch.instance));
+                (self.watch.occurrences).push((name.into(), self.watch.instance));
             }
         }
         match self.apps.requests.open == 0 && now >= self.apps.read_at + READ_EVERY {
@@ -223,6 +197,7 @@ impl Trial<'_> {
         self.watch.announce(&name);
         let is_cancelled = |open: &mut Open| open.apps.iter().any(|id| apps.contains(id));
         for open in Vec::from_iter(self.apps.open.extract_if(.., is_cancelled)) {
+            self.watch.longest("deployment_ms", now - open.since);
             let found = format!("superseded after {}", show_duration(now - open.since));
             self.apps.finish(open, true, found);
         }
@@ -249,7 +224,7 @@ impl Trial<'_> {
             return Some(String::from("a change has not been accepted yet"));
         };
         apps.iter().find_map(|app| {
-            let (id, wanted) = (text(&app["id"]), app["instances"].as_u64()?);
+            let (id, wanted) = (app["id"].as_str()?, app["instances"].as_u64()?);
             // A task that the scheduler has given up may still serve, but will be killed.
             let count = self
                 .watch

@@ -4,11 +4,13 @@ use crate::Simulated;
 use crate::steps::StepState;
 use crate::timings::Timings;
 use crate::trial::Trial;
+use crate::watch::Demand;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::ids::FrameworkId;
 use tepui_sim::run::{Judged, Verdict};
-use tepui_sim::scenario::Role;
+use tepui_sim::scenario::{Action, Role};
 use tepui_sim::units::show_duration;
 
 /// The goals that a real run can check.
@@ -165,14 +167,14 @@ impl Trial<'_> {
                 list("not registered", &agents)
             }
             "frameworks.subscribed" => {
-                schedulers.retain(|node| !status(node).is_some_and(|it| it.is_subscribed));
+                schedulers.retain(|node| !status(node).is_some_and(|it| it.0));
                 let is_led = instances == 0 || self.watch.instance.is_some();
                 list("not subscribed", &schedulers)
                     .or((!is_led).then(|| "no instance leads".into()))
             }
             "tasks.all-running" => self.unsettled_app().or_else(|| {
                 schedulers.iter().find_map(|node| {
-                    let missing = status(node).map_or("it is starting", |status| &status.missing);
+                    let missing = status(node).map_or("it is starting", |status| &status.1);
                     let name = &self.hosts.all[*node].name;
                     (!missing.is_empty()).then(|| format!("{name}: {missing}"))
                 })
@@ -181,7 +183,10 @@ impl Trial<'_> {
                 let frameworks = &self.watch.frameworks;
                 schedulers.extend(self.watch.instance);
                 let is_alive = |id: &_| schedulers.iter().any(|at| frameworks.get(at) == Some(id));
-                self.watch.tasks.disagreements(is_alive).into_iter().next()
+                let has_ended = |id: &FrameworkId| self.watch.removed.contains(id.as_str());
+                let left = self.watch.tasks.left_behind(has_ended);
+                let left = left.map(|task| format!("{task} runs, its framework has ended"));
+                left.or_else(|| self.watch.tasks.disagreements(is_alive).into_iter().next())
             }
             "operators.done" => {
                 let open = self.requests.open;
@@ -212,14 +217,21 @@ impl Trial<'_> {
             }));
         }
         all.append(&mut self.apps.findings);
-        all.extend(self.watch.demands.iter().map(|(app, (least, fewest))| {
-            let found = fewest.map_or("so many never served".into(), |n| format!("at worst {n}"));
-            judged(
-                format!("serving: {app} {least}"),
-                *fewest >= Some(*least),
-                found,
-            )
-        }));
+        let mut actions = self.steps.iter().map(|state| &state.step.action);
+        let is_changed = actions.any(|action| matches!(action, Action::Apps(_)));
+        for (app, Demand { least, met }) in &self.watch.demands {
+            let (held, found) = match *met {
+                None => (false, "so many never served".into()),
+                Some((fewest, _)) if fewest < *least => (false, format!("at worst {fewest}")),
+                // As in the simulator: nothing has tested the demand.
+                Some((_, faults @ 1..)) if faults == counts["faults"] && !is_changed => {
+                    let found = "enough first served after the last fault began";
+                    (false, format!("{found}: begin the faults later"))
+                }
+                Some((fewest, _)) => (true, format!("never fewer than {fewest}")),
+            };
+            all.push(judged(format!("serving: {app} {least}"), held, found));
+        }
         let mut verdict = match broken.map(|broken| broken.invariant) {
             Some("no-panic") => Verdict::Crash,
             Some(_) => Verdict::Safety,
@@ -230,15 +242,13 @@ impl Trial<'_> {
             all.extend(self.steps.iter().filter_map(StepState::omitted));
             for goal in &self.goals {
                 let held = goal.reached.is_some_and(|after| after <= goal.within);
-                let after = goal
+                let [after, within] =
+                    [goal.reached.unwrap_or_default(), goal.within].map(show_duration);
+                let found = goal
                     .reached
-                    .map(|at| format!("after {}", show_duration(at)));
-                let name = format!(
-                    "eventually: {} within {}",
-                    goal.name,
-                    show_duration(goal.within)
-                );
-                all.push(judged(name, held, after.unwrap_or(goal.missing.clone())));
+                    .map_or(goal.missing.clone(), |_| format!("after {after}"));
+                let name = format!("eventually: {} within {within}", goal.name);
+                all.push(judged(name, held, found));
                 if !held {
                     verdict = Verdict::Liveness;
                 }

@@ -42,6 +42,7 @@ pub(crate) struct Host {
     pub has_left: bool,
     /// Whether it runs an instance of `tepui service`.
     pub is_instance: bool,
+    pub is_paused: bool,
     has_power: bool,
     boots: u32,
     /// Contains `disk`, which a wipe removes, and `run`, which a power cut removes.
@@ -53,6 +54,8 @@ pub(crate) struct Hosts {
     pub all: Vec<Host>,
     pub network: Network,
     pub masters: Vec<String>,
+    /// The file in which tasks record their starts.
+    pub starts: Tail,
 }
 
 impl Hosts {
@@ -72,6 +75,7 @@ impl Hosts {
             all: Vec::new(),
             network: network.map_err(needs)?,
             masters: Vec::new(),
+            starts: Tail::create(&folder.join(stand_in::STARTS))?,
         };
         let nodes = simulated.world.nodes.iter();
         let nodes: Vec<_> = nodes.filter(|node| node.role != Role::Executor).collect();
@@ -101,6 +105,7 @@ impl Hosts {
                 node,
                 has_left: false,
                 is_instance: matches!(spec, Spec::Instance(_)),
+                is_paused: false,
                 has_power: true,
                 boots: 0,
                 folder: own,
@@ -173,13 +178,10 @@ impl Hosts {
         if !std::mem::replace(&mut self.all[index].has_power, true) {
             self.network.heal(&self.from(index))?;
         }
-        let Host {
-            node,
-            boots,
-            folder,
-            ..
-        } = &mut self.all[index];
-        if *boots == 0 {
+        let host = &mut self.all[index];
+        host.is_paused = false;
+        let (node, boots, folder) = (&mut host.node, host.boots, &host.folder);
+        if boots == 0 {
             return node.try_start().map(|()| true);
         }
         // An agent notices a reboot by this file. It is replaced in a mount namespace that only
@@ -211,13 +213,24 @@ impl Hosts {
         let host = &mut self.all[index];
         host.node.kill();
         host.boots += 1;
-        let namespace = self.network.node(index);
-        let namespace = namespace.enter(|| fs::read_link("/proc/thread-self/ns/net"))?;
+        let end = |pid: &u32| kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL).is_ok();
         // A process may start another one while the list is read.
-        while kill_all_in(&namespace)? {
+        while self.processes(index)?.into_iter().filter(end).count() > 0 {
             std::thread::yield_now();
         }
-        remove(&host.folder.join("run"))
+        remove(&self.all[index].folder.join("run"))
+    }
+
+    /// The ids of the processes in the network namespace of a host.
+    pub fn processes(&self, index: usize) -> io::Result<Vec<u32>> {
+        let own = self.network.node(index);
+        let own = own.enter(|| fs::read_link("/proc/thread-self/ns/net"))?;
+        let is_inside =
+            |path: PathBuf| fs::read_link(path.join("ns/net")).is_ok_and(|to| to == own);
+        let all = fs::read_dir("/proc")?.flatten();
+        let inside = all.filter(|entry| is_inside(entry.path()));
+        let pids = inside.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        Ok(pids.collect())
     }
 
     pub fn wipe(&mut self, index: usize) -> io::Result<()> {
@@ -226,8 +239,10 @@ impl Hosts {
     }
 
     /// Returns `false` if the node does not run.
-    pub fn signal(&self, index: usize, signal: Signal) -> bool {
-        let running = self.all[index].node.running.as_ref();
+    pub fn signal(&mut self, index: usize, signal: Signal) -> bool {
+        let host = &mut self.all[index];
+        host.is_paused = signal == Signal::SIGSTOP || (host.is_paused && signal != Signal::SIGCONT);
+        let running = host.node.running.as_ref();
         running.inspect(|running| running.signal(signal)).is_some()
     }
 
@@ -246,19 +261,6 @@ impl Hosts {
         let names: Vec<&str> = nodes.iter().map(|at| &*self.all[*at].name).collect();
         names.join(", ")
     }
-}
-
-/// Kills the processes in a network namespace of this run. Returns whether there were any.
-fn kill_all_in(namespace: &Path) -> io::Result<bool> {
-    let mut found = false;
-    for entry in fs::read_dir("/proc")?.flatten() {
-        if let Ok(pid) = entry.file_name().to_string_lossy().parse()
-            && fs::read_link(entry.path().join("ns/net")).is_ok_and(|link| link == namespace)
-        {
-            found |= kill(Pid::from_raw(pid), Signal::SIGKILL).is_ok();
-        }
-    }
-    Ok(found)
 }
 
 fn remove(folder: &Path) -> io::Result<()> {

@@ -31,20 +31,22 @@ type Described = ([Option<(u64, u64)>; 4], u8, u64);
 /// The argument of [`run`], which has only numbers. `script` is the app's command, if it is one.
 pub(crate) fn describe(how: &Behaviour, script: Option<Script>) -> String {
     let exactly = |time| SpanRange(time, time);
-    let script = script.filter(|_| how.runs_for.is_none());
-    let healthy = how.healthy_after.unwrap_or(exactly(Duration::from_secs(1)));
+    // Without `..`, the compiler names each new key.
+    #[rustfmt::skip]
+    let Behaviour {
+        healthy_after, never_healthy, hangs_after, runs_for, fails, stops_after,
+    } = *how;
+    let script = script.filter(|_| runs_for.is_none());
+    let healthy = healthy_after.unwrap_or(exactly(Duration::from_secs(1)));
     let ranges = [
-        Some(healthy).filter(|_| !how.never_healthy),
-        how.hangs_after,
-        (how.runs_for).or(script.and_then(|script| script.runs_for).map(exactly)),
-        Some(how.stops_after),
+        Some(healthy).filter(|_| !never_healthy),
+        hangs_after,
+        runs_for.or(script.and_then(|script| script.runs_for).map(exactly)),
+        Some(stops_after),
     ];
     let millis = |SpanRange(low, high)| (low.as_millis() as u64, high.as_millis() as u64);
-    let (ranges, code) = (
-        ranges.map(|it| it.map(millis)),
-        script.map(|it| it.exit_code),
-    );
-    json!([ranges, code.unwrap_or(0), how.fails.per_billion()]).to_string()
+    let code = script.map_or(0, |it| it.exit_code);
+    json!([ranges.map(|it| it.map(millis)), code, fails.per_billion()]).to_string()
 }
 
 /// Returns the exit status.

@@ -1,14 +1,16 @@
 //! Finds what a scenario asks for that real processes cannot do, or that cannot be judged from
-//! outside of them. Only what is listed here as supported passes, so a new key is refused.
+//! outside of them. Only what is listed here as supported passes, so a new action is refused.
+//! The patterns have no `..`, so the compiler names each new key.
 
+use crate::steps::numbered;
 use crate::{definitions, goals, lines, settings};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_sim::run::{Outcome, Plan};
 use tepui_sim::scenario::{
-    Action, AppStep, Apps, Cluster, Core, Kind, OperatorStep, Release, Role, Scale, Step, Target,
-    Trigger, Workload,
+    Action, AppStep, Apps, Clocks, Cluster, Core, Disks, Expect, Kind, Liveness, Net, OperatorStep,
+    Release, Role, RollingRestart, Scale, Scenario, Step, Target, Trigger, Workload,
 };
 use tepui_sim::units::Chance;
 use tepui_sim::world::World;
@@ -48,9 +50,19 @@ fn named<'a>(of: &'a str, keys: &'a [(&str, bool)]) -> impl Iterator<Item = Stri
 /// What shows in the file itself.
 pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
     let scenario = &plan.scenario;
-    let mut found = of_cluster(&scenario.cluster);
+    #[rustfmt::skip]
+    let Scenario {
+        cluster, workload, random, liveness, expect, faults: _, operations: _, seed: _, variants: _,
+    } = scenario;
+    #[rustfmt::skip]
+    let Liveness { steady, core, within, after: _, heal: _ } = liveness;
+    #[rustfmt::skip]
+    let Expect {
+        eventually, at_most, at_least, on_time, after_each_fault, probes, always: _, serving: _,
+    } = expect;
+    let mut found = of_cluster(cluster);
     let (mut schedulers, mut instances, mut jobs) = (0, 0, 0_u64);
-    for (number, entry) in (1..).zip(&scenario.workload) {
+    for (number, entry) in (1..).zip(workload) {
         let count = entry.framework_names().len() as u64;
         schedulers += count;
         match entry {
@@ -61,38 +73,28 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
             other => drop(found.insert(format!("workload, entry {number}: {}", key_of(other)))),
         }
     }
-    let lists = [
-        ("faults", &scenario.faults),
-        ("operations", &scenario.operations),
-    ];
-    for (list, steps) in lists {
-        for (number, step) in (1..).zip(steps) {
-            let parts = of_step(step).into_iter().flatten();
-            found.extend(parts.map(|part| format!("{list}, entry {number}: {part}")));
-        }
+    for ((list, number), step) in numbered(scenario) {
+        let parts = of_step(step).into_iter().flatten();
+        found.extend(parts.map(|part| format!("{list}, entry {number}: {part}")));
     }
-    let (liveness, expect) = (&scenario.liveness, &scenario.expect);
     let acting = "masters.one-acting-leader";
     let keys = [
-        ("random", scenario.random.is_some()),
-        ("liveness.steady", liveness.steady.is_some()),
-        ("liveness.core", liveness.core != Core::All),
-        ("expect.on_time", !expect.on_time.is_empty()),
-        (
-            "expect.after_each_fault",
-            !expect.after_each_fault.is_empty(),
-        ),
-        ("expect.probes", !expect.probes.is_empty()),
+        ("random", random.is_some()),
+        ("liveness.steady", steady.is_some()),
+        ("liveness.core", *core != Core::All),
+        ("expect.on_time", !on_time.is_empty()),
+        ("expect.after_each_fault", !after_each_fault.is_empty()),
+        ("expect.probes", !probes.is_empty()),
         (&format!("expect.always: {acting}"), expect.names(acting)),
     ];
     found.extend(named("", &keys));
-    let wanted = expect.eventually.iter().flatten();
+    let wanted = eventually.iter().flatten();
     let wanted = wanted.filter(|wanted| !goals::JUDGED.contains(&wanted.goal.as_str()));
     found.extend(wanted.map(|wanted| format!("expect.eventually: {}", wanted.goal)));
-    let bounded = expect.at_most.keys().chain(expect.at_least.keys());
+    let bounded = at_most.keys().chain(at_least.keys());
     let bounded = bounded.filter(|name| !goals::COUNTED.contains(&name.as_str()));
     found.extend(bounded.map(|name| format!("expect: the count {name}")));
-    let (heals, within, most) = (scenario.heals_at(), liveness.within.0, PHASE_MAX.as_secs());
+    let (heals, within, most) = (scenario.heals_at(), within.0, PHASE_MAX.as_secs());
     let limits = [
         over("schedulers", schedulers, SCHEDULERS_MAX),
         over("instances", instances, RUNNING_MAX),
@@ -106,21 +108,17 @@ pub(crate) fn of_plan(plan: &Plan) -> BTreeSet<String> {
 
 fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
     let scenario = &plan.scenario;
-    let shares_host = scenario
-        .cluster
-        .agent_names()
-        .values()
-        .any(|all| all.len() > 1);
+    #[rustfmt::skip]
+    let Apps {
+        placed, clients_at,
+        name: _, schedulers: _, role: _, files: _, definitions: _, behave: _, settings: _,
+    } = apps;
+    let (cluster, names) = (&scenario.cluster, scenario.cluster.agent_names());
+    let shares_host = names.values().any(|all| all.len() > 1);
     let keys = [
-        (
-            "placed",
-            apps.placed.values().any(|hosts| !hosts.is_empty()),
-        ),
-        ("clients_at", apps.clients_at.is_some()),
-        (
-            "with cluster.scheduler",
-            !scenario.cluster.scheduler.is_empty(),
-        ),
+        ("placed", placed.values().any(|hosts| !hosts.is_empty())),
+        ("clients_at", clients_at.is_some()),
+        ("with cluster.scheduler", !cluster.scheduler.is_empty()),
         ("with variants", !scenario.variants.is_empty()),
         ("with agents that share a host name", shares_host),
     ];
@@ -140,35 +138,49 @@ fn of_apps(plan: &Plan, apps: &Apps) -> Vec<String> {
 }
 
 fn of_cluster(cluster: &Cluster) -> BTreeSet<String> {
-    let (net, disk, never) = (&cluster.network, &cluster.disk, Chance::NEVER);
+    #[rustfmt::skip]
+    let Cluster {
+        kind, release, masters, spare_masters, agents, executor, host,
+        network: Net {
+            latency, loss, duplication, stall_timeout, connect_timeout, duplication_delay: _,
+        },
+        disk: Disks { latency: disk_latency, stall, stall_for: _ },
+        clock: Clocks { skew, drift_ppm },
+        // These are in the configurations of the simulated nodes.
+        resources: _, attributes: _, agent_order: _, master: _, agent: _, scheduler: _,
+    } = cluster;
     let keys = [
-        ("kind", cluster.kind != Kind::Whole),
-        ("release", cluster.release != Release::Present),
-        ("spare_masters", cluster.spare_masters > 0),
-        ("executor", !cluster.executor.is_empty()),
-        ("network.latency", net.latency.is_some()),
-        ("network.loss", net.loss != never),
-        ("network.duplication", net.duplication != never),
-        ("network.stall_timeout", net.stall_timeout.is_some()),
-        ("network.connect_timeout", net.connect_timeout.is_some()),
-        ("disk.latency", disk.latency.is_some()),
-        ("disk.stall", disk.stall != never),
-        ("host.late", cluster.host.late != never),
-        ("clock.skew", cluster.clock.skew.is_some()),
-        ("clock.drift_ppm", cluster.clock.drift_ppm > 0),
+        ("kind", *kind != Kind::Whole),
+        ("release", *release != Release::Present),
+        ("spare_masters", *spare_masters > 0),
+        ("executor", !executor.is_empty()),
+        ("network.latency", latency.is_some()),
+        ("network.loss", *loss != Chance::NEVER),
+        ("network.duplication", *duplication != Chance::NEVER),
+        ("network.stall_timeout", stall_timeout.is_some()),
+        ("network.connect_timeout", connect_timeout.is_some()),
+        ("disk.latency", disk_latency.is_some()),
+        ("disk.stall", *stall != Chance::NEVER),
+        ("host.late", host.late != Chance::NEVER),
+        ("clock.skew", skew.is_some()),
+        ("clock.drift_ppm", *drift_ppm > 0),
     ];
-    let masters = over("masters", cluster.masters.into(), MASTERS_MAX);
-    let agents = over("agents", cluster.agents.count().into(), AGENTS_MAX);
+    let masters = over("masters", (*masters).into(), MASTERS_MAX);
+    let agents = over("agents", agents.count().into(), AGENTS_MAX);
     let keys = named("cluster.", &keys);
     keys.chain(masters).chain(agents).collect()
 }
 
 fn of_step(step: &Step) -> [Option<String>; 4] {
-    let name = step.action.name();
-    let action = match &step.action {
+    #[rustfmt::skip]
+    let Step { action, trigger, repeat, after: _, jitter: _, lasts: _, optional: _ } = step;
+    let name = action.name();
+    let action = match action {
         Action::RollingRestart(restart) => {
-            let release = restart.release.map(|_| "release");
-            let key = release.or(restart.resources.as_ref().map(|_| "resources"));
+            #[rustfmt::skip]
+            let RollingRestart { release, resources, of: _, down: _, pause: _ } = restart;
+            let release = release.map(|_| "release");
+            let key = release.or(resources.as_ref().map(|_| "resources"));
             key.map(|key| format!("{name} with {key}"))
         }
         Action::Operator(request) => match request {
@@ -197,14 +209,14 @@ fn of_step(step: &Step) -> [Option<String>; 4] {
         | Action::Shutdown(_) => None,
         _ => Some(name.to_owned()),
     };
-    let when = match &step.trigger {
+    let when = match trigger {
         Trigger::When(condition) if !lines::is_observed(&condition.occurrence) => {
             Some(format!("when: {}", condition.occurrence))
         }
         _ => None,
     };
     let executors = step.targets().into_iter().any(has_executors);
-    let is_fast = step.repeat.is_some_and(|repeat| repeat.every < EVERY_MIN);
+    let is_fast = repeat.is_some_and(|repeat| repeat.every < EVERY_MIN);
     [
         action,
         when,

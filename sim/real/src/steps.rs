@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tepui_sim::run::Judged;
-use tepui_sim::scenario::{Action, OperatorStep, Partition, Step, Target, Trigger};
+use tepui_sim::scenario::{Action, OperatorStep, Partition, Scenario, Step, Target, Trigger};
 
 /// How often a step is tried again while its target selects no node.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
@@ -24,6 +24,12 @@ pub(crate) enum Planned {
     Resume(Vec<usize>),
     /// Ends the partition with this number.
     Heal(u64),
+}
+
+/// All steps, each with the name of its list and its number there.
+pub(crate) fn numbered(of: &Scenario) -> impl Iterator<Item = ((&'static str, usize), &Step)> {
+    let lists = [("faults", &of.faults), ("operations", &of.operations)].into_iter();
+    lists.flat_map(|(list, steps)| (1..).map(move |entry| (list, entry)).zip(steps))
 }
 
 /// A step of the scenario, and its state in this run.

@@ -6,15 +6,15 @@ use crate::apps::{AppUser, full_id};
 use crate::goals::{Goal, RealOutcome};
 use crate::hosts::{Hosts, Pairs};
 use crate::requests::Requests;
-use crate::steps::{Planned, StepState};
-use crate::watch::Watch;
+use crate::steps::{Planned, StepState, numbered};
+use crate::watch::{Demand, Watch};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tepui_core::rng::Rng;
 use tepui_core::words::counted;
-use tepui_sim::scenario::Trigger;
+use tepui_sim::scenario::{Role, Trigger};
 use tepui_sim::units::show_duration;
 
 /// The longest pause between two readings of the logs, and so the delay of a step with `when`.
@@ -24,6 +24,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 const GOALS_EVERY: Duration = Duration::from_millis(100);
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+/// How long a run without a healing waits at most until the masters notice a silent agent, and then
+/// for the updates to the schedulers. Both as in the simulator.
+const NOTICE_MAX: Duration = Duration::from_secs(15 * 60);
+const UPDATES_TAKE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Trial<'a> {
     pub simulated: &'a Simulated,
@@ -53,7 +58,7 @@ pub(crate) fn run(simulated: &Simulated, folder: &Path, verbose: bool) -> io::Re
         requests: Requests::new(hosts.network.hub()),
         apps: AppUser::new(Requests::new(hosts.network.hub())),
         hosts,
-        watch: Watch::new(folder, verbose)?,
+        watch: Watch::new(verbose),
         rng: Rng::from_seed(simulated.outcome.seed, "real"),
         steps: Vec::new(),
         partitions: BTreeMap::new(),
@@ -63,39 +68,31 @@ pub(crate) fn run(simulated: &Simulated, folder: &Path, verbose: bool) -> io::Re
         goals: Goal::all(simulated),
         progress_at: Duration::ZERO,
     };
-    let lists = [
-        ("faults", &scenario.faults),
-        ("operations", &scenario.operations),
-    ];
-    for (list, steps) in lists {
-        for (entry, step) in (1..).zip(steps) {
-            let at = match step.trigger {
-                Trigger::At(at) => {
-                    Some(at + trial.rng.between(step.after, step.after + step.jitter))
-                }
-                Trigger::When(_) => None,
-            };
-            trial.plan(at, Planned::Step(trial.steps.len()));
-            trial.steps.push(StepState {
-                step,
-                place: (list, entry),
-                occurred: at.is_none().then_some(0),
-                done: 0,
-                ends_at: Duration::ZERO,
-                left: Vec::new(),
-            });
-        }
+    for (place, step) in numbered(scenario) {
+        let at = match step.trigger {
+            Trigger::At(at) => Some(at + trial.rng.between(step.after, step.after + step.jitter)),
+            Trigger::When(_) => None,
+        };
+        trial.plan(at, Planned::Step(trial.steps.len()));
+        trial.steps.push(StepState {
+            step,
+            place,
+            occurred: at.is_none().then_some(0),
+            done: 0,
+            ends_at: Duration::ZERO,
+            left: Vec::new(),
+        });
     }
-    for (app, least) in &scenario.expect.serving {
-        trial
-            .watch
-            .demands
-            .insert(full_id(app), (u64::from(*least), None));
-    }
+    let demands = scenario.expect.serving.iter();
+    let demands = demands.map(|(app, least)| (full_id(app), Demand::new((*least).into())));
+    trial.watch.demands = demands.collect();
     for node in 0..trial.hosts.all.len() {
         trial.hosts.start(node)?;
     }
     trial.await_steps()?;
+    if !scenario.liveness.heal {
+        trial.await_notice()?;
+    }
     if trial.watch.broken.is_none() {
         trial.healed_at = Some(trial.watch.now());
         if scenario.liveness.heal {
@@ -131,6 +128,41 @@ impl Trial<'_> {
         }
     }
 
+    /// Until the masters give up a silent agent, the cluster looks settled, although the fault has
+    /// had no effect yet.
+    fn await_notice(&mut self) -> io::Result<()> {
+        let until = self.watch.now() + NOTICE_MAX;
+        let mut is_open = self.has_unnoticed_agent()?;
+        while is_open && self.watch.now() < until && self.watch.broken.is_none() {
+            is_open = self.has_unnoticed_agent()?;
+            self.advance(self.watch.now() + UPDATES_TAKE)?;
+        }
+        Ok(())
+    }
+
+    fn has_unnoticed_agent(&self) -> io::Result<bool> {
+        let leader = self.watch.leader;
+        let masters = leader.map_or_else(|| self.with_role(Role::Master), |leader| vec![leader]);
+        for (agent, id) in &self.watch.agent_ids {
+            let mut cuts = self.partitions.values().flatten();
+            let is_cut = cuts.any(|(a, b)| {
+                (a == agent && masters.contains(b)) || (b == agent && masters.contains(a))
+            });
+            let host = &self.hosts.all[*agent];
+            let is_silent = is_cut || host.is_paused || host.node.pid().is_none();
+            if is_silent && self.watch.admitted.contains(id) {
+                let pids = self.hosts.processes(*agent)?;
+                if pids
+                    .iter()
+                    .any(|pid| self.watch.processes.contains_key(pid))
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     fn advance(&mut self, until: Duration) -> io::Result<()> {
         loop {
             self.watch.look(&mut self.hosts)?;
@@ -156,7 +188,11 @@ impl Trial<'_> {
                     let planned = next.remove();
                     self.on_planned(planned)?;
                 }
-                _ if now >= until => return Ok(()),
+                _ if now >= until => {
+                    // A stand-in that gets SIGKILL does not record that it ceases to serve.
+                    self.watch.check_processes(|_| true);
+                    return Ok(());
+                }
                 _ => {
                     let at = next.map_or(until, |next| next.key().0);
                     std::thread::sleep(LOOK_EVERY.min(at - now));
@@ -185,7 +221,6 @@ impl Trial<'_> {
             return;
         }
         self.progress_at = now + PROGRESS_EVERY;
-        self.watch.check_processes(|_| true);
         let heals_at = show_duration(self.simulated.plan.scenario.heals_at());
         let open = self.goals.iter().find(|goal| goal.reached.is_none());
         let phase = match open.filter(|goal| !goal.missing.is_empty()) {

@@ -2,12 +2,14 @@
 //! does, and checks the promises about tasks with the simulator's checker.
 
 use crate::hosts::Hosts;
-use crate::lines::{self, Tail};
+use crate::lines;
 use crate::refusals::RUNNING_MAX;
 use crate::timings::Timings;
-use crate::{program, scheduler, stand_in};
+use crate::{program, scheduler};
+use nix::libc::{SIGABRT, SIGSEGV};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tepui_core::ids::{FrameworkId, TaskId};
@@ -25,24 +27,36 @@ pub(crate) const INVARIANTS: [&str; 4] = [
     "tasks.no-false-terminal",
 ];
 
-/// The exit status of a process whose flags are invalid, and of one that has panicked.
+/// The exit status of a process whose flags are invalid.
 const EXIT_USAGE: i32 = 2;
-const EXIT_PANIC: i32 = 101;
 
-/// What the latest lines of a scheduler's present process report.
-#[derive(Default)]
-pub(crate) struct Status {
-    pub is_subscribed: bool,
-    /// What it still has to do; empty if nothing.
-    pub missing: String,
+/// A demand of `expect.serving`.
+pub(crate) struct Demand {
+    pub least: u64,
+    /// The fewest that have served since enough first did, and how many faults had begun by then.
+    pub met: Option<(u64, u64)>,
 }
 
+impl Demand {
+    pub fn new(least: u64) -> Demand {
+        let met = (least == 0).then_some((0, 0));
+        Demand { least, met }
+    }
+}
+
+/// When the run began, also as a [`lines::time_of_day`].
+struct Began(Instant, u64);
+
+impl Default for Began {
+    fn default() -> Began {
+        Began(Instant::now(), lines::time_of_day())
+    }
+}
+
+#[derive(Default)]
 pub(crate) struct Watch {
-    began: Instant,
-    /// The [`lines::time_of_day`] of `began`.
-    began_at: u64,
+    began: Began,
     is_verbose: bool,
-    starts: Tail,
     /// The processes of tasks that ran when they were last checked, by their ids.
     pub processes: BTreeMap<u32, (FrameworkId, TaskId)>,
     pub tasks: TaskChecker,
@@ -59,8 +73,11 @@ pub(crate) struct Watch {
     serves: BTreeMap<u32, String>,
     /// The apps of the processes that have begun to serve since the steps were last checked.
     pub healthy: Vec<String>,
-    /// How many instances of an app must serve, and the fewest since so many first did.
-    pub demands: BTreeMap<String, (u64, Option<u64>)>,
+    pub demands: BTreeMap<String, Demand>,
+    /// The ids of the agents that the masters have not given up.
+    pub admitted: BTreeSet<String>,
+    /// The ids of the frameworks that the masters have removed.
+    pub removed: BTreeSet<String>,
     /// The ids of the agents whose drain has not ended.
     pub draining: BTreeSet<String>,
     /// When the leader failed or was cut off, and whether there was an election since.
@@ -68,7 +85,8 @@ pub(crate) struct Watch {
     /// The id with which each agent has registered last.
     pub agent_ids: BTreeMap<usize, String>,
     pub frameworks: BTreeMap<usize, FrameworkId>,
-    pub statuses: BTreeMap<usize, Status>,
+    /// Whether each scheduler's present process is subscribed, and what it still has to do.
+    pub statuses: BTreeMap<usize, (bool, String)>,
     /// What has happened at which node since the steps were last checked.
     pub occurrences: Vec<(String, Option<usize>)>,
     /// The first promise that was broken.
@@ -77,35 +95,15 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// The run begins with this call.
-    pub fn new(folder: &Path, is_verbose: bool) -> io::Result<Watch> {
-        Ok(Watch {
-            began: Instant::now(),
-            began_at: lines::time_of_day(),
+    pub fn new(is_verbose: bool) -> Watch {
+        Watch {
             is_verbose,
-            starts: Tail::create(&folder.join(stand_in::STARTS))?,
-            processes: BTreeMap::new(),
-            tasks: TaskChecker::default(),
-            timings: Timings::default(),
-            counts: BTreeMap::new(),
-            leader: None,
-            last_leader: None,
-            instance: None,
-            instances: BTreeSet::new(),
-            serves: BTreeMap::new(),
-            healthy: Vec::new(),
-            demands: BTreeMap::new(),
-            draining: BTreeSet::new(),
-            lost: None,
-            agent_ids: BTreeMap::new(),
-            frameworks: BTreeMap::new(),
-            statuses: BTreeMap::new(),
-            occurrences: Vec::new(),
-            broken: None,
-        })
+            ..Watch::default()
+        }
     }
 
     pub fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.began.0.elapsed()
     }
 
     pub fn count(&mut self, name: &'static str, more: u64) {
@@ -135,9 +133,10 @@ impl Watch {
         };
         let count = self.serving(&app);
         self.show(self.now(), "*", &format!("{count} of {app} serve"));
-        if let Some((least, fewest)) = self.demands.get_mut(&app) {
-            let first = (count >= *least).then_some(count);
-            *fewest = fewest.map(|fewest| fewest.min(count)).or(first);
+        if let Some(Demand { least, met }) = self.demands.get_mut(&app) {
+            let faults = self.counts.get("faults").copied().unwrap_or(0);
+            let first = (count >= *least).then_some((count, faults));
+            *met = met.map(|(few, faults)| (few.min(count), faults)).or(first);
         }
     }
 
@@ -171,16 +170,16 @@ impl Watch {
             let status = host.node.running.as_mut().map(|it| it.child.try_wait());
             ended.extend(status.transpose()?.flatten().map(|status| (node, status)));
             while let Some(line) = host.log.line()? {
-                let line = lines::split(&line, self.began_at);
-                found.extend(line.map(|(at, text)| (at, node, text.to_owned())));
+                found.extend(
+                    self.read(&host.name, &line)
+                        .map(|(at, text)| (at, node, text)),
+                );
             }
         }
         // The starts are read after the logs, so that each precedes all states of its task.
-        while let Some(line) = self.starts.line()? {
-            match line
-                .strip_prefix(program::SERVES)
-                .and_then(|rest| rest.split_once(' '))
-            {
+        while let Some(line) = hosts.starts.line()? {
+            let serves = line.strip_prefix(program::SERVES);
+            match serves.and_then(|rest| rest.split_once(' ')) {
                 Some((pid, app)) => self.on_serves(pid.parse().map_err(io::Error::other)?, app),
                 None => self.on_start(&line)?,
             }
@@ -202,7 +201,9 @@ impl Watch {
             match status.code() {
                 Some(0) => host.has_left = true,
                 Some(EXIT_USAGE) => return Err(io::Error::other(format!("{} {found}", host.name))),
-                Some(EXIT_PANIC) => self.judge(Broken::unless(false, "no-panic", || found)),
+                _ if matches!(status.signal(), Some(SIGABRT | SIGSEGV)) => {
+                    self.on_panic(&host.name, &found);
+                }
                 _ => {
                     self.show(self.now(), &host.name, &found);
                     self.count("halts", 1);
@@ -211,6 +212,20 @@ impl Watch {
             }
         }
         Ok(())
+    }
+
+    /// The time and the text of a line in the log of the node `name`, if it has a time.
+    fn read(&mut self, name: &str, line: &str) -> Option<(Duration, String)> {
+        // A process may outlive the panic of one of its threads.
+        if line.starts_with("thread '") && line.contains(" panicked at ") {
+            self.on_panic(name, line);
+        }
+        lines::split(line, self.began.1).map(|(at, text)| (at, text.to_owned()))
+    }
+
+    fn on_panic(&mut self, name: &str, text: &str) {
+        let found = || format!("{name}: {text}");
+        self.judge(Broken::unless(false, "no-panic", found));
     }
 
     fn judge(&mut self, result: Result<(), Broken>) {
@@ -286,14 +301,8 @@ impl Watch {
             let _ = self.on_state(self.instance, key, state);
         } else if let Some(status) = text.strip_prefix(scheduler::STATUS) {
             let (is_subscribed, missing) = status.split_once(' ').unwrap_or_default();
-            let (is_subscribed, missing) = (is_subscribed == "true", missing.to_owned());
-            self.statuses.insert(
-                node,
-                Status {
-                    is_subscribed,
-                    missing,
-                },
-            );
+            let status = (is_subscribed == "true", missing.to_owned());
+            self.statuses.insert(node, status);
         }
         if let Some(occurrence) = occurrence {
             self.on_occurrence(at, node, occurrence, text);
@@ -302,6 +311,14 @@ impl Watch {
 
     fn on_occurrence(&mut self, at: Duration, node: usize, occurrence: &str, text: &str) {
         self.occurrences.push((occurrence.to_owned(), Some(node)));
+        // The lines about agents and frameworks have the id as their second word.
+        let id = text.split(' ').nth(1).unwrap_or_default();
+        match occurrence {
+            "agent-registered" | "agent-reregistered" => drop(self.admitted.insert(id.into())),
+            "agent-unreachable" | "agent-removed" | "agent-gone" => drop(self.admitted.remove(id)),
+            "framework-removed" => drop(self.removed.insert(id.into())),
+            _ => {}
+        }
         match occurrence {
             "leader-elected" => {
                 let before = self.last_leader.replace(node);
@@ -325,16 +342,10 @@ impl Watch {
             }
             "instance-demoted" => drop(self.instance.take_if(|instance| *instance == node)),
             "subscribed" => {
-                let id = text
-                    .split(' ')
-                    .nth(2)
-                    .and_then(|id| FrameworkId::new(id).ok());
+                let id = FrameworkId::new(text.split(' ').nth(2).unwrap_or_default()).ok();
                 self.frameworks.extend(id.map(|id| (node, id)));
             }
-            "agent-drained" | "agent-reactivated" | "agent-gone" => {
-                self.draining
-                    .remove(text.split(' ').nth(1).unwrap_or_default());
-            }
+            "agent-drained" | "agent-reactivated" | "agent-gone" => drop(self.draining.remove(id)),
             "agent-registered" => self.count("agents_admitted", 1),
             "agent-unreachable" => self.count("agents_unreachable", 1),
             "agent-removed" => self.count("agents_removed", 1),
@@ -372,4 +383,46 @@ impl Watch {
 fn task_key(text: &str) -> Option<(FrameworkId, TaskId)> {
     let (framework, task) = text.split_once(' ')?;
     FrameworkId::new(framework).ok().zip(TaskId::new(task).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The invariant that these starts of processes and states of one task break.
+    fn broken_by(events: &[&str]) -> Option<&'static str> {
+        let mut watch = Watch::default();
+        for event in events {
+            match *event {
+                "runs" => watch
+                    .on_start(&format!("{} F t", std::process::id()))
+                    .unwrap(),
+                "ran" => watch.on_start(&format!("{} F t", u32::MAX)).unwrap(),
+                state => {
+                    let line = format!("{}TASK_{state} F t", scheduler::RECEIVED);
+                    watch.on_line(Duration::ZERO, (0, "web"), &line);
+                }
+            }
+        }
+        watch.broken.map(|broken| broken.invariant)
+    }
+
+    #[test]
+    fn each_invariant_can_break() {
+        assert_eq!(broken_by(&["ran", "ran", "RUNNING", "FINISHED"]), None);
+        let cases = [
+            ["runs", "runs"],
+            ["FINISHED", "RUNNING"],
+            ["RUNNING", "STARTING"],
+            ["runs", "KILLED"],
+        ];
+        assert_eq!(cases.map(|case| broken_by(&case)), INVARIANTS.map(Some));
+    }
+
+    #[test]
+    fn a_panic_counts_although_its_process_lives() {
+        let mut watch = Watch::default();
+        watch.read("a", "thread 'worker' (7) panicked at src/a.rs:1:2:");
+        assert_eq!(watch.broken.unwrap().invariant, "no-panic");
+    }
 }
