@@ -42,11 +42,11 @@ const REASONS: [&str; 4] = [
      host it can take less than the simulator assumes: here the messages cross no wire, and tasks \
      have no isolation.",
     "Failover and re-registration in `crash` and `rolling_restart`: the connections break at \
-     once, so nobody waits for a timeout. Most of the time is random waits, by the same code on \
-     both sides: up to 40 ms until a follower asks for votes, and up to 100 ms between the first \
-     attempts of an agent or a scheduler to find the leader. An attempt that comes before the \
-     election, or goes to the dead master, costs another wait. So single failovers differ \
-     tenfold, and the two medians can differ by a quarter through chance alone.",
+     once, so nobody waits for a timeout. On an idle host, most of the time is random waits, by \
+     the same code on both sides: up to 40 ms until a follower asks for votes, and up to 100 ms \
+     between the first attempts of an agent or a scheduler to find the leader. An attempt that \
+     comes before the election, or goes to the dead master, costs another wait. So single \
+     failovers can differ tenfold, and the two medians by a quarter, through chance alone.",
     "The simulator also gives no time to some real work after a crash: the kernel ends the \
      process before it closes its sockets, and all other nodes then connect, handle messages and \
      write their logs at once, on the cores of one host. A later election makes more attempts \

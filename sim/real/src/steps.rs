@@ -18,8 +18,9 @@ const WIPE_LASTS: Duration = Duration::from_millis(500);
 /// Something to do at a planned time.
 pub(crate) enum Planned {
     Step(usize),
-    /// Restarts the next process of the rolling restart of this step.
-    Roll(usize),
+    /// Restarts the last of these processes for this step, and later the others. Each repetition
+    /// has its own list, because it may begin before the one before it has ended.
+    Roll(usize, Vec<usize>),
     Start(Vec<usize>),
     Resume(Vec<usize>),
     /// Ends the partition with this number.
@@ -42,21 +43,21 @@ pub(crate) struct StepState<'a> {
     pub done: u32,
     /// When the fault of its last execution ends.
     pub ends_at: Duration,
-    /// The processes that its rolling restart has not restarted yet, in reverse order.
-    pub left: Vec<usize>,
+    /// How many processes its rolling restart has not restarted yet.
+    pub left: usize,
 }
 
 impl StepState<'_> {
     /// Whether the step has happened as often as it says, and its fault has ended.
     pub fn is_over(&self, now: Duration) -> bool {
         let times = self.step.repeat.map_or(Some(1), |repeat| repeat.times);
-        times.is_some_and(|times| self.done >= times) && self.left.is_empty() && self.ends_at <= now
+        times.is_some_and(|times| self.done >= times) && self.left == 0 && self.ends_at <= now
     }
 
     /// `Some` if the step should have happened more often.
     pub fn omitted(&self) -> Option<Judged> {
         let wanted = self.step.repeat.and_then(|it| it.times).unwrap_or(1);
-        let found = match (self.left.len(), self.done) {
+        let found = match (self.left, self.done) {
             _ if self.step.optional => return None,
             (0, done) if done >= wanted => return None,
             (0, done) => format!("{done} of {wanted} times before the healing"),
@@ -95,7 +96,7 @@ impl<'a> Trial<'a> {
     pub fn on_planned(&mut self, planned: Planned) -> io::Result<()> {
         match planned {
             Planned::Step(index) => return self.on_step(index),
-            Planned::Roll(index) => return self.roll(index),
+            Planned::Roll(index, left) => return self.roll(index, left),
             Planned::Start(nodes) => {
                 for node in nodes {
                     if self.hosts.start(node)? {
@@ -157,8 +158,7 @@ impl<'a> Trial<'a> {
                 let (mut left, leader) = (self.resolve(&restart.of), self.watch.leader);
                 left.sort_by_key(|node| std::cmp::Reverse((Some(*node) == leader, *node)));
                 let found = !left.is_empty();
-                self.steps[index].left = left;
-                return self.roll(index).map(|()| found);
+                return self.roll(index, left).map(|()| found);
             }
             Action::Partition(partition) => return self.part(partition, step.lasts),
             Action::Heal => return self.heal_network().map(|()| true),
@@ -236,17 +236,18 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    fn roll(&mut self, index: usize) -> io::Result<()> {
-        let StepState { step, left, .. } = &mut self.steps[index];
-        let (action @ Action::RollingRestart(restart), Some(node)) = (&step.action, left.pop())
-        else {
+    fn roll(&mut self, index: usize, mut left: Vec<usize>) -> io::Result<()> {
+        let action = &self.steps[index].step.action;
+        let (Action::RollingRestart(restart), Some(node)) = (action, left.pop()) else {
             return Ok(());
         };
+        self.steps[index].left = left.len();
         self.watch
             .announce(&format!("restarted: {}", self.hosts.all[node].name));
         self.end(&[node], action)?;
         self.plan(Some(restart.down.0), Planned::Start(vec![node]));
-        self.plan(Some(restart.down.0 + restart.pause.0), Planned::Roll(index));
+        let next = restart.down.0 + restart.pause.0;
+        self.plan(Some(next), Planned::Roll(index, left));
         Ok(())
     }
 

@@ -80,7 +80,7 @@ pub(crate) fn run(simulated: &Simulated, folder: &Path, verbose: bool) -> io::Re
             occurred: at.is_none().then_some(0),
             done: 0,
             ends_at: Duration::ZERO,
-            left: Vec::new(),
+            left: 0,
         });
     }
     let demands = scenario.expect.serving.iter();
