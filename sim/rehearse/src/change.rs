@@ -52,6 +52,8 @@ pub struct Change {
     pub added: (usize, usize),
     /// For the same trials: no role has a limit.
     pub is_unlimited: bool,
+    /// Instances that wait already compete for the room that the change frees.
+    pub has_rivals: bool,
 }
 
 fn missing(message: String) -> Failure {
@@ -108,6 +110,7 @@ impl Change {
             within: flags.within,
             added: (0, 0),
             is_unlimited: false,
+            has_rivals: false,
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
             let defined = change.define(file, twin, originals);
@@ -272,6 +275,16 @@ impl Change {
         ]
     }
 
+    /// The apps that are not changed, and have instances that wait.
+    pub fn rivals<'a>(&self, twin: &'a Twin) -> Vec<&'a str> {
+        let waits = twin.apps.iter().filter(|(id, service)| {
+            // The instances of these apps wait for certain hosts, not for room.
+            let is_bound = service.app.every_agent || service.app.is_resident();
+            !is_bound && service.app.instances > twin.running(id) && !self.after.contains_key(*id)
+        });
+        waits.map(|(id, _)| &**id).collect()
+    }
+
     /// How long a run goes on after the change is done, which can be before the first crash.
     pub fn aftermath(&self) -> Duration {
         let crashes = self.programs.crashes_after.filter(|_| self.deploys());
@@ -310,7 +323,7 @@ fn same_program(old: &App, new: &App) -> bool {
     let parts = |app: &App| {
         let checks = Vec::from_iter(app.health_checks.iter().map(|one| {
             let path = one.path.as_deref().filter(|path| *path != "/");
-            (path, &one.command)
+            (path, &one.command, one.ignore_http_1xx, one.ipv6)
         }));
         let labels = Vec::from_iter(app.ports.iter().map(|port| &port.labels));
         let user = app.user.as_deref().unwrap_or_default();

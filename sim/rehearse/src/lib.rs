@@ -152,11 +152,12 @@ fn conclude(
         .as_ref()
         .map(|file| command_line(&["sim", "run", file]));
     write(outputs.scenario.as_deref(), &|| {
-        scenario::text(player.twin, change, shown.seed)
+        scenario::text(player.twin, change, shown.seed, shown.draw)
     })?;
     if outputs.html.is_some() || outputs.svg.is_some() {
-        let plan = player.plan(change, shown.seed, file.as_deref().unwrap_or("rehearsal"))?;
-        let mut story = explain::story(&plan, &explain::outcome(&plan, shown.seed));
+        let name = file.as_deref().unwrap_or("rehearsal");
+        let plan = player.plan(change, [shown.seed, shown.draw], name)?;
+        let mut story = explain::story(&plan, &explain::outcome(&plan, shown.draw));
         story.title = format!("Rehearsal of {}", words::what(change, shown.seed));
         story.answer.clone_from(&answer);
         story.repeat = repeat.clone().unwrap_or_default();

@@ -64,10 +64,33 @@ impl Rehearsal {
         let mut all = Rehearsal::of(change, played);
         if all.goes_on(runs) {
             say(&format!("So far: {}", all.answer()));
+        }
+        if let Some(lost) = all.with_rivals(player, runs)? {
+            return Ok(Some(lost));
+        }
+        if all.goes_on(runs) {
             all = all.with_more(player, runs)?;
         }
         all.reduce(player)?;
         Ok(Some(all))
+    }
+
+    /// Runs in which instances that wait already compete, if one of them goes wrong. There are few,
+    /// because each lasts until its deadline if these instances find no room.
+    fn with_rivals(&self, player: &Player<'_>, runs: u64) -> Result<Option<Rehearsal>, Failure> {
+        let mut change = self.change.clone();
+        let rivals = change.rivals(player.twin);
+        if self.wrong > 0 || rivals.is_empty() {
+            return Ok(None);
+        }
+        change.has_rivals = true;
+        let played = player.many(&change, &(1..=FIRST.min(runs)))?;
+        let mut all = Rehearsal::of(change, played);
+        all.notes.push(format!(
+            "Instances of {} wait already, and take room that the change needs.",
+            words::some(&rivals)
+        ));
+        Ok((all.wrong > 0).then_some(all))
     }
 
     fn of(change: Change, runs: Vec<Played>) -> Rehearsal {

@@ -3,7 +3,7 @@
 use crate::change::Change;
 use crate::runs::{Played, Player, Serving, Wrong};
 use crate::strip::items_at;
-use crate::words::time;
+use crate::words::{some, time};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tepui_core::placement::{Amounts, Dimension};
@@ -42,6 +42,7 @@ pub fn find(player: &Player<'_>, change: &Change, failed: &[&Played]) -> Vec<Str
         trials.extend(longer(player, change, run));
     }
     trials.extend(working_program(change));
+    trials.extend(without_rivals(player, change));
     trials.retain(|(_, other)| helps(other));
     let agents = is_stuck.then(|| more_agents(player, change, run, &helps));
     let texts = trials.into_iter().map(|(text, _)| text);
@@ -143,6 +144,13 @@ fn working_program(change: &Change) -> Option<(String, Change)> {
     })
 }
 
+fn without_rivals(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {
+    let mut other = change.clone();
+    let rivals = some(&change.rivals(player.twin));
+    let text = format!("Scale {rivals} down to the instances that run, until the change is done");
+    std::mem::take(&mut other.has_rivals).then_some((text, other))
+}
+
 fn without_limits(player: &Player<'_>, change: &Change) -> Option<(String, Change)> {
     let twin = player.twin;
     let (role, _) = twin.snapshot.roles.0.iter().find(|(role, settings)| {
@@ -153,7 +161,7 @@ fn without_limits(player: &Player<'_>, change: &Change) -> Option<(String, Chang
         ..change.clone()
     };
     Some((
-        format!("Lift the limit of role {role}; see `tepui quota`"),
+        format!("Lift the limit of role {role}, which keeps offers too small; see `tepui quota`"),
         other,
     ))
 }

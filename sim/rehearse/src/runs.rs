@@ -16,6 +16,11 @@ use tepui_sim::time::SimTime;
 /// The exit code if the simulation itself failed.
 pub const BROKEN: u8 = 6;
 
+/// Placed instances take random ports, and one may take the fixed port of another. The run is then
+/// made again with other random numbers: the seed plus a multiple of the step.
+const DRAWS_MAX: u64 = 20;
+const DRAW_STEP: u64 = 1_000_000;
+
 /// How many instances of one app served in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Serving {
@@ -44,6 +49,8 @@ pub enum Wrong {
 #[derive(Clone, Debug)]
 pub struct Played {
     pub seed: u64,
+    /// The seed that the simulator received.
+    pub draw: u64,
     pub wrong: Option<Wrong>,
     /// From the beginning of the change until it was done, or the run ended.
     pub took: Duration,
@@ -61,17 +68,26 @@ pub struct Player<'a> {
 }
 
 impl Player<'_> {
-    /// The plan of a seed. `file` is the name of its scenario.
-    pub fn plan(&self, change: &Change, seed: u64, file: &str) -> Result<Plan, Failure> {
-        let scenario = tepui_sim::scenario::parse(file, &scenario::text(self.twin, change, seed));
+    /// The plan of a seed and a draw. `file` is the name of its scenario.
+    pub fn plan(&self, change: &Change, seeds: [u64; 2], file: &str) -> Result<Plan, Failure> {
+        let text = scenario::text(self.twin, change, seeds[0], seeds[1]);
+        let scenario = tepui_sim::scenario::parse(file, &text);
         let schedulers = tepui_definitions::schedulers();
         let plan = scenario.and_then(|scenario| Plan::new(file, scenario, &schedulers));
         plan.map_err(|bad| Failure::usage(bad.to_string()))
     }
 
     pub fn one(&self, change: &Change, seed: u64) -> Result<Played, Failure> {
-        let outcome = explain::outcome(&self.plan(change, seed, "the change")?, seed);
-        Ok(self.judge(change, &outcome))
+        let mut draw = seed;
+        loop {
+            let outcome = explain::outcome(&self.plan(change, [seed, draw], "the change")?, draw);
+            let mut judged = outcome.judged.iter();
+            let is_placed = !judged.any(|one| one.expectation == "placed" && !one.held);
+            draw += DRAW_STEP;
+            if is_placed || draw > DRAWS_MAX * DRAW_STEP || self.is_interrupted() {
+                return Ok(self.judge(change, seed, &outcome));
+            }
+        }
     }
 
     /// The results by seed. After Ctrl-C, the last ones are missing.
@@ -106,8 +122,7 @@ impl Player<'_> {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    fn judge(&self, change: &Change, outcome: &Outcome) -> Played {
-        let seed = outcome.seed;
+    fn judge(&self, change: &Change, seed: u64, outcome: &Outcome) -> Played {
         let placed = outcome
             .gauges
             .get("placed")
@@ -131,10 +146,18 @@ impl Player<'_> {
             .values()
             .filter_map(|gauge| gauge.points.last());
         let last_change = changes.map(|(at, _)| *at).max().unwrap_or(begin);
+        let open = outcome.gauges.get("deployments");
+        let open = open.and_then(|gauge| gauge.points.last());
+        let is_done = open.is_some_and(|(_, count)| *count == 0)
+            && apps.values().all(|one| one.at_end >= one.wanted);
+        // That the rivals still wait is not the fault of the change.
+        let is_excused =
+            |wrong: &Wrong| change.has_rivals && is_done && matches!(wrong, Wrong::NotDone(_));
         Played {
             seed,
+            draw: outcome.seed,
             last_change: last_change.since(begin.min(last_change)),
-            wrong: wrong(outcome, &apps),
+            wrong: wrong(outcome, &apps).filter(|wrong| !is_excused(wrong)),
             took: end.since(begin.min(end)).saturating_sub(change.aftermath()),
             events: outcome.events,
             apps,

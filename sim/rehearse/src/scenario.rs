@@ -26,6 +26,9 @@ const SCALARS: [Dimension; 4] = [
 /// The master has noticed a lost host after this time: five pings have had no answer.
 const LOSS_NOTICED: Duration = Duration::from_secs(100);
 
+/// Of each app, at most this many instances that wait already are simulated.
+const WAITING_MAX: usize = 100;
+
 /// The cluster of one run.
 struct Stage<'a> {
     twin: &'a Twin,
@@ -38,6 +41,8 @@ struct Stage<'a> {
 
 /// The existing apps that the run of a seed simulates.
 pub fn simulated<'a>(twin: &'a Twin, change: &Change, seed: u64) -> BTreeMap<&'a str, &'a Service> {
+    let rivals = change.has_rivals.then(|| change.rivals(twin));
+    let rivals = rivals.unwrap_or_default();
     let concerned = twin.apps.iter().filter(|(id, service)| {
         // An app that runs on every agent only loses that instance.
         let moves = || {
@@ -46,6 +51,7 @@ pub fn simulated<'a>(twin: &'a Twin, change: &Change, seed: u64) -> BTreeMap<&'a
         };
         change.after.contains_key(*id)
             || change.at_least.contains_key(*id)
+            || rivals.binary_search(&id.as_str()).is_ok()
             || !service.app.every_agent && moves()
     });
     concerned.map(|(id, service)| (&**id, service)).collect()
@@ -69,8 +75,8 @@ pub fn jobs<'a>(twin: &'a Twin, change: &'a Change, seed: u64) -> Vec<&'a Value>
         .collect()
 }
 
-/// The scenario of a seed.
-pub fn text(twin: &Twin, change: &Change, seed: u64) -> String {
+/// The scenario of a seed. `draw` is the seed that the simulator receives.
+pub fn text(twin: &Twin, change: &Change, seed: u64, draw: u64) -> String {
     let apps = simulated(twin, change, seed);
     let mut is_simulated = vec![false; twin.snapshot.running.len()];
     for task in apps.values().flat_map(|service| &service.tasks) {
@@ -86,7 +92,7 @@ pub fn text(twin: &Twin, change: &Change, seed: u64) -> String {
     let mut text = format!(
         "# One run of `tepui rehearse`. The agents and quotas have what is left by the tasks that\n\
          # are not simulated. Commands, variables and secrets are left out.\n\
-         seed: {seed}\ncluster:\n  masters: 1\n"
+         seed: {draw}\ncluster:\n  masters: 1\n"
     );
     let mut section = |key: &str, entries: Vec<Value>| {
         if !entries.is_empty() {
@@ -249,11 +255,16 @@ impl Stage<'_> {
     fn workload(&self) -> Vec<Value> {
         let role = |index: usize| self.twin.roles[index].as_deref().unwrap_or("*");
         let (mut definitions, mut placed) = (Vec::new(), Map::new());
+        let rivals = self.change.rivals(self.twin);
         for (id, service) in &self.apps {
             let mut definition = service.definition.clone();
             // Instances that wait already must not count against the change.
             if !service.app.every_agent {
-                definition["instances"] = service.tasks.len().into();
+                let mut count = service.tasks.len();
+                if self.change.has_rivals && rivals.binary_search(id).is_ok() {
+                    count = (service.app.instances as usize).min(count + WAITING_MAX);
+                }
+                definition["instances"] = count.into();
             }
             definition["dependencies"] = json!([]);
             definitions.push(definition);

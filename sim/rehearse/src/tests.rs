@@ -1,6 +1,6 @@
 //! Rehearsals on saved copies.
 
-use crate::{Flags, copy, rehearse};
+use crate::{Change, Flags, Twin, copy, rehearse};
 use clap::Parser;
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -270,4 +270,52 @@ fn a_group_replaces_its_apps_in_all_forms_of_definitions() {
     folder.write("group.json", &group);
     folder.expect("@group.json --scenario @s.yaml", 0, &["Fits."]);
     assert!(!folder.read("s.yaml").contains("hunter2"));
+}
+
+fn add_app(copy: &mut Value, definition: &Value) {
+    let apps = copy["apps"]["items"].as_array_mut().unwrap();
+    apps.push(json!({ "definition": definition, "status": "waiting" }));
+}
+
+#[test]
+fn an_instance_that_waits_already_takes_the_room_that_an_upgrade_frees() {
+    for (cpus, code, part) in [(2.5, 1, "Scale /batch down"), (5.0, 0, "Fits.")] {
+        let batch = json!({ "id": "/batch", "cpus": cpus });
+        let folder = Folder::with(|copy| add_app(copy, &batch));
+        folder.write("shop.json", &shop(0.75));
+        folder.expect("@shop.json --within 2min", code, &[part]);
+    }
+}
+
+#[test]
+fn a_random_port_of_a_placed_instance_does_not_keep_out_a_fixed_one() {
+    let folder = Folder::with(|copy| {
+        copy["slaves"][0]["resources"]["ports"] = "[28125-28129]".into();
+        let shop = &mut copy["apps"]["items"][1]["definition"];
+        (shop["requirePorts"], shop["portDefinitions"]) = (true.into(), json!([{ "port": 28125 }]));
+        let tasks = copy["frameworks"][1]["tasks"].as_array_mut().unwrap();
+        tasks.retain(|task| task["slave_id"] == "f15de2fb-1.1-S0");
+    });
+    let words = "--scale /api=2 --at-least /shop=1 --runs 12 --within 1min";
+    folder.expect(words, 0, &["Fits."]);
+}
+
+#[test]
+fn each_setting_of_a_health_check_replaces_instances() {
+    let old = shop(1.0);
+    let twin = Twin::of("copy", &serde_json::from_str(VERSION_1).unwrap()).unwrap();
+    let flags = Arguments::parse_from(["rehearse", "shop.json"]).flags;
+    let originals = [("/shop".to_owned(), old.clone())].into();
+    let stripped = |file: &Value| {
+        let change = Change::of(&flags, Some(file), &twin, Some(&originals));
+        change.unwrap().definitions
+    };
+    for (key, value) in [
+        ("ignoreHttp1xx", json!(true)),
+        ("ipProtocol", json!("IPv6")),
+    ] {
+        let mut new = old.clone();
+        new["healthChecks"][0][key] = value;
+        assert_ne!(stripped(&new), stripped(&old), "{key}");
+    }
 }

@@ -32,7 +32,7 @@ fn between([least, most]: [Duration; 2]) -> String {
     }
 }
 
-fn some(names: &[&str]) -> String {
+pub fn some(names: &[&str]) -> String {
     match names.len().saturating_sub(NAMED) {
         0 => names.join(", "),
         more => format!("{} and {more} more", names[..NAMED].join(", ")),
@@ -216,7 +216,7 @@ fn doubts(twin: &Twin, change: &Change, seed: u64) -> Vec<String> {
     if !unsettled.is_empty() {
         all.push(format!(
             "Not all instances of {} serve now. Those that run count as serving, and those that \
-             wait are left out, though they may take room first.",
+             wait compete for room in the first runs only.",
             some(&unsettled)
         ));
     }

@@ -6,7 +6,7 @@ use crate::text::counted;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::placement::{self, Capacity, Devices, Dimension, GPUS_MAX, Shape};
-use tepui_plan::cluster::roles::RoleSettings;
+use tepui_plan::cluster::roles::{RoleSettings, covers};
 use tepui_plan::cluster::{self, Constraint, Demand, Machine, Running, Snapshot};
 use tepui_plan::fit::Occupied;
 use tepui_plan::fit::explain::obstacle_in_words;
@@ -19,6 +19,8 @@ const SHAPES_MAX: usize = 200;
 
 /// The application of the tasks that constraints count.
 const COUNTED: &str = "counted";
+
+const GUARANTEED: &str = "the rest is kept free for the guarantees of other roles";
 
 /// How a running task takes part.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,7 +55,39 @@ impl NewTasks<'_> {
             role: self.role.into(),
             application: COUNTED.into(),
         };
-        place(&mut Occupied::of(&snapshot), &demand, count)
+        place(&mut Occupied::of(&snapshot), &demand, count)?;
+        let (fit, why) = (self.beside_guarantees(cluster, part), GUARANTEED.into());
+        if fit < count { Err((fit, why)) } else { Ok(()) }
+    }
+
+    /// How many tasks fit into what the master does not keep free for other roles.
+    fn beside_guarantees(&self, cluster: &Cluster, part: &dyn Fn(&Task) -> Part) -> u64 {
+        let (mut kept, mut own) = (Amounts::ZERO, Amounts::ZERO);
+        // The guarantee of a role includes those of the roles below it.
+        for role in cluster.roles().values() {
+            let unused = role.guarantee.without(&role.consumed);
+            if covers(&role.name, self.role) {
+                own += unused;
+                own += role.reserved;
+            } else if !role.name.contains('/') {
+                kept += unused;
+            }
+        }
+        let mut free = Amounts::ZERO;
+        let agents = cluster.agents().values();
+        for agent in agents.filter(|agent| agent.state == AgentState::InUse) {
+            free += agent.free;
+            free += cluster.offered_on(&agent.id);
+        }
+        let tasks = cluster.tasks().iter().filter(|task| task.occupies);
+        (tasks.filter(|task| part(task) == Part::Ends)).for_each(|task| free += task.resources);
+        let mut left = free.without(&kept);
+        // This may count some room twice, which is better than a refusal without a cause.
+        left += own;
+        let [each, kept, left] = [self.each, kept, left].map(|a| [a.cpus, a.mem, a.disk, a.gpus]);
+        let limited = (0..each.len()).filter(|one| each[*one] > 0 && kept[*one] > 0);
+        let fit = limited.map(|one| (left[one] / each[one]) as u64);
+        fit.min().unwrap_or(u64::MAX)
     }
 }
 
