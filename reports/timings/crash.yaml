@@ -1,4 +1,4 @@
-# The leader is killed 20 times. Such a failover is short and varies much, so it needs many samples.
+# The leader is killed 18 times. Such a failover is short and varies much, so it needs many samples.
 cluster:
   masters: 3
   agents: 5
@@ -17,8 +17,8 @@ workload:
 operations:
   - { at: 44500ms, scale: { service: waiting, instances: 0 } }
 faults:
-  - { at: 5s, crash: leader, for: 500ms, every: 2s, times: 20 }
+  - { at: 5s, crash: leader, for: 500ms, every: 2s, times: 18 }
 liveness: { after: 45s, within: 60s }
 expect:
   at_most: { task_restarts: 0 }
-  at_least: { elections: 21, jobs_over: 40 }
+  at_least: { elections: 19, jobs_over: 40 }

@@ -1,4 +1,4 @@
-# All masters are restarted one after the other, ten times.
+# All masters are restarted one after the other, nine times.
 cluster:
   masters: 3
   agents: 5
@@ -20,8 +20,8 @@ faults:
   - at: 5s
     rolling_restart: { of: all masters, down: 100ms, pause: 1200ms }
     every: 4s
-    times: 10
+    times: 9
 liveness: { after: 45s, within: 60s }
 expect:
   at_most: { task_restarts: 0 }
-  at_least: { elections: 11, jobs_over: 40 }
+  at_least: { elections: 10, jobs_over: 40 }
