@@ -42,11 +42,12 @@ fn run(
     let record = arguments.and_then(|arguments| arguments.record.as_ref());
     let tracer = pacer.as_ref().map(|_| Tracer::new(Trace::default()));
     let options = Options {
-        timeline: !show.json || tracer.is_some(),
+        timeline: !show.json || tracer.is_some() || !show.app.is_empty(),
         chatty: show.verbose && !show.json,
         record: record.is_some(),
     };
     let filter = filter(show)?;
+    check_page(plan, show)?;
     let flags = pacer.as_ref().map(|pacer| pacer.flags());
     let caught = catch(|| {
         let mut run = Run::new(plan, seed, options).filtered(&filter);
@@ -85,6 +86,11 @@ fn run(
         print::outcome(&outcome);
     }
     add_story(plan, &outcome, show, &filter, tracer.as_ref())?;
+    // Users may create apps during a run, so a name cannot be checked before it.
+    for app in timeline.unnamed_apps() {
+        let app = tepui_show::plain(app);
+        eprintln!("--app: no line of the timeline names '{app}'. Is it spelled right?");
+    }
     Ok(outcome.verdict)
 }
 
@@ -131,6 +137,22 @@ fn add_story(
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
     std::fs::write(path, bytes).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// In `run --html a.yaml b.yaml`, the name of the page was forgotten.
+fn check_page(plan: &Plan, show: &Show) -> Result<(), String> {
+    let Some(page) = show.html.as_ref().and_then(|page| page.canonicalize().ok()) else {
+        return Ok(());
+    };
+    let ending = page.extension().and_then(|ending| ending.to_str());
+    let is_scenario = (Path::new(&plan.file).canonicalize()).is_ok_and(|file| file == page);
+    if is_scenario || matches!(ending, Some("yaml" | "yml" | "json")) {
+        let page = page.display();
+        return Err(format!(
+            "--html would overwrite {page}: name a page, as in --html failure.html"
+        ));
+    }
+    Ok(())
 }
 
 fn filter(show: &Show) -> Result<Filter, String> {

@@ -36,6 +36,9 @@ pub fn run_all(
     if arguments.seeds.is_some() && (is_filtered || show.html.is_some()) {
         return Err("--html and filters are for one run: use --seed N, not --seeds".into());
     }
+    if is_filtered && show.json && show.html.is_none() {
+        return Err("filters select lines of the timeline or the page: leave out --json".into());
+    }
     if arguments.files.len() > 1 && show.html.is_some() {
         return Err("--html writes the page of one run: name one scenario".into());
     }

@@ -42,6 +42,8 @@ pub struct Timeline {
     lines: Vec<Line>,
     dropped: u64,
     filter: Filter,
+    /// The apps of the filter that no line has named so far.
+    unnamed: Vec<String>,
     /// The state that each scheduler received last for each task, if a line has it.
     told: BTreeMap<(String, TaskId), TaskState>,
     /// For each scheduler, the line that counts repeated answers, and their number.
@@ -77,7 +79,13 @@ impl Timeline {
     /// Keeps only the lines that the filter selects.
     pub(crate) fn set_filter(&mut self, filter: Filter) {
         (self.lines).retain(|line| filter.keeps(line.at.0, &line.who, &line.text));
+        self.unnamed.clone_from(&filter.apps);
         self.filter = filter;
+    }
+
+    /// The apps of the filter that no line has named, at any time and on any node.
+    pub(crate) fn unnamed_apps(&self) -> &[String] {
+        &self.unnamed
     }
 
     /// Lets a filter for a node also select the lines that have its id.
@@ -122,6 +130,8 @@ impl Timeline {
     }
 
     pub(super) fn keep(&mut self, at: SimTime, who: String, text: String) {
+        self.unnamed
+            .retain(|app| !Filter::names_app(&who, &text, app));
         if !self.enabled || !self.filter.keeps(at.0, &who, &text) {
             return;
         }
@@ -142,5 +152,23 @@ impl Timeline {
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_app_counts_as_named_also_in_a_line_that_is_not_shown() {
+        let mut timeline = Timeline::new(true, false);
+        timeline.set_filter(Filter {
+            apps: vec!["/shop".into(), "/shpo".into()],
+            from: Some(1),
+            ..Filter::default()
+        });
+        timeline.keep(SimTime::ZERO, "apps".into(), "launches shop.1".into());
+        assert!(timeline.lines().is_empty());
+        assert_eq!(timeline.unnamed_apps(), ["/shpo"]);
     }
 }

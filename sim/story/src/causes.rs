@@ -275,6 +275,7 @@ impl Story {
             band.state > State::Follows && hit.iter().any(|node| lanes.contains(node))
         });
         let causes: BTreeSet<usize> = causes.filter_map(|band| band.cause).collect();
+        let is_agent = |node: usize| self.nodes[node].role == Role::Agent;
         let concerns = |index: &usize| {
             let event = &self.events[*index];
             // An app has too many messages to list them all.
@@ -288,10 +289,13 @@ impl Story {
             let Some(node) = event.node else {
                 return self.nodes_in(&event.text).any(|node| lanes.contains(&node));
             };
-            let mut named = event.notes.iter().flat_map(|note| self.nodes_in(note));
+            let named = || event.notes.iter().flat_map(|note| self.nodes_in(note));
+            // If one agent is concerned, what its master says about all the others is not.
+            let is_own = about.nodes.contains(&node)
+                && !(about.nodes.iter().copied().any(is_agent) && named().any(is_agent));
             event.weight == Weight::Notable
                 && about.ids.iter().all(|id| id.starts_with('#'))
-                && (about.nodes.contains(&node) || named.any(|node| about.nodes.contains(&node)))
+                && (is_own || named().any(|node| about.nodes.contains(&node)))
         };
         let last = (0..end).rev().filter(concerns).take(100 * HISTORY_MAX);
         let (mut history, mut seen) = (Vec::from_iter(last), BTreeSet::new());

@@ -20,13 +20,18 @@ impl Filter {
     /// Whether a line is shown. `who` is empty for a fault.
     #[must_use]
     pub fn keeps(&self, at: u64, who: &str, text: &str) -> bool {
-        let has = |test: &dyn Fn(&str) -> bool| words(who).chain(words(text)).any(test);
         let is_node = |word: &str| self.nodes.iter().any(|node| node == word);
-        let is_app = |word: &str| self.apps.iter().any(|app| belongs(word, app));
+        let is_named = |app: &String| Filter::names_app(who, text, app);
         (self.from.unwrap_or(0)..=self.until.unwrap_or(u64::MAX)).contains(&at)
-            && (self.nodes.is_empty() || has(&is_node))
+            && (self.nodes.is_empty() || words(who).chain(words(text)).any(is_node))
             // Any fault may concern an app, although it names only nodes.
-            && (self.apps.is_empty() || who.is_empty() || has(&is_app))
+            && (self.apps.is_empty() || who.is_empty() || self.apps.iter().any(is_named))
+    }
+
+    /// Whether a line names an app, or one of its tasks.
+    #[must_use]
+    pub fn names_app(who: &str, text: &str, app: &str) -> bool {
+        words(who).chain(words(text)).any(|word| belongs(word, app))
     }
 }
 

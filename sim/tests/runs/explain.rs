@@ -93,6 +93,17 @@ expect: {{ at_most: {{ {count} }}, eventually: [leader] }}"
 }
 
 #[test]
+fn the_history_of_an_agent_leaves_out_the_other_agents() {
+    let text = story(&format!(
+        "{CLUSTER}faults: [ {{ at: 2s, crash: leader }}, {{ at: 5s, power_cut: agent-2 }} ]
+expect: {{ at_most: {{ agents_unreachable: 0 }} }}"
+    ))
+    .text();
+    assert!(text.contains("agent-2 is back"), "{text}");
+    assert!(!text.contains("agent-3 is back"), "{text}");
+}
+
+#[test]
 fn a_service_that_waits_says_why() {
     let text = story(
         "cluster: { masters: 1, agents: 2, resources: 'cpus:2;mem:4096' }
@@ -154,6 +165,17 @@ expect: {{ at_most: {{ tasks_lost: 0 }} }}"
     let rows = Vec::from_iter(messages.lines().filter(|line| line.starts_with("<li")));
     let is_kept = |row: &&str| row.contains("agent-2") && !row.contains("<time>0.");
     assert!(rows.len() > 5 && rows.iter().all(is_kept), "{rows:#?}");
+}
+
+#[test]
+fn a_page_replaces_no_scenario_and_no_filter_is_ignored() {
+    let file = format!("{}/kept.yaml", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::write(&file, CLUSTER).unwrap();
+    for flags in [["--html", &file], ["--json", "--node=web"]] {
+        let words = ["run", &file].into_iter().chain(flags);
+        assert_eq!(tepui_sim::cli::run(words.map(Into::into)), 2.into());
+    }
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), CLUSTER);
 }
 
 #[test]
