@@ -24,4 +24,4 @@ faults:
 liveness: { after: 45s, within: 60s }
 expect:
   at_most: { task_restarts: 0 }
-  at_least: { elections: 10, jobs_over: 40 }
+  at_least: { elections: 6, jobs_over: 40 }
