@@ -59,7 +59,7 @@ const fn entry(name: &'static str, minutes: u32, needs: &'static [Need]) -> Entr
 
 const OPENB: Need = Shared("../shared/traces/openb");
 
-const REPORTS: [Entry; 18] = [
+const REPORTS: [Entry; 19] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, Shared("../shared/bench")]),
@@ -68,6 +68,7 @@ const REPORTS: [Entry; 18] = [
     entry("containers", 3, &[Binary, Root]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),
+    entry("rehearsal", 3, &[Binary]),
     entry("security", 10, &[Binary]),
     entry("planning", 1, &[Optimised, OPENB]),
     entry("allocation", 6, &[]),
