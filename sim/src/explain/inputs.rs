@@ -95,8 +95,13 @@ impl World {
                 && *name == node.name
                 && self.counts.events >= *from
             {
-                let is_broken = machine.check().iter().any(|v| v.invariant == invariant);
-                trace.broken_in = trace.broken_in.or(current).filter(|_| is_broken);
+                let mut broken = machine.check().into_iter();
+                let (broken, since) = (
+                    broken.find(|v| v.invariant == invariant),
+                    trace.broken_in.take(),
+                );
+                trace.broken_in =
+                    broken.and_then(|v| since.or(current.map(|event| (event, self.now, v.found))));
             }
             trace.story.end();
         });

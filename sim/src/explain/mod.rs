@@ -105,13 +105,21 @@ fn failure(outcome: &Outcome, trace: &Trace) -> Option<Failure> {
     let marked = trace.story.marked(first.at.0, &found).filter(|_| has_event);
     // The name of a job cannot be told from other words, as that of an app can.
     let of_job = name.strip_prefix("on_time: ");
+    let (mut at, mut event) = (first.at, marked);
+    // Later events may have added to the damage. The first numbers fit the end of the chain.
+    if let Some((serial, since, then)) = &trace.broken_in {
+        (at, event) = (*since, trace.story.index(Some(*serial)).or(marked));
+        if at < first.at {
+            found = format!("{then} (noticed at {:.3}s)", first.at.as_secs_f64());
+        }
+    }
     Some(Failure {
-        at: first.at.0,
+        at: at.0,
         node: None,
         subject: of_job.and_then(|job| job.split(' ').next().map(String::from)),
         expected,
         found,
-        event: trace.story.index(trace.broken_in).or(marked),
+        event,
         why: outcome.why.iter().map(|why| why.text.clone()).collect(),
     })
 }

@@ -56,9 +56,13 @@ impl Runner for Candidates<'_> {
         let event = judged.and_then(|judged| judged.events.last()?.text.split_once(": "));
         let event = event.unwrap_or_default().1;
         let words = without_numbers(&format!("{name}: {found} {event}"));
+        // Simulated users have few messages for many causes. To fail "after 0 due times" is not the
+        // same as to fail after some.
+        let of_users = outcome.verdict == Verdict::Safety && !is_bug;
+        let has_zero = of_users && found.contains(" 0 ") && !found.contains(" 0 more");
         let absences = ["at_least", "probe", "faults,", "operations,"];
         Some(Cause {
-            key: format!("{:?} {words} {obstacles}", outcome.verdict),
+            key: format!("{:?} {words} {obstacles} {has_zero}", outcome.verdict),
             text: format!("{name}: {found}"),
             events: outcome.events,
             is_demand: !is_bug,

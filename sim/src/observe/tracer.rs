@@ -31,7 +31,8 @@ pub(crate) struct Trace {
     /// A node and its invariant that will be found broken, and the count of events from which on
     /// it is checked after each input. The normal checks are rarer, and find it too late.
     pub suspect: Option<(String, String, u64)>,
-    pub broken_in: Option<usize>,
+    /// The event since which it is broken, with its time and what was found then.
+    pub broken_in: Option<(usize, SimTime, String)>,
     /// The random faults as steps: their times, actions and durations.
     pub spelled: Vec<(SimTime, String, Option<Duration>)>,
 }

@@ -7,6 +7,7 @@
 //!   node about the same task.
 //! - A node that repeats the state of a task does so because of the event in which it stored it.
 
+use crate::text::HISTORY_SHOWN;
 use crate::words::{belongs, moment, words};
 use crate::{Band, Event, Failure, Input, Role, State, Story, Weight};
 use std::collections::BTreeSet;
@@ -276,6 +277,9 @@ impl Story {
         });
         let causes: BTreeSet<usize> = causes.filter_map(|band| band.cause).collect();
         let is_agent = |node: usize| self.nodes[node].role == Role::Agent;
+        // In a shrunk scenario each action is necessary, whichever nodes it hits.
+        let mut actions = self.events[..end].iter().filter(|e| e.node.is_none());
+        let has_few_actions = actions.nth(HISTORY_SHOWN).is_none();
         let concerns = |index: &usize| {
             let event = &self.events[*index];
             // An app has too many messages to list them all.
@@ -287,7 +291,8 @@ impl Story {
                 return true;
             }
             let Some(node) = event.node else {
-                return self.nodes_in(&event.text).any(|node| lanes.contains(&node));
+                return has_few_actions
+                    || self.nodes_in(&event.text).any(|node| lanes.contains(&node));
             };
             let named = || event.notes.iter().flat_map(|note| self.nodes_in(note));
             // If one agent is concerned, what its master says about all the others is not.

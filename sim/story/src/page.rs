@@ -70,7 +70,7 @@ impl Story {
             );
         }
         if !explanation.history.is_empty() {
-            page.heading("The things concerned, and the faults of their nodes");
+            page.heading("The things concerned, and the faults");
             let events = explanation.history.iter().map(|index| &self.events[*index]);
             page.markup(&list("ol class=\"events\"", events.map(row)));
         }

@@ -10,13 +10,13 @@ use tepui_show::plain;
 const LINKS_SHOWN: usize = 20;
 const FIRST_SHOWN: usize = 7;
 /// How many events of the history are shown beside the chain, and how many notes of one.
-const HISTORY_SHOWN: usize = 7;
+pub(crate) const HISTORY_SHOWN: usize = 7;
 const NOTES_SHOWN: usize = 4;
 
 /// Messages that only store or confirm something. Only the end of a chain shows them.
 const RECEIPTS: [&str; 4] = ["write", "stored", "acknowledge", "acknowledged"];
 
-pub(crate) const OTHER_FAULTS: &str = "Other faults and requests that concern these nodes:";
+pub(crate) const OTHER_FAULTS: &str = "Other faults and requests:";
 
 /// A link of the chain, as it is shown.
 pub(crate) struct Link<'a> {

@@ -100,6 +100,7 @@ expect: {{ at_most: {{ agents_unreachable: 0 }} }}"
     ))
     .text();
     assert!(text.contains("agent-2 is back"), "{text}");
+    assert!(text.contains("kill -9: master-"), "{text}");
     assert!(!text.contains("agent-3 is back"), "{text}");
 }
 
@@ -238,6 +239,28 @@ liveness: { after: 4s, within: 3s }";
 }
 
 #[test]
+fn a_step_that_is_needed_once_is_not_repeated() {
+    let text = "cluster: { masters: 1, agents: 0 }
+faults: [ { at: 1s, crash: leader, for: 1s, every: 3s, times: 2 } ]
+expect: { at_most: { elections: 1 } }";
+    let small = shrink(text, 1, 100).unwrap();
+    assert!(
+        small.contains("crash") && !small.contains("every"),
+        "{small}"
+    );
+}
+
+#[test]
+fn a_workload_keeps_an_agent() {
+    let text = "cluster: { masters: 1, agents: 2 }
+workload: [ service: { name: web, instances: 1 } ]
+faults: [ { at: 1s, crash: web, for: 1s } ]
+expect: { at_most: { faults: 0 } }";
+    let small = shrink(text, 1, 100).unwrap();
+    assert!(small.contains("agents: 1"), "{small}");
+}
+
+#[test]
 fn what_cannot_shrink_is_refused() {
     let calm = "cluster: { masters: 1 }\nliveness: { after: 1s }\n";
     assert!(shrink(calm, 7, 9).unwrap_err().contains("seed 7 passes"));
@@ -316,5 +339,7 @@ faults: [ {{ at: 5s, reset: fragile }}, {{ at: 6s, crash: follower }} ]"
         let text = explain::story(&plan, &outcome).text();
         let heading = "The chain of causes begins at 5.000s all connections reset";
         assert!(text.contains(heading), "{text}");
+        assert!(text.starts_with("At 5."), "{text}");
+        assert_eq!(text.contains("(noticed at "), !panics, "{text}");
     }
 }

@@ -107,6 +107,8 @@ pub(super) fn smaller(scenario: &Value, place: &str) -> Vec<Option<Value>> {
         // A lost disk is recovered from the majority of the other masters.
         let least = match key {
             "masters" if losses > 0 => count,
+            // Simulated users expect that work can run somewhere, and complain without any bug.
+            "agents" if scenario.get("workload").is_some() => 1,
             "spare_masters" | "agents" => 0,
             _ => 1,
         };
@@ -217,6 +219,19 @@ pub(super) fn renumber(scenario: &Value) -> Value {
     visit(&mut new, "", &mut |_, value| {
         if let Some(old) = number(value) {
             *value = json!(format!("agent-{}", named.range(..=old).count()));
+        }
+    });
+    new
+}
+
+/// Removes `every` and `times: 1` together. Without only one of them, a step is invalid or endless.
+pub(super) fn without_repeats(scenario: &Value) -> Value {
+    let mut new = scenario.clone();
+    visit(&mut new, "", &mut |_, value| {
+        if value["times"] == 1
+            && let Some(step) = value.as_object_mut()
+        {
+            step.retain(|key, _| key != "times" && key != "every");
         }
     });
     new

@@ -182,6 +182,7 @@ impl Shrinker<'_> {
                 self.adopt(edits::renumber(&self.best), SEEDS[2]);
             }
         }
+        self.adopt(edits::without_repeats(&self.best), self.seeds);
         while edits::shorter_pauses(&self.best)
             .into_iter()
             .any(|new| self.adopt(new, self.seeds))
