@@ -161,7 +161,7 @@ fn every_planted_bug_is_listed_with_its_result_or_as_not_run() {
     checkout.expect(&arguments, true, "");
     let report = checkout.report("mutants");
     assert!(
-        report.contains("| `a.yaml` | 7 | 3 to 8 | a-check | 0123abc |"),
+        report.contains("| `a.yaml` | 7 | 3 to 8 | a-check |  | 0123abc |"),
         "{report}"
     );
     assert!(!report.contains("deleted-patch"));
