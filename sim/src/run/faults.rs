@@ -137,7 +137,12 @@ impl Run<'_> {
     fn jump_clocks(&mut self, jump: &ClockJump) -> bool {
         let by = i64::try_from(jump.by.0.as_millis()).unwrap_or(i64::MAX);
         let by = if jump.back { -by } else { by };
-        self.hit_each(&jump.of, "wall clock jumps:", |world, node| {
+        let way = if jump.back { "back" } else { "ahead" };
+        let what = format!(
+            "wall clock jumps {} {way}:",
+            crate::units::show_duration(jump.by.0)
+        );
+        self.hit_each(&jump.of, &what, |world, node| {
             world.nodes[node.slot()].clock.jump_wall(by);
         })
     }

@@ -43,7 +43,12 @@ fn app_change(id: &PathId, change: &AppChange) -> String {
 
 fn app(app: &App) -> String {
     let (id, count, build, behaviour) = (&app.id, app.instances, build_of(app), Behaviour::of(app));
-    format!("{id} ({count} of build {build}, {behaviour:?})")
+    let labels = list(
+        app.labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}")),
+    );
+    format!("{id} ({count} of build {build}, {behaviour:?}, labels: {labels})")
 }
 
 fn selection(tasks: &Selection) -> String {
