@@ -12,12 +12,13 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How many masters are accepted from a leader's list. Clusters have at most seven.
 const NAMED_MAX: usize = 16;
 
 /// The random waits between attempts to find the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backoff {
     /// The longest wait after a first failure. The actual wait is random, so that many agents do
     /// not connect at the same time.
@@ -27,7 +28,7 @@ pub struct Backoff {
 }
 
 /// Chooses the next master to ask. The owner opens the connections.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Detector {
     /// The configured addresses, followed by those that a leader named.
     masters: Vec<String>,

@@ -81,7 +81,7 @@ pub struct Object<'a> {
 }
 
 /// What a task needs beyond its resources.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Launch {
     /// The users that its processes run as.
     pub users: Vec<String>,
@@ -94,7 +94,7 @@ pub struct Launch {
 }
 
 /// A file or folder of the host that a task uses.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPath {
     /// The absolute path.
     pub path: String,

@@ -2,9 +2,10 @@
 
 use crate::ids::{ExecutorId, FrameworkId, Peer};
 use crate::model::Termination;
+use serde::{Deserialize, Serialize};
 
 /// The state of one run of an executor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExecutorState {
     /// Launched, not subscribed yet.
     Registering,
@@ -18,7 +19,7 @@ pub enum ExecutorState {
 }
 
 /// The part of an executor's run that is not persisted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ExecutorRun {
     pub(super) framework_id: FrameworkId,
     pub(super) executor_id: ExecutorId,

@@ -8,13 +8,14 @@ use crate::rng::Rng;
 use crate::time::doubled;
 use alloc::string::String;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// The longest wait between two attempts to find the leader. The agent gets no new task for this
 /// long after a partition has healed. Slow masters are protected by the answer's timeout instead.
 const SEARCH_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The state of the connection to the master.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Link {
     /// Not connected; the timer starts the next attempt.
     Idle,
@@ -30,7 +31,7 @@ pub(super) enum Link {
 }
 
 /// The part of the registration that is not persisted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Registration {
     pub(super) link: Link,
     /// The address of the master that `link` connects to.

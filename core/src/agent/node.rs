@@ -17,13 +17,14 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// The most effects that one input can cause, which is the size of a driver's outbox. The worst
 /// case is an executor that exits with as many tasks as [`Config::tasks_max`] allows by default.
 pub const EFFECTS_MAX: usize = 1 << 17;
 
 /// The phases of an agent's life.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
     /// Has not handled any input yet.
     Starting,
@@ -41,7 +42,7 @@ pub(super) enum Stage {
 }
 
 /// The agent's timers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Timer {
     /// The start of the agent.
     Start,
@@ -61,7 +62,7 @@ pub(super) enum Timer {
 
 /// The leader's request to drain the agent. The leader repeats it whenever the agent re-registers,
 /// so it is not persisted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
     /// The operator's settings for the drain.
     pub config: DrainConfig,
@@ -70,7 +71,7 @@ pub struct Drain {
 }
 
 /// The agent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AgentNode {
     pub(super) config: Config,
     pub(super) rng: Rng,

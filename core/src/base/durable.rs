@@ -21,7 +21,7 @@ impl WriteSequence {
 
 /// Items, such as effects, that must not be used before a certain write is durable. They are in the
 /// order of these writes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Parked<T> {
     issued: WriteSequence,
     durable: WriteSequence,

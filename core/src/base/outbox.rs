@@ -1,9 +1,10 @@
 //! The buffer for a state machine's effects. The caller owns it, and drains it in order.
 
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// A bounded buffer of effects. It is reused, so that it allocates nothing after a while.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outbox<E> {
     items: Vec<E>,
     limit: usize,
@@ -52,5 +53,20 @@ impl<E> Outbox<E> {
     pub fn swap_into(&mut self, scratch: &mut Vec<E>) {
         assert!(scratch.is_empty(), "effects would be lost");
         core::mem::swap(&mut self.items, scratch);
+    }
+}
+
+/// For `#[serde(with)]` on an outbox that is empty between inputs. Only its limit is serialised.
+pub(crate) mod drained {
+    use super::Outbox;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub fn serialize<E, S: Serializer>(outbox: &Outbox<E>, to: S) -> Result<S::Ok, S::Error> {
+        assert!(outbox.is_empty(), "effects would be lost");
+        outbox.limit.serialize(to)
+    }
+
+    pub fn deserialize<'de, E, D: Deserializer<'de>>(from: D) -> Result<Outbox<E>, D::Error> {
+        usize::deserialize(from).map(Outbox::new)
     }
 }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A ChaCha8 stream (its output is stable by contract, unlike a "standard" generator's).
 #[derive(Clone, Debug)]
@@ -13,6 +14,29 @@ pub struct Rng {
     key: [u8; 32],
     /// Exists from the first draw on. It has 300 bytes, and many streams are only forked.
     stream: Option<Box<ChaCha8Rng>>,
+}
+
+/// The key, and how far the stream was read.
+impl Serialize for Rng {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let words = self
+            .stream
+            .as_ref()
+            .map(|stream| stream.get_word_pos() as u64);
+        (self.key, words).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Rng {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Rng, D::Error> {
+        let (key, words): ([u8; 32], Option<u64>) = Deserialize::deserialize(deserializer)?;
+        let stream = words.map(|words| {
+            let mut stream = Box::new(ChaCha8Rng::from_seed(key));
+            stream.set_word_pos(words.into());
+            stream
+        });
+        Ok(Rng { key, stream })
+    }
 }
 
 impl Rng {
@@ -177,6 +201,15 @@ mod tests {
             parent.fork("child").next_u64(),
             parent.fork("sibling").next_u64()
         );
+    }
+
+    #[test]
+    fn a_serialised_stream_continues() {
+        let mut rng = Rng::from_seed(1, "x");
+        for _ in 0..70 {
+            let mut copy: Rng = crate::wire::decode(&crate::wire::encode(&rng)).unwrap();
+            assert_eq!(copy.next_u64(), rng.next_u64());
+        }
     }
 
     #[test]

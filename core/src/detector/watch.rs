@@ -12,6 +12,7 @@ use crate::time::{Time, doubled};
 use alloc::borrow::ToOwned;
 use alloc::string::String;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How late the next `Alive` may be before other masters are asked. Slow disks or hypervisors can
 /// stall a host for half a second.
@@ -41,7 +42,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 const DEAD_AFTER: u32 = 3;
 
 /// The state of the connection on which another master is asked who leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
     Connecting,
     Asked,
@@ -90,7 +91,7 @@ impl InUse<'_> {
 }
 
 /// Watches one connection to a master.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeaderWatch {
     /// How long the master may be silent; `None` while nothing is watched.
     tolerance: Option<Duration>,

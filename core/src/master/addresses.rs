@@ -7,10 +7,11 @@ use crate::model::MasterInfo;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// Known addresses of masters. The address that a master announced when it connected takes
 /// precedence over the configured one, and that over the one in the log.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Addresses {
     announced: BTreeMap<MasterId, String>,
     configured: BTreeMap<MasterId, String>,

@@ -17,6 +17,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::ops::Bound;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// The number of parts into which the messages of one interval are divided.
 const PARTS: usize = 20;
@@ -25,14 +26,14 @@ const PARTS: usize = 20;
 const PART_MIN: usize = 64;
 
 /// The type of node at the other end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Listener {
     Agent,
     Scheduler,
 }
 
 /// The connections that this leader serves, and when the next messages to them are due.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Alive {
     interval: Duration,
     masters: Arc<[MasterInfo]>,

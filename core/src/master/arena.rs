@@ -5,6 +5,7 @@ use crate::ids::{AgentId, FrameworkId, TaskId};
 use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
+use serde::{Deserialize, Serialize};
 
 /// Identifies an agent within the process.
 pub type AgentIndex = Index<AgentId>;
@@ -15,6 +16,7 @@ pub type TaskIndex = Index<TaskId>;
 
 /// Stands for an id within the process, until the item with this id is removed. An index stays
 /// invalid after that, even if the slot is reused.
+#[derive(Serialize, Deserialize)]
 pub struct Index<Id> {
     slot: u32,
     generation: u32,
@@ -77,14 +79,14 @@ impl<Id> fmt::Debug for Index<Id> {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Slot<T> {
     generation: u32,
     item: Option<T>,
 }
 
 /// Items in dense slots. Freed slots are reused before new ones are added.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Arena<Id, T> {
     slots: Vec<Slot<T>>,
     free: Vec<u32>,
@@ -183,7 +185,7 @@ impl<Id, T> core::ops::IndexMut<Index<Id>> for Arena<Id, T> {
 
 /// Additional values for the items of an [`Arena`], stored apart from them. An item without a
 /// stored value has the default one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Table<Id, V> {
     /// The generation of each slot's item, and its value.
     rows: Vec<(u32, V)>,

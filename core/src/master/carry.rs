@@ -15,7 +15,6 @@ use crate::message::scheduler::{Event, ToScheduler};
 use crate::model::MasterInfo;
 use crate::registry::{self, Batch, Operation, Outcome, snapshot};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use core::mem;
 
@@ -118,15 +117,15 @@ impl MasterNode {
     fn on_apply(&mut self, position: Position, action: &Action, out: &mut Out<'_>) {
         assert_eq!(position, self.applied.next(), "entries come without gaps");
         self.applied = position;
+        let reader = self.registry.reader;
         match action {
             Action::Nop => {}
             Action::Membership(_) => self.on_membership(out),
-            Action::Append(record) => match Batch::decode(record, &self.config.registry.format) {
+            Action::Append(record) => match reader.batch(record, &self.config.registry.format) {
                 Ok(batch) => self.on_batch(&batch, out),
-                Err(error) => out.fx.push(Effect::Halt(Fatal::Unreadable {
-                    position,
-                    why: error.to_string(),
-                })),
+                Err(why) => out
+                    .fx
+                    .push(Effect::Halt(Fatal::Unreadable { position, why })),
             },
         }
     }
@@ -163,12 +162,16 @@ impl MasterNode {
     fn on_install(&mut self, through: Position, state: &Arc<[u8]>, out: &mut Out<'_>) {
         assert!(through >= self.applied, "a snapshot never goes back");
         self.applied = through;
-        match snapshot::decode(state, &self.config.registry.format) {
-            Ok(registry) => self.registry = registry,
-            Err(error) => {
+        let reader = self.registry.reader;
+        match reader.registry(state, &self.config.registry.format) {
+            Ok(registry) => {
+                self.registry = registry;
+                self.registry.reader = reader;
+            }
+            Err(why) => {
                 return out.fx.push(Effect::Halt(Fatal::Unreadable {
                     position: through,
-                    why: error.to_string(),
+                    why,
                 }));
             }
         }
@@ -228,7 +231,7 @@ impl MasterNode {
             registry::Effect::Store { record, .. } => {
                 self.append_token += 1;
                 let token = self.append_token;
-                let value = record;
+                let value = self.registry.reader.record(record);
                 self.feed_log(out.now, log::Input::Append { token, value });
             }
             registry::Effect::Stored { operation, result } => {

@@ -8,6 +8,7 @@ use super::handover::Handover;
 use super::input::Input;
 use super::invariants::INVARIANTS;
 use super::leading::{self, Leading, Whitelist};
+use super::opaque::{Opaque, Reader};
 use super::out::Out;
 use super::state::MasterState;
 use super::subscriber::{LaunchReader, Subscriber};
@@ -25,9 +26,10 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// One master.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MasterNode {
     pub(super) config: Config,
     pub(super) rng: Rng,
@@ -48,14 +50,21 @@ pub struct MasterNode {
     pub(super) membership_epoch: u64,
     pub(super) addresses: Addresses,
     pub(super) handover: Handover,
+    #[serde(skip)]
     pub(super) launch_reader: Option<LaunchReader>,
     /// Each leadership begins with it.
     pub(super) whitelist: Option<Whitelist>,
+    #[serde(with = "crate::outbox::drained")]
     pub(super) log_fx: Outbox<log::Effect>,
+    #[serde(with = "crate::outbox::drained")]
     pub(super) registrar_fx: Outbox<registry::Effect>,
+    #[serde(with = "crate::outbox::drained")]
     pub(super) leading_fx: Outbox<leading::Effect>,
+    #[serde(skip)]
     pub(super) log_scratch: Vec<log::Effect>,
+    #[serde(skip)]
     pub(super) registrar_scratch: Vec<registry::Effect>,
+    #[serde(skip)]
     pub(super) leading_scratch: Vec<leading::Effect>,
 }
 
@@ -117,6 +126,16 @@ impl MasterNode {
     /// Call this before the first input. Without it, only schedulers with all rights can launch.
     pub fn read_launches_with(&mut self, reader: LaunchReader) {
         self.launch_reader = Some(reader);
+        // A master that was read from a recording may lead already.
+        if let MasterState::Leading(serving) = &mut self.state {
+            serving.leading.launch_reader = Some(reader);
+        }
+    }
+
+    /// Replaces [`Direct`](super::Direct), to record or to replay.
+    pub fn read_opaque_bytes_with(&mut self, opaque: &'static dyn Opaque) {
+        self.registry.reader = Reader(opaque);
+        self.log.digest_with(Reader(opaque));
     }
 
     /// Its replica of the log.

@@ -9,10 +9,11 @@ use crate::time::{Now, Time};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// What a master does now. Only [`MasterState::Leading`] contains records of agents and frameworks,
 /// so a master that does not lead cannot act on them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum MasterState {
     /// Applies the log, and redirects agents and schedulers to the leader.
     Following,
@@ -29,7 +30,7 @@ pub(super) enum MasterState {
 }
 
 /// The state of a leader from its election until the registry has recorded it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Recording {
     pub(super) ballot: Ballot,
     pub(super) registrar: Registrar,
@@ -40,7 +41,7 @@ pub(super) struct Recording {
 }
 
 /// The state of a leader that is recorded, and serves agents and frameworks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Serving {
     pub(super) registrar: Registrar,
     pub(super) leading: Leading,

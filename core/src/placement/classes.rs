@@ -4,10 +4,11 @@ use super::shape::{Models, Shape};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Tasks that need the same cpus and GPUs. Their memory, disk and ports may differ, because these
 /// do not count for fragmentation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Class {
     /// Thousandths of a cpu.
     pub cpu_milli: i64,

@@ -1,12 +1,13 @@
 //! The capacity of machines, and what of it is free.
 
 use super::shape::{Models, Shape, WHOLE_GPU_MILLI};
+use serde::{Deserialize, Serialize};
 
 /// The most GPUs that a machine can have.
 pub const GPUS_MAX: usize = 16;
 
 /// The resources of a machine: what is free on it without tasks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capacity {
     /// Thousandths of a cpu.
     pub cpu_milli: i64,

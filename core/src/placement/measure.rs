@@ -13,9 +13,10 @@ use super::free::Free;
 use super::shape::Models;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Measures the fragmentation of machines, for a given mix of typical tasks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Measure {
     classes: Vec<Class>,
     /// The number of tasks in all classes together.
@@ -24,7 +25,7 @@ pub struct Measure {
 }
 
 /// The classes, prepared for machines whose GPUs are of one model.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct OfModel {
     /// The number of tasks in classes that need no GPU or may not use this model.
     never_fitting: i64,
@@ -33,7 +34,7 @@ struct OfModel {
 }
 
 /// Classes that need the same amount of each GPU.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Level {
     gpu_milli: i32,
     /// For each class: the number of GPUs that a task needs, its thousandths of a cpu, and the

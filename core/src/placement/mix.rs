@@ -5,9 +5,10 @@ use super::shape::Shape;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// The number of tasks of each shape.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Mix {
     counts: BTreeMap<Shape, i64>,
     total: i64,

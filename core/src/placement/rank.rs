@@ -13,6 +13,7 @@
 use super::free::Free;
 use super::measure::Measure;
 use super::policy::{Policy, QUANTUM_MILLI, USUAL_CPU_MILLI, USUAL_GPU_MILLI};
+use serde::{Deserialize, Serialize};
 
 /// How many cpus count as much as one GPU for `BestFit` and `WorstFit`.
 const CPUS_PER_GPU: i64 = USUAL_CPU_MILLI as i64 / USUAL_GPU_MILLI;
@@ -21,7 +22,7 @@ const CPUS_PER_GPU: i64 = USUAL_CPU_MILLI as i64 / USUAL_GPU_MILLI;
 const STEPS: i128 = 1_000;
 
 /// A machine's place in the order of offers. The lowest rank comes first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Rank(i64, i64, i64);
 
 impl Policy {

@@ -2,13 +2,16 @@
 
 use crate::words::counted;
 use core::fmt;
+use serde::{Deserialize, Serialize};
 
 /// Thousandths in a whole GPU.
 pub const WHOLE_GPU_MILLI: i32 = 1000;
 
 /// A set of GPU models: one bit for each model in the cluster. For a task, no bits mean that it may
 /// use any model.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Models(pub u64);
 
 impl Models {
@@ -20,7 +23,9 @@ impl Models {
 }
 
 /// The requirements of a task. Tasks of the same shape fit on the same machines.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Shape {
     /// Thousandths of a cpu.
     pub cpu_milli: i64,

@@ -39,7 +39,7 @@ pub struct Counters {
 }
 
 /// The state of the connection to the leader.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Link {
     /// Not connected. The next attempt to connect starts at `until`.
     Waiting { until: Time },
@@ -66,14 +66,14 @@ pub(super) enum Link {
 /// A call that waits for earlier writes to become durable. It is sent on this connection only.
 /// After a reconnection it would be useless: the offers that it uses are invalid, and the update
 /// that it acknowledges is sent again.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Outgoing {
     pub(super) peer: Peer,
     pub(super) call: Call,
 }
 
 /// The framework is shutting down.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Stopping {
     pub(super) teardown: bool,
     pub(super) exit: Exit,
@@ -83,7 +83,7 @@ pub(super) struct Stopping {
 }
 
 /// A framework's connection to the current leader.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SchedulerDriver {
     pub(super) config: Config,
     pub(super) info: Arc<FrameworkInfo>,

@@ -15,9 +15,10 @@ use crate::time::{Time, doubled};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// Plans the questions to the master about tasks whose state it has not reported yet.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reconciler {
     open: BTreeMap<TaskId, Option<AgentId>>,
     /// Tasks that the master last reported as unreachable.

@@ -5,6 +5,7 @@ use crate::ids::{TaskId, UpdateId};
 use crate::model::{TaskState, TaskStatus};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// How many updates of each task are remembered. An agent sends a task's next update only after the
 /// previous one was acknowledged, so the last id would almost be enough. But an old master may
@@ -13,14 +14,14 @@ const REMEMBERED_PER_TASK: usize = 4;
 
 /// The ids of the last updates of each task that has not ended, and of the tasks that ended most
 /// recently.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Updates {
     tasks: BTreeMap<TaskId, Task>,
     completed: VecDeque<TaskId>,
     completed_max: usize,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Task {
     handled: Vec<UpdateId>,
     completed: bool,

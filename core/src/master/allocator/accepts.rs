@@ -5,9 +5,10 @@
 use super::bits::Bits;
 use crate::model::Capabilities;
 use crate::resources::{ResourceKind, Resources};
+use serde::{Deserialize, Serialize};
 
 /// What a framework accepts besides ordinary resources in the masters' region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "five independent conditions")]
 pub struct Accepts {
     /// Agents with GPUs.
@@ -54,7 +55,7 @@ impl Accepts {
 }
 
 /// Properties of an agent because of which some frameworks may not be offered all its resources.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Traits {
     /// The agent has GPUs.
     pub(super) gpus: bool,
@@ -86,7 +87,7 @@ impl Traits {
 }
 
 /// The clients that accept agents with GPUs, and those that accept agents in other regions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Accepting {
     pub(super) gpus: Bits,
     pub(super) remote: Bits,

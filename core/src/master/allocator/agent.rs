@@ -8,12 +8,13 @@ use crate::ids::AgentId;
 use crate::resources::{Quantities, Resource, Resources, Role};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Stands for all removed clients that still hold resources of an agent.
 pub(super) const NOBODY: u32 = u32::MAX;
 
 /// Resources of this agent that one client holds, offered or in use.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Holder {
     pub(super) client: u32,
     /// The generation of the client's slot. If it is outdated, the client was removed, and no share
@@ -24,7 +25,7 @@ pub(super) struct Holder {
 
 /// An agent. `total + deficit == free + allocated` always holds, not counting shared volumes: one
 /// copy of each shared volume is always free.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Agent {
     pub(super) free: Resources,
     /// The amounts of [`Agent::free`], without shared volumes.
@@ -47,7 +48,7 @@ pub(super) struct Agent {
 const _: () = assert!(size_of::<Agent>() <= 184);
 
 /// The accounts that an allocation cycle does not read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Ledger {
     pub(super) id: AgentId,
     pub(super) total: Resources,

@@ -1,9 +1,10 @@
 //! Growing sets of small numbers, one bit each.
 
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// A set of slot numbers. Numbers beyond the last word are not in the set.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Bits {
     words: Vec<u64>,
 }

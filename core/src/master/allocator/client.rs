@@ -9,9 +9,10 @@ use crate::resources::{Quantities, Role};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// A framework.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Framework {
     pub(super) id: FrameworkId,
     pub(super) active: bool,
@@ -28,7 +29,7 @@ impl Framework {
 }
 
 /// One framework in one role. Resources are allocated to clients.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Client {
     pub(super) framework: FrameworkIndex,
     pub(super) role: Role,
@@ -47,7 +48,7 @@ pub(super) struct Client {
 }
 
 /// The conditions of one client.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Conditions {
     /// An offer must contain at least one of these; if the list is empty, any offer that is not
     /// empty will do. `None` applies [`Options::min_allocatable`](super::Options::min_allocatable).
@@ -57,7 +58,7 @@ pub(super) struct Conditions {
 }
 
 /// The clients that have conditions.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Conditional {
     pub(super) clients: Bits,
     /// The smallest minimum amounts of these clients. An agent that has less free than the general
@@ -73,13 +74,13 @@ impl Client {
 }
 
 /// For each role with reservations on some agent: the clients that may use them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Reservations {
     entries: Slots<Reserved>,
     by_role: BTreeMap<Role, u32>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reserved {
     role: Role,
     agents: u32,

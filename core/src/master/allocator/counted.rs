@@ -2,9 +2,10 @@
 
 use crate::resources::{Quantities, Resource, Resources, Role, Value};
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// One agent's part of the sums that quotas are based on.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Counted {
     pub(super) unreserved: Quantities,
     pub(super) reserved: Vec<(Role, Quantities)>,

@@ -11,13 +11,14 @@ use crate::resources::{Resource, Resources};
 use crate::time::Time;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// The most groups on one agent. At this limit the group that expires first is dropped, which costs
 /// an offer that will be declined again.
 pub(super) const GROUPS_MAX: usize = 128;
 
 /// Clients that declined the same resources until the same time.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Group {
     pub(super) refused: Resources,
     pub(super) expires: Time,
@@ -37,7 +38,7 @@ impl Group {
 }
 
 /// All filters on one agent.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Filters {
     pub(super) groups: Vec<Group>,
     /// The version of the agent's free resources for which [`Group::covers_unreserved`] was

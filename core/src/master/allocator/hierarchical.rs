@@ -16,9 +16,10 @@ use crate::rng::Rng;
 use crate::time::Time;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// See the [module](super).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Allocator {
     pub(super) options: Options,
     pub(super) rng: Rng,
@@ -61,14 +62,14 @@ pub struct Allocator {
 }
 
 /// An agent whose free resources are to be allocated in this cycle.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Candidate {
     pub(super) slot: u32,
     pub(super) choice: Choice,
 }
 
 /// How a candidate is allocated.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Choice {
     /// The agent has no reservations, filters or special resources, and no client has conditions
     /// for offers. All its free resources, whose amounts are in `columns`, go to the client that is

@@ -120,7 +120,7 @@ impl From<AgentOrder> for String {
 
 /// An agent's place in an order. Ties between equal ranks are broken in the same way under every
 /// leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Place {
     rank: Rank,
     tie: u64,
@@ -137,7 +137,7 @@ fn tie(id: &AgentId) -> u64 {
 }
 
 /// Cached places. An entry is valid until its agent's free resources or the typical tasks change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AllocationIndices {
     pub(super) typical: Measure,
     /// Increases with each change of `typical`.
@@ -147,7 +147,7 @@ pub(super) struct AllocationIndices {
     pub(super) by_slot: Vec<Option<Known>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Known {
     pub(super) version: u32,
     pub(super) agent: AgentIndex,

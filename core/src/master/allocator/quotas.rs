@@ -7,12 +7,13 @@ use crate::resources::{Quantities, Role};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Marks a client to whose role no quota applies.
 pub(super) const UNBOUND: u32 = u32::MAX;
 
 /// A role with a quota.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Bound {
     pub(super) role: Role,
     pub(super) quota: Quota,
@@ -25,7 +26,7 @@ pub(super) struct Bound {
 }
 
 /// All quotas, and the sums over agents that they are compared with.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Quotas {
     pub(super) bounds: Vec<Bound>,
     pub(super) by_role: BTreeMap<Role, u32>,
@@ -52,7 +53,7 @@ pub(super) struct Quotas {
 }
 
 /// The last allocations that violated a quota.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Breach {
     /// A role received more than its limit.
     pub(super) limit: Option<String>,

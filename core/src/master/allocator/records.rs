@@ -2,10 +2,11 @@
 
 use crate::master::arena::Index;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Values by [`Index`]. The allocator itself works with slots, which take less memory. It checks an
 /// index only when the caller passes one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Records<Id, T> {
     entries: Vec<Option<(Index<Id>, T)>>,
     len: usize,

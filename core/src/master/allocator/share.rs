@@ -10,13 +10,14 @@
 
 use crate::resources::{DENSE, Quantities, Scalar};
 use core::cmp::Ordering;
+use serde::{Deserialize, Serialize};
 
 /// Each estimate has at most six roundings of relative error 2^-53. If two estimates differ by more
 /// than 2^-48, their order is correct.
 const DOUBT: f64 = 1.0 / (1_u64 << 48) as f64;
 
 /// The cluster's total resources, with their reciprocals to speed up the computation of shares.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Totals {
     quantities: Quantities,
     inverse: [f64; DENSE],
@@ -41,7 +42,7 @@ impl Totals {
 }
 
 /// A weighted dominant share: `amount / (total * weight)`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Share {
     estimate: f64,
     amount: i64,

@@ -1,9 +1,10 @@
 //! Generational slots: small numbers that are reused. A generation number detects stale references.
 
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Values in numbered slots. A freed slot is reused under a new generation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Slots<T> {
     entries: Vec<(u32, Option<T>)>,
     free: Vec<u32>,

@@ -12,6 +12,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How long a new master waits for the stored leader after the first other instance has joined.
 /// All instances notice a change of master at about the same time.
@@ -25,7 +26,7 @@ const RESUME_UNREACHED_WITHIN: Duration = Duration::from_millis(120);
 const ALONE_FACTOR: u32 = 10;
 
 /// The state of the leadership.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 enum Seat {
     /// This master is new, and the stored leader has not joined it yet.
     Reserved { since: Time, lasts: Duration },
@@ -38,7 +39,7 @@ enum Seat {
 }
 
 /// The instances of one scheduler, and which of them leads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Election {
     name: String,
     members: Members,

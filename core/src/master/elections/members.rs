@@ -3,12 +3,13 @@
 use crate::ids::Peer;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use serde::{Deserialize, Serialize};
 
 /// How many instances of one scheduler may be connected.
 pub(super) const MEMBERS_MAX: usize = 64;
 
 /// A connected instance.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Member {
     instance: u64,
     address: String,
@@ -42,7 +43,7 @@ impl Member {
 }
 
 /// Instances by their connections.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Members(BTreeMap<Peer, Member>);
 
 impl Members {

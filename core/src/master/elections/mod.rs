@@ -33,13 +33,14 @@ use alloc::sync::Arc;
 use core::time::Duration;
 use election::Election;
 use members::{MEMBERS_MAX, Member};
+use serde::{Deserialize, Serialize};
 
 /// How long the leading instance of a scheduler may take to accept a new master's connection. Its
 /// kernel accepts it, also while the process is busy.
 pub const LISTENS_WITHIN: Duration = Duration::from_millis(100);
 
 /// The instances of all replicated schedulers that are connected to this master.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Elections {
     by_name: BTreeMap<String, Election>,
     /// When the next interval of silence is counted; `None` while no instance is connected.

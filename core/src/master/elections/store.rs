@@ -6,6 +6,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
+use serde::{Deserialize, Serialize};
 
 /// An answer to a fetch ends with the entry that brings it to this size.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -14,7 +15,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 const RESTORED_BYTES_PER_INTERVAL: u64 = 2 << 20;
 
 /// What the master tracks for the connection of a leading instance.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Access {
     term: u64,
     /// The number of the last part that is stored or was received on this connection.

@@ -12,6 +12,7 @@ use crate::master::state::MasterState;
 use crate::message::agent;
 use crate::time::Time;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How long no agent is marked unreachable after a warning. A stranded agent is redirected again
 /// within this time.
@@ -24,7 +25,7 @@ const POSTPONED_MAX: Duration = Duration::from_secs(60);
 const TAKES_OVER_WITHIN: Duration = Duration::from_millis(100);
 
 /// What the leader stores about its followers' counts.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Warned {
     /// When the last warning arrived.
     at: Option<Time>,

@@ -33,6 +33,7 @@ use crate::message::agent;
 use crate::time::{Time, doubled};
 use core::time::Duration;
 use leader::Warned;
+use serde::{Deserialize, Serialize};
 use stranded::Registrations;
 
 /// A request for a hand-over is a pre-vote whose number has this bit, and the count of stranded
@@ -62,7 +63,7 @@ const TRIAL_SHARE: usize = 4;
 const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(3600);
 
 /// A follower's request for the leadership.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Request {
     stranded: u32,
     /// Whether the registry proves that the leader reaches fewer agents.
@@ -74,7 +75,7 @@ struct Request {
 }
 
 /// What a master stores about hand-overs, as a follower and as the leader.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Handover {
     leader_since: Time,
     redirected: Registrations,

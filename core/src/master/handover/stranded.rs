@@ -9,6 +9,7 @@ use crate::registry::Registry;
 use crate::time::Time;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How often an agent must have been redirected to count as stranded. One redirect is normal, and
 /// two happen when a new leader is slow to register a large cluster.
@@ -21,7 +22,7 @@ const STRANDED_AFTER: Duration = Duration::from_secs(10);
 /// The most agents that are recorded. Further ones are not counted.
 const AGENTS_MAX: usize = 1 << 17;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Identity {
     Id(AgentId),
     /// An agent that has no id yet.
@@ -32,7 +33,7 @@ enum Identity {
 }
 
 /// The registrations of one run of an agent.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Attempts {
     run: AgentRun,
     count: u32,
@@ -58,7 +59,7 @@ pub(super) struct Census {
 }
 
 /// The agents that have recently sent their registration to this master.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Registrations(BTreeMap<Identity, Attempts>);
 
 impl Registrations {

@@ -10,9 +10,10 @@ use crate::rng::Rng;
 use crate::time::Time;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// No offers are made until this many agents are registered, or until this time.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Pause {
     agents: usize,
     until: Time,
@@ -21,7 +22,7 @@ struct Pause {
 /// Which resources are allocated to which framework. Offered and used resources both count as
 /// allocated. If the allocator is full and rejects an agent or framework, the leader still keeps
 /// it, but it takes no part in offers: later changes of it are rejected as well, and ignored here.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Allocation {
     allocator: Allocator,
     /// Whether resources became free without being declined. The next cycle then runs soon, not at

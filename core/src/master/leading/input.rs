@@ -4,9 +4,10 @@ use crate::master::Subscriber;
 use crate::message::{agent, operator, scheduler};
 use crate::registry::{Operation, Refused, Reject};
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// The inputs of a leading master.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Input {
     /// The deadline has passed.
     Tick,

@@ -76,17 +76,18 @@ use offers::Offers;
 use operations::Operations;
 use operator::Operator;
 use out::Out;
+use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 
 /// The agent or framework that uses a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Owner {
     Agent(AgentIndex),
     Framework(FrameworkIndex),
 }
 
 /// The timers of a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
     /// Marks agents unreachable that did not return after the election.
     Reregister,
@@ -109,7 +110,7 @@ enum Timer {
 }
 
 /// The state of a leading master. It exists only while the master leads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Leading {
     /// The cluster's id; zero if it is unknown.
     cluster: u64,
@@ -134,6 +135,7 @@ pub struct Leading {
     given_up: (Time, usize),
     /// As in the registry.
     access: Access,
+    #[serde(skip)]
     pub(super) launch_reader: Option<LaunchReader>,
     /// Without one, all agents are offered.
     pub(super) whitelist: Option<Whitelist>,

@@ -14,9 +14,10 @@ use crate::ids::MasterId;
 use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// How much of one acceptor's promise has arrived.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Progress {
     /// The first position of the next chunk.
     awaited: Position,
@@ -31,7 +32,7 @@ struct Progress {
 
 /// The best value found for a position. The fields are in the order of preference: a learned value,
 /// else the value with the highest ballot.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Adopted {
     learned: bool,
     ballot: Ballot,
@@ -55,7 +56,7 @@ pub(super) enum Step {
 }
 
 /// A candidate's phase one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Campaign {
     ballot: Ballot,
     first: Position,

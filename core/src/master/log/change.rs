@@ -92,7 +92,7 @@ impl fmt::Display for Waiting {
 }
 
 /// A master that is to be added. It receives heartbeats, but its votes do not count yet.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Learner {
     /// The leader drops the master at this time, unless the addition is requested again.
     pub until: Time,
@@ -102,7 +102,7 @@ pub(super) struct Learner {
     pub answer: Option<LearnerAnswer>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct LearnerAnswer {
     pub sent: Time,
     pub incarnation: Incarnation,

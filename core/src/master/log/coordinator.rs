@@ -15,9 +15,10 @@ use crate::ids::MasterId;
 use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// The proposer of one ballot.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Coordinator {
     pub ballot: Ballot,
     pub phase: Phase,
@@ -30,7 +31,7 @@ pub(super) struct Coordinator {
 }
 
 /// The phase of a coordinator.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Phase {
     /// Collecting promises.
     Preparing(Campaign),
@@ -39,7 +40,7 @@ pub(super) enum Phase {
 }
 
 /// The state of a coordinator that proposes values, because a quorum has promised its ballot.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Leading {
     pub pipeline: Pipeline,
     pub lease: Lease,

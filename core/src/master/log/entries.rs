@@ -4,9 +4,10 @@
 use super::action::Action;
 use super::ballot::{Ballot, Position};
 use alloc::collections::VecDeque;
+use serde::{Deserialize, Serialize};
 
 /// What a replica stores for one position.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The highest ballot at which this replica accepted a value here. [`Ballot::NONE`] if it
     /// received the value as a learned one, or accepted it as an earlier incarnation.
@@ -17,7 +18,7 @@ pub struct Entry {
 
 /// Positions from `begin` on. `None` is a position without an entry. The last element is never
 /// `None`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entries {
     begin: Position,
     ring: VecDeque<Option<Entry>>,

@@ -8,9 +8,10 @@ use super::message::{Fenced, Grant};
 use crate::ids::MasterId;
 use crate::time::Time;
 use alloc::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
 
 /// The progress of one joiner.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Round {
     pub life: Life,
     votes: Votes,
@@ -21,7 +22,7 @@ pub(super) struct Round {
 }
 
 /// The joins that one leader handles: one [`Round`] for each replica that asks to join.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fences {
     rounds: BTreeMap<MasterId, Round>,
     count: u64,

@@ -13,26 +13,28 @@ use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// A snapshot that is being received.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Transfer {
     through: Position,
     total_bytes: u64,
     membership: Membership,
     digest: u64,
+    #[serde(with = "crate::wire::bytes")]
     bytes: Vec<u8>,
 }
 
 /// A request without an answer yet.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Asked {
     peer: MasterId,
     until: Time,
 }
 
 /// What a replica lacks, and which peers have it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fetch {
     known: BTreeMap<MasterId, Position>,
     target: Position,

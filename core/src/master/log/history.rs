@@ -3,9 +3,11 @@
 
 use super::action::Action;
 use super::ballot::Position;
+use crate::master::opaque::Reader;
 use crate::rng::mix;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// How many digests are kept: those at the latest positions.
 const KEPT_MAX: usize = 1 << 13;
@@ -19,13 +21,15 @@ const SHOWN_MAX: usize = 1 << 12;
 pub const DIGEST_OF_VERSION_1: u64 = 1;
 
 /// The digests at the last learned positions.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct History {
     /// The last digest is the one at `through`.
     digests: VecDeque<u64>,
     through: Position,
     /// Set when the positions of wire version 1 have ended, so that a snapshot is taken.
     pub has_left_version_1: bool,
+    #[serde(skip)]
+    pub reader: Reader,
 }
 
 impl History {
@@ -36,6 +40,7 @@ impl History {
             digests: VecDeque::from([digest]),
             through,
             has_left_version_1: false,
+            reader: Reader::default(),
         }
     }
 
@@ -46,7 +51,7 @@ impl History {
 
     /// Adds the next learned value.
     pub fn push(&mut self, action: &Action) {
-        let digest = extend(self.last(), action);
+        let digest = self.reader.digest(self.last(), action);
         self.has_left_version_1 |= self.last() == DIGEST_OF_VERSION_1 && digest != self.last();
         if self.digests.len() == KEPT_MAX {
             self.digests.pop_front();
@@ -81,7 +86,7 @@ impl History {
 }
 
 /// The digest of a history after `action`, given the `digest` before it.
-pub(super) fn extend(digest: u64, action: &Action) -> u64 {
+pub(in crate::master) fn extend(digest: u64, action: &Action) -> u64 {
     let (kind, sum) = match action {
         Action::Membership(membership) if membership.epoch() == 0 => return DIGEST_OF_VERSION_1,
         Action::Nop | Action::Append(_) if digest == DIGEST_OF_VERSION_1 => return digest,

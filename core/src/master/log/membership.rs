@@ -300,7 +300,7 @@ impl Membership {
 }
 
 /// The set of masters that have voted. A duplicate vote counts once.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Votes(u32);
 
 impl Votes {

@@ -173,6 +173,7 @@ pub use config::{Config, ConfigError};
 pub use effect::{Demotion, Effect, Fatal, Input, Notice, Reject};
 pub use entries::Entry;
 pub use history::DIGEST_OF_VERSION_1;
+pub(super) use history::extend as extend_digest;
 pub use life::{Incarnation, Life, Lives, Stamp};
 pub use membership::{MasterInfo, Membership, MembershipError, Votes};
 pub use message::Message;

@@ -10,16 +10,17 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// A value to be proposed. `token` is set if the owner waits for the outcome.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Proposal {
     pub token: Option<u64>,
     pub action: Action,
 }
 
 /// Consecutive positions, proposed together.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Batch {
     pub first: Position,
     pub actions: Arc<[Action]>,
@@ -44,7 +45,7 @@ impl Batch {
 }
 
 /// What a leader has proposed, and what it will propose next.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Pipeline {
     next: Position,
     in_flight: VecDeque<Batch>,

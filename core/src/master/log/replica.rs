@@ -25,9 +25,10 @@ use crate::ids::MasterId;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// Something that must wait until all writes issued so far are durable.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 enum AfterWrite {
     /// A message that confirms a write.
     Send(MasterId, Message),
@@ -41,7 +42,7 @@ enum AfterWrite {
 pub(super) struct Contradiction;
 
 /// One acceptor and learner.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Replica {
     pub incarnation: Incarnation,
     pub status: Status,

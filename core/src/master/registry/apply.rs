@@ -109,7 +109,10 @@ impl Operation {
             Operation::ChangeAccess(changes) => Ok(registry.access.apply(changes)?),
             Operation::ChangeScheduler { name, change } => {
                 let (records, frameworks) = (&mut registry.schedulers, &registry.frameworks);
-                Ok(schedulers::apply(records, frameworks, name, change)?)
+                let reader = registry.reader;
+                Ok(schedulers::apply(
+                    records, frameworks, name, change, reader,
+                )?)
             }
         }
     }

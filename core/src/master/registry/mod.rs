@@ -41,6 +41,7 @@ pub use operation::{Operation, Reject};
 pub use operator::OperatorState;
 pub use registrar::{Effect, Ending, REGISTRAR_INVARIANTS, Refused, Registrar};
 pub use registry::{Admission, AgentStanding, Leader, REMOVED_AGENTS_MAX, Registry, Unreachable};
+pub(super) use schedulers::decode as decode_transaction;
 pub use schedulers::{
     SCHEDULERS_MAX, SchedulerChange, SchedulerRecord, SchedulerRecords, SchedulerReject, Term,
 };

@@ -19,7 +19,7 @@ use thiserror::Error;
 /// The registrar exists as long as its master leads. Any failure, timeout or version mismatch ends
 /// it permanently, because it is then unknown whether the batch in flight was stored (MESOS-1038).
 /// Then the master steps down, and the next leader rebuilds its state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Registrar {
     config: Config,
     ballot: Ballot,
@@ -30,13 +30,13 @@ pub struct Registrar {
     ended: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Queued {
     operation: Operation,
     bytes: usize,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct InFlight {
     operations: Vec<Operation>,
     deadline: Time,

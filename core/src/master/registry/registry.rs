@@ -7,6 +7,7 @@ use super::tombstones::Tombstones;
 use crate::access::Access;
 use crate::ids::AgentId;
 use crate::log::Ballot;
+use crate::master::opaque::Reader;
 use crate::model::{AgentInfo, MasterInfo};
 use crate::time::Wall;
 use alloc::collections::BTreeMap;
@@ -21,7 +22,7 @@ pub const PRUNE_AGENTS_MAX: usize = 512;
 pub const REMOVED_AGENTS_MAX: usize = 1 << 17;
 
 /// The state on which all masters agree. Clones share the descriptions of agents.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Registry {
     pub(super) version: u64,
     pub(super) cluster: u64,
@@ -37,6 +38,8 @@ pub struct Registry {
     /// The ids of admitted and unreachable agents, by the nonce of their first registration.
     /// Snapshots omit this field, since it follows from the others.
     pub(super) registrations: BTreeMap<u64, AgentId>,
+    #[serde(skip)]
+    pub(in crate::master) reader: Reader,
 }
 
 /// The leader that the registry records.

@@ -11,6 +11,7 @@
 
 use super::frameworks::FrameworkRecords;
 use crate::ids::FrameworkId;
+use crate::master::opaque::Reader;
 use crate::message::replicated::{
     ENTRY_BYTES, KEY_BYTES_MAX, Part, STATE_BYTES_MAX, TOTAL_BYTES_MAX, TRANSACTION_BYTES_MAX,
     Transaction, VALUE_BYTES_MAX, Value, WRITES_MAX, cost,
@@ -119,7 +120,7 @@ struct TransactionHead {
     writes: u64,
 }
 
-fn decode(bytes: &[u8]) -> Result<Transaction, String> {
+pub(in crate::master) fn decode(bytes: &[u8]) -> Result<Transaction, String> {
     let head: TransactionHead = wire::decode(bytes).map_err(|why| why.to_string())?;
     if head.writes > WRITES_MAX {
         let writes = head.writes;
@@ -170,7 +171,7 @@ impl SchedulerRecord {
     }
 
     /// `room` is what the other records leave of [`TOTAL_BYTES_MAX`].
-    fn write(&mut self, part: &Part, room: u64) -> Result<(), SchedulerReject> {
+    fn write(&mut self, part: &Part, room: u64, reader: Reader) -> Result<(), SchedulerReject> {
         let (number, stored) = (part.number, self.stored);
         if number <= stored {
             // A leader repeats its unconfirmed parts on each new connection.
@@ -187,7 +188,8 @@ impl SchedulerRecord {
         if part.is_last {
             let pieces = self.staged.iter().map(|staged| &*staged.0);
             let pieces: Vec<&[u8]> = pieces.chain([&*part.bytes]).collect();
-            let transaction = decode(&pieces.concat()).map_err(SchedulerReject::Invalid)?;
+            let transaction = reader.transaction(&pieces.concat());
+            let transaction = transaction.map_err(SchedulerReject::Invalid)?;
             self.commit(transaction, room.min(STATE_BYTES_MAX))?;
             self.clear_staged();
         } else {
@@ -243,6 +245,7 @@ pub(super) fn apply(
     frameworks: &FrameworkRecords,
     name: &str,
     change: &SchedulerChange,
+    reader: Reader,
 ) -> Result<(), SchedulerReject> {
     let current = records.get(name).map_or(0, |record| record.term.number);
     let is_full = records.len() >= SCHEDULERS_MAX;
@@ -251,7 +254,7 @@ pub(super) fn apply(
     let stale = |term| Err(SchedulerReject::Term { term, current });
     match (change, records.get_mut(name)) {
         (SchedulerChange::Write(part), Some(record)) if part.term == current => {
-            record.write(part, room)
+            record.write(part, room, reader)
         }
         (SchedulerChange::Write(part), _) => stale(part.term),
         (SchedulerChange::Remove(term), Some(_)) if *term == current => {

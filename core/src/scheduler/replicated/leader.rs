@@ -5,9 +5,10 @@ use crate::durable::{Parked, WriteSequence};
 use crate::scheduler::{self, SchedulerDriver};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// How far a step reaches beyond the logic's memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Reach {
     Nothing,
     /// It has calls or outputs, and no writes.
@@ -16,7 +17,8 @@ pub(super) enum Reach {
 }
 
 /// A logic, and what its steps have produced that is not released yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound = "L: super::Recordable")]
 pub(super) struct Leader<L: Replicated> {
     logic: L,
     writer: Writer,

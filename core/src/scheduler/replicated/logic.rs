@@ -9,6 +9,8 @@ use crate::time::{Now, Time};
 use crate::wire::DecodeError;
 use alloc::vec::Vec;
 use core::fmt::Debug;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// The decisions of a replicated scheduler. A value exists only while its instance leads.
 ///
@@ -69,4 +71,15 @@ pub trait Replicated: Sized + 'static {
 
     /// The simulator checks these after every event.
     const INVARIANTS: &'static [Invariant<Self>] = &[];
+}
+
+/// A logic whose whole state can be serialised, which a flight recording needs.
+pub trait Recordable:
+    Replicated<
+        Config: Serialize + DeserializeOwned,
+        Answer: Serialize + DeserializeOwned,
+        Output: Serialize + DeserializeOwned,
+    > + Serialize
+    + DeserializeOwned
+{
 }

@@ -40,7 +40,7 @@ pub use config::Config;
 pub use effect::{Effect, Failure};
 pub use input::Input;
 pub use invariants::INVARIANTS;
-pub use logic::Replicated;
+pub use logic::{Recordable, Replicated};
 pub use node::ReplicatedNode;
 pub use notice::Notice;
 pub use step::{Entries, Step};

@@ -19,6 +19,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How often an event may cause further events within one input. The rest waits for the next one.
 const SETTLE_ROUNDS_MAX: usize = 8;
@@ -27,7 +28,8 @@ const SETTLE_ROUNDS_MAX: usize = 8;
 const LEAVE_WITHIN: Duration = Duration::from_secs(3);
 
 /// What an instance does now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound = "L: super::Recordable")]
 enum Role<L: Replicated> {
     Standby,
     /// It was elected, and fetches the entries.
@@ -39,7 +41,8 @@ enum Role<L: Replicated> {
 }
 
 /// One instance of the replicated scheduler with the logic `L`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound = "L: super::Recordable")]
 pub struct ReplicatedNode<L: Replicated> {
     config: Config,
     logic_config: L::Config,

@@ -2,9 +2,10 @@
 
 use crate::message::replicated::{PING_INTERVAL, SILENT_INTERVALS};
 use crate::time::Time;
+use serde::{Deserialize, Serialize};
 
 /// The pings of one instance. Their numbers continue across connections.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pings {
     interval_ends: Time,
     /// The number of intervals that have ended since a leading master last sent a message.

@@ -14,12 +14,13 @@ use crate::scheduler::{self, Event, Exit, LinkEnd, SchedulerDriver};
 use crate::time::{Now, Time};
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// The most effects of the driver in one input: a notice or a message for each call.
 const DRIVER_EFFECTS_MAX: usize = 1 << 22;
 
 /// The connection of one instance.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Session {
     driver: SchedulerDriver,
     driver_fx: Outbox<scheduler::Effect>,

@@ -8,6 +8,7 @@ use crate::wire;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// A transaction is sealed while fewer parts than this are unconfirmed. The masters store one batch
 /// at a time, so a second transaction keeps them busy, and more would only be smaller.
@@ -18,7 +19,7 @@ const SEAL_BELOW_PARTS: usize = 2;
 const SEAL_FROM_BYTES: usize = (TRANSACTION_BYTES_MAX / 8) as usize;
 
 /// What the last part of a transaction completes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Sealed {
     /// The sequence number of the last step.
     through: WriteSequence,
@@ -27,7 +28,7 @@ struct Sealed {
 }
 
 /// The writes of one term that are not stored yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Writer {
     term: u64,
     /// The writes of the transaction that later steps may still join.

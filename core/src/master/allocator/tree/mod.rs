@@ -14,6 +14,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use serde::{Deserialize, Serialize};
 
 mod order;
 mod recount;
@@ -23,7 +24,7 @@ mod weight;
 const ROOT: u32 = 0;
 
 /// What a node stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::master::allocator) enum NodeKind {
     /// A role or a part of its path; also the root.
     Role,
@@ -33,7 +34,7 @@ pub(in crate::master::allocator) enum NodeKind {
     Client(u32),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::allocator) struct Node {
     pub(in crate::master::allocator) kind: NodeKind,
     pub(in crate::master::allocator) parent: u32,
@@ -57,7 +58,7 @@ pub(in crate::master::allocator) struct Node {
 
 /// The fields that comparisons read. They are separate from [`Node`] so that they stay in the CPU
 /// cache.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(in crate::master::allocator) struct SortKey {
     pub(in crate::master::allocator) share: Share,
     /// How often this node received an allocation. Ties go to the node with the lowest count
@@ -78,7 +79,7 @@ impl SortKey {
 }
 
 /// The role tree, as described in the module's documentation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::allocator) struct Tree {
     pub(in crate::master::allocator) nodes: Slots<Node>,
     pub(in crate::master::allocator) sort_keys: Vec<SortKey>,

@@ -8,9 +8,10 @@ use crate::resources::Resources;
 use crate::time::Wall;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// An agent that has registered with this leader since its election.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Agent {
     pub id: AgentId,
     /// The description that the registry has.
@@ -42,7 +43,7 @@ pub struct Agent {
 }
 
 /// An executor that runs on an agent, with or without tasks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Executor {
     /// The executor's description. Its resources are marked as allocated to a role.
     pub info: Arc<ExecutorInfo>,
@@ -51,7 +52,7 @@ pub struct Executor {
 }
 
 /// The state of an agent's pings.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ping {
     /// A ping was sent and is not answered yet.
     pub waits: bool,

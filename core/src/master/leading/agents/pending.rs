@@ -7,9 +7,10 @@ use crate::message::operator::RequestId;
 use crate::resources::Resources;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// An operation about one agent, with the request or connection that waits for its result.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Pending {
     /// A first registration.
     Admit {
@@ -35,7 +36,7 @@ pub enum Pending {
 }
 
 /// An agent that re-registers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Returning {
     /// `None` if the connection broke in the meantime.
     pub peer: Option<Peer>,
@@ -96,7 +97,7 @@ impl Pending {
 }
 
 /// All operations about agents that are being stored.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PendingOperations {
     by_agent: BTreeMap<AgentId, Pending>,
     /// Connections that wait for an agent's operation, with the agent's id.

@@ -15,10 +15,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops;
+use serde::{Deserialize, Serialize};
 
 /// All agents. Those that the registry has as admitted are either registered with this leader, or
 /// in `recovered`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Agents {
     arena: Arena<AgentId, Agent>,
     by_id: BTreeMap<AgentId, AgentIndex>,

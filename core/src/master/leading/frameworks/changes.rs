@@ -9,6 +9,7 @@ use crate::message::scheduler::{CallId, ToMaster};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// How many subscriptions to one framework may wait for the registry. Further connections are
 /// closed; their schedulers retry.
@@ -18,7 +19,7 @@ const HELD_MAX: usize = 16;
 const ASKERS_MAX: usize = 1_024;
 
 /// An operation about one framework, with the requests that wait for its result.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Change {
     /// Whether the framework is removed because its failover timeout expired.
     pub timed_out: bool,
@@ -31,21 +32,21 @@ pub struct Change {
 }
 
 /// A subscription that waits.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Held {
     pub subscriber: Option<Arc<Subscriber>>,
     pub message: ToMaster,
 }
 
 /// Who requested a framework's removal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Asker {
     Scheduler(Peer, CallId),
     Operator(RequestId),
 }
 
 /// All operations about frameworks that are being stored.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Changes {
     by_framework: BTreeMap<FrameworkId, Change>,
 }

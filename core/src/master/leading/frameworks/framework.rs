@@ -9,9 +9,10 @@ use crate::resources::Role;
 use crate::time::{Time, Wall};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// A framework that has not ended.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Framework {
     pub id: FrameworkId,
     pub info: Arc<FrameworkInfo>,
@@ -50,7 +51,7 @@ impl Framework {
 }
 
 /// A framework that ended, kept for display.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EndedFramework {
     pub info: Arc<FrameworkInfo>,
     pub tasks: VecDeque<Arc<Ended>>,

@@ -19,9 +19,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// All frameworks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Frameworks {
     arena: Arena<FrameworkId, Framework>,
     by_id: BTreeMap<FrameworkId, FrameworkIndex>,

@@ -8,9 +8,10 @@ use crate::time::Time;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Bound;
+use serde::{Deserialize, Serialize};
 
 /// An agent whose machine has scheduled maintenance.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Due {
     unavailability: Unavailability,
     /// The numbers of the agent's valid inverse offers.
@@ -22,7 +23,7 @@ struct Due {
 }
 
 /// A valid inverse offer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Asked {
     pub id: OfferId,
     pub agent: AgentIndex,
@@ -30,7 +31,7 @@ pub struct Asked {
 }
 
 /// All agents with scheduled maintenance, and all inverse offers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct InverseOffers {
     due: BTreeMap<AgentIndex, Due>,
     by_number: BTreeMap<u64, Asked>,

@@ -6,6 +6,7 @@ use crate::resources::{DENSE, Quantities, Role};
 use crate::time::Wall;
 use alloc::collections::VecDeque;
 use alloc::string::String;
+use serde::{Deserialize, Serialize};
 
 /// How many offers of each framework are remembered.
 pub const PAST_OFFERS_MAX: usize = 32;
@@ -13,7 +14,7 @@ pub const PAST_OFFERS_MAX: usize = 32;
 const MESSAGE_BYTES_MAX: usize = 256;
 
 /// The offers of one framework under this leader.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OfferMemory {
     /// When the framework was last offered something; `None` if it never was.
     pub last_at: Option<Wall>,
@@ -33,7 +34,7 @@ pub struct OfferMemory {
 }
 
 /// One offer, answered or not.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastOffer {
     /// The number of the offer in its id.
     number: u64,
@@ -49,7 +50,7 @@ pub struct PastOffer {
 }
 
 /// What became of an offer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OfferOutcome {
     /// The framework has not answered yet.
     Open,

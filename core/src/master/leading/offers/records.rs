@@ -13,12 +13,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
 use core::ops;
+use serde::{Deserialize, Serialize};
 
 /// The most characters that follow the prefix in the id of an offer.
 const DIGITS_MAX: usize = 22;
 
 /// A valid offer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Offered {
     pub offer: Arc<Offer>,
     pub framework: FrameworkIndex,
@@ -27,7 +28,7 @@ pub struct Offered {
 }
 
 /// All valid offers, by number.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Offers {
     by_number: BTreeMap<u64, Offered>,
     /// Few agents have more than one offer.

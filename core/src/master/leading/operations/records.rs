@@ -11,9 +11,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops;
+use serde::{Deserialize, Serialize};
 
 /// An operation, kept until its outcome is acknowledged.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
     pub agent: AgentIndex,
     /// `None` for an operator's operation.
@@ -26,7 +27,7 @@ pub struct Record {
 }
 
 /// All operations.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Operations {
     by_uuid: BTreeMap<OperationUuid, Record>,
     on_agent: Table<AgentId, BTreeSet<OperationUuid>>,

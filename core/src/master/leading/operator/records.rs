@@ -6,9 +6,10 @@ use crate::message::operator::{Request, RequestId};
 use crate::registry::{Operation, OperatorState, Registry};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::mem;
+use serde::{Deserialize, Serialize};
 
 /// A request that waits for an agent to report its outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Awaited {
     request: RequestId,
     /// Whether the agent was pinged after it received the operation, and has still not reported an
@@ -17,7 +18,7 @@ struct Awaited {
 }
 
 /// The state of operators' requests, and what they have configured.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Operator {
     /// What operators have configured, the same as in the registry.
     state: OperatorState,

@@ -2,6 +2,7 @@
 
 use crate::model::{Reason, TaskStatus};
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// How many statuses of one task are kept. The oldest are dropped first.
 pub const STATUSES_MAX: usize = 16;
@@ -9,7 +10,7 @@ pub const STATUSES_MAX: usize = 16;
 /// The latest status for each state that a task went through, oldest first. The `data` field is
 /// left out, because it is private to the executor and its scheduler. Clones share the list. Most
 /// tasks have one or two statuses, so the list has no spare capacity.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct History(Arc<[Arc<TaskStatus>]>);
 
 impl History {

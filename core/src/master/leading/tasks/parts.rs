@@ -3,12 +3,13 @@
 
 use crate::resources::Resources;
 use alloc::collections::BTreeSet;
+use serde::{Deserialize, Serialize};
 
 /// The maximum number of different resources that are kept. When it is reached, all are dropped.
 const RESOURCES_MAX: usize = 4_096;
 
 /// The resources that tasks have.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parts {
     resources: BTreeSet<Resources>,
 }

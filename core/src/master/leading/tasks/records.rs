@@ -14,6 +14,7 @@ use crate::time::Wall;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use core::ops;
+use serde::{Deserialize, Serialize};
 
 /// The most [`Refused`] tasks that are kept for each framework.
 const REFUSED_MAX: usize = 1_000;
@@ -26,7 +27,7 @@ const IN_DOUBT_MAX: usize = 1_000;
 const EARLY_KILLS_MAX: usize = 65_536;
 
 /// The tasks of one framework.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Own {
     by_id: BTreeMap<TaskId, TaskIndex>,
     /// Tasks whose agents are unreachable, in the order in which they were lost.
@@ -36,7 +37,7 @@ struct Own {
 }
 
 /// All tasks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tasks {
     arena: Arena<TaskId, Task>,
     parts: Parts,

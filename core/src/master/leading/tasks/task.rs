@@ -7,9 +7,10 @@ use crate::model::{TaskInfo, TaskState};
 use crate::time::Wall;
 use alloc::sync::Arc;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// A task from its launch until its last update is acknowledged.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Task {
     /// The task's description. Its resources are marked as allocated to a role.
     pub info: Arc<TaskInfo>,
@@ -52,7 +53,7 @@ impl Task {
 }
 
 /// A scheduler's request to kill a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kill {
     pub grace: Option<Duration>,
 }
@@ -71,7 +72,7 @@ pub struct Arrival {
 }
 
 /// A task that has no record, and for which the scheduler received a final state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Refused {
     pub task_id: TaskId,
     /// `None` if the task was never launched.
@@ -80,7 +81,7 @@ pub struct Refused {
 }
 
 /// A task that has ended, kept for display.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ended {
     pub info: Arc<TaskInfo>,
     pub state: TaskState,

@@ -5,10 +5,11 @@ use crate::log::{Membership, Votes};
 use crate::time::Time;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// A lease is measured on the leader's own clock, from when the answered heartbeats were sent, so
 /// that neither delays nor clock differences lengthen it (Gray and Cheriton, "Leases", 1989).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Lease {
     length: Duration,
     /// For each master, when the latest prepare or heartbeat that it answered was sent.

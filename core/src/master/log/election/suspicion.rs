@@ -5,6 +5,7 @@ use crate::log::{Ballot, Config, Membership, Position, Votes};
 use crate::rng::Rng;
 use crate::time::Time;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// What the candidate does after an answer to a pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub enum PreVoteStep {
 }
 
 /// The open pre-vote.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct PreVote {
     votes: Votes,
     give_up_at: Time,
@@ -32,7 +33,7 @@ struct PreVote {
 }
 
 /// One master's view of who leads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Election {
     rng: Rng,
     /// The current leader, for redirects. This master may know it only from other masters.

@@ -16,6 +16,7 @@ use crate::time::Time;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// How long a leader sends heartbeats to a new master after the last request to add it.
 const LEARNER_KEPT: Duration = Duration::from_secs(10);
@@ -23,7 +24,7 @@ const LEARNER_KEPT: Duration = Duration::from_secs(10);
 /// The state of a removed master. Its vote may be one of those that chose its removal. The others
 /// may need this vote again until a majority of them has learned the removal, so the master keeps
 /// answering until then.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::log) struct Retirement {
     through: Position,
     learned_by: BTreeSet<MasterId>,

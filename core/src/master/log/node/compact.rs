@@ -13,6 +13,7 @@ use crate::log::write::{Lane, Snapshot, Write};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// How many durable snapshots are kept for peers: the latest one, and the one before it, which a
 /// peer may still be fetching.
@@ -27,7 +28,7 @@ const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 const RETAINED_BYTES_MAX: usize = 8 << 20;
 
 /// The snapshots of a node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::master::log) struct Compaction {
     /// Durable snapshots, oldest first.
     served: VecDeque<Snapshot>,

@@ -14,11 +14,13 @@ use crate::log::effect::{Fatal, Notice};
 use crate::log::fetch::Fetch;
 use crate::log::message::Message;
 use crate::log::out::Out;
+use crate::master::opaque::Reader;
 use crate::time::Time;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 
 /// What a node has found out about the histories of other masters.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::master::log) struct Comparison {
     /// The ballot of the last leader whose history matched that of this master.
     matched: Ballot,
@@ -29,6 +31,11 @@ pub(in crate::master::log) struct Comparison {
 }
 
 impl Node {
+    /// Sets what computes the digests that are compared.
+    pub(in crate::master) fn digest_with(&mut self, reader: Reader) {
+        self.replica.history.reader = reader;
+    }
+
     /// Compares the history of `from` with that of this master: `digest` is the digest of the
     /// former up to `position`. Returns false if they differ, and then requests the other digests
     /// of `from`. Returns true if this master has no digest for `position`.

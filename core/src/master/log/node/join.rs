@@ -13,9 +13,10 @@ use crate::time::Time;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
+use serde::{Deserialize, Serialize};
 
 /// The state of a replica that does not vote yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::master::log) struct Joiner {
     retry_at: Time,
     /// The durable status of each peer that has answered this incarnation.

@@ -44,13 +44,14 @@ use change::Retirement;
 use compact::Compaction;
 use compare::Comparison;
 use join::Joiner;
+use serde::{Deserialize, Serialize};
 
 /// The maximum number of messages to itself that a node handles within one input.
 const LOOPBACK_MAX: usize = 1 << 16;
 
 /// One master's copy of the log, with everything that keeps it up to date: election, replica,
 /// coordinator, catch-up and recovery.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Node {
     pub(super) config: Config,
     pub(super) replica: Replica,

@@ -5,7 +5,7 @@ use crate::log::action::Action;
 use crate::log::ballot::{Ballot, Position};
 use crate::log::effect::Effect;
 use crate::log::entries::Entry;
-use crate::log::history::{self, History};
+use crate::log::history::History;
 use crate::log::membership::Membership;
 use crate::log::out::Out;
 use crate::log::status::Status;
@@ -119,7 +119,7 @@ impl Replica {
             if entry.ballot != ballot {
                 return None;
             }
-            digest = history::extend(digest, &entry.action);
+            digest = self.history.reader.digest(digest, &entry.action);
         }
         Some(digest)
     }
@@ -160,7 +160,9 @@ impl Replica {
         let through = snapshot.through;
         assert!(through > self.learned_through, "learned never goes back");
         self.learned_through = through;
+        let reader = self.history.reader;
         self.history = History::begin(through, snapshot.digest);
+        self.history.reader = reader;
         self.set_membership(snapshot.membership.clone());
         if self.lacks_learned_values() {
             self.entries

@@ -1,0 +1,87 @@
+//! The few places where a master computes something from opaque bytes.
+//!
+//! A flight recording has placeholders instead of these bytes. So the recorder stores each result,
+//! and a replay returns the stored result. The launch reader is the only other such place.
+
+use crate::log::{self, Action};
+use crate::message::replicated::Transaction;
+use crate::registry::{self, Batch, Registry, snapshot};
+use crate::wire::Format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use core::fmt;
+use core::ops::Deref;
+
+/// Computes results from opaque bytes. Errors are the texts of those of decoding.
+pub trait Opaque: Sync {
+    /// The bytes that the log stores for a batch that this master has encoded.
+    fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]>;
+
+    /// Decodes a record of the log.
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String>;
+
+    /// Decodes a snapshot of the registry.
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String>;
+
+    /// Decodes the joined parts of a scheduler's transaction.
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String>;
+
+    /// The digest of the log after `action`, given the digest before it.
+    fn digest(&self, before: u64, action: &Action) -> u64;
+}
+
+/// Computes the results from the bytes, and does nothing else.
+#[derive(Clone, Copy, Debug)]
+pub struct Direct;
+
+impl Opaque for Direct {
+    fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]> {
+        encoded
+    }
+
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String> {
+        Batch::decode(record, format).map_err(|error| error.to_string())
+    }
+
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String> {
+        snapshot::decode(snapshot, format).map_err(|error| error.to_string())
+    }
+
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String> {
+        registry::decode_transaction(parts)
+    }
+
+    fn digest(&self, before: u64, action: &Action) -> u64 {
+        log::extend_digest(before, action)
+    }
+}
+
+/// An [`Opaque`] as a field. It is no part of the state, so all are equal.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader(pub &'static dyn Opaque);
+
+impl Default for Reader {
+    fn default() -> Reader {
+        Reader(&Direct)
+    }
+}
+
+impl Deref for Reader {
+    type Target = dyn Opaque;
+
+    fn deref(&self) -> &Self::Target {
+        self.0
+    }
+}
+
+impl PartialEq for Reader {
+    fn eq(&self, _: &Reader) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reader")
+    }
+}
