@@ -25,7 +25,6 @@ pub struct Reporter<'a> {
     next: u64,
     early: BTreeMap<u64, Outcome>,
     summary: Summary,
-    worst: Verdict,
     done: u64,
     started: Instant,
     line_at: Option<Instant>,
@@ -39,13 +38,13 @@ impl<'a> Reporter<'a> {
         seeds: &RangeInclusive<u64>,
     ) -> Reporter<'a> {
         let wanted = seeds.end() - seeds.start() + 1;
-        let bar = if arguments.json {
+        let bar = if arguments.show.json {
             ProgressBar::hidden()
         } else {
             progress::bar(file, wanted, "seeds")
         };
         let started = Instant::now();
-        let has_bar = std::io::stderr().is_terminal() && !arguments.json;
+        let has_bar = std::io::stderr().is_terminal() && !arguments.show.json;
         Reporter {
             arguments,
             file,
@@ -54,7 +53,6 @@ impl<'a> Reporter<'a> {
             next: *seeds.start(),
             early: BTreeMap::new(),
             summary: Summary::default(),
-            worst: Verdict::Passed,
             done: 0,
             started,
             line_at: (!has_bar).then(|| started + LINE_EVERY),
@@ -79,14 +77,13 @@ impl<'a> Reporter<'a> {
     /// Prints one line for each seed with `--json`. Otherwise, prints only the first failure of
     /// each cause.
     fn report(&mut self, outcome: &Outcome) {
-        self.worst = self.worst.max(outcome.verdict);
         let is_new_cause = self.summary.add(outcome);
-        if self.arguments.json {
+        if self.arguments.show.json {
             say!("{}", json::line(outcome));
         } else if is_new_cause {
             self.bar.suspend(|| {
                 say!("seed {}: {}", outcome.seed, print::word(outcome.verdict));
-                print::failure(outcome);
+                print::failure(outcome, true);
             });
         }
     }
@@ -111,18 +108,18 @@ impl<'a> Reporter<'a> {
         );
     }
 
-    /// Prints the summary, and returns the worst verdict.
-    pub fn finish(mut self, busy: Duration) -> Verdict {
+    /// Prints the summary, and returns it.
+    pub fn finish(mut self, busy: Duration) -> Summary {
         // After a run that ended early, some outcomes still wait for that of a smaller seed. They
         // count, too.
         for outcome in std::mem::take(&mut self.early).into_values() {
             self.report(&outcome);
         }
         self.bar.finish_and_clear();
-        if !self.arguments.json {
-            let all = self.arguments.verbose;
+        if !self.arguments.show.json {
+            let all = self.arguments.show.verbose;
             self.summary.print(self.file, busy, self.wanted, all);
         }
-        self.worst
+        self.summary
     }
 }
