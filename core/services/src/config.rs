@@ -4,11 +4,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::resources::Role;
 use tepui_workload::DefaultUser;
 
 /// The settings. Marathon's names for them are given in brackets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// The framework's role (`mesos_role`). Persistent volumes need another one than `*`.
     pub role: Role,

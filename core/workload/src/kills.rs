@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::message::scheduler::Call;
 use tepui_core::scheduler::Event;
@@ -15,7 +16,7 @@ const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// The tasks that are being killed. This is not stored: a new leader adds them again.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Kills {
     /// The agent of each task, and the number of kills that were sent.
     tasks: BTreeMap<TaskId, (Option<AgentId>, u32)>,

@@ -10,8 +10,11 @@ use tepui_base::net::dial::{Call, dial};
 use tepui_base::net::find::Masters;
 use tepui_base::net::{FrameRoom, Kind, Links};
 use tepui_core::message::scheduler::ToMaster;
-use tepui_core::scheduler::replicated::{Effect, Failure, Input, Replicated, ReplicatedNode};
+use tepui_core::scheduler::replicated::{
+    Effect, Failure, Input, Recordable, Replicated, ReplicatedNode,
+};
 use tepui_core::time::Now;
+use tepui_recorder::{Recording, Tapped};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -24,15 +27,20 @@ const MESSAGES_AT_ONCE_MAX: usize = 256;
 /// At the end, how long to wait until the last messages have reached the master.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A logic that an instance can host and record.
+pub trait HostedRecordable: Hosted + Recordable<Request: serde::Serialize> + Clone {}
+
+impl<L: Hosted + Recordable<Request: serde::Serialize> + Clone> HostedRecordable for L {}
+
 /// The loop of one instance.
 pub struct InstanceLoop<L: Hosted> {
-    node: NodeLoop<ReplicatedNode<L>, InstancePorts<L>>,
+    node: NodeLoop<ReplicatedNode<L>, Tapped<InstancePorts<L>>>,
     inputs: mpsc::Receiver<Event<ReplicatedNode<L>>>,
     clock: Clock,
     last_id: u64,
 }
 
-impl<L: Hosted> InstanceLoop<L> {
+impl<L: HostedRecordable> InstanceLoop<L> {
     /// A loop that connects to `masters`, and serves the handles of `owner`.
     #[must_use]
     pub fn new(
@@ -40,6 +48,7 @@ impl<L: Hosted> InstanceLoop<L> {
         clock: Clock,
         masters: Masters,
         owner: Owner<L>,
+        recording: Option<Recording>,
     ) -> Self {
         let (node, inputs) = Handle::queue();
         let ports = InstancePorts {
@@ -55,7 +64,7 @@ impl<L: Hosted> InstanceLoop<L> {
             has_older_nodes: false,
         };
         InstanceLoop {
-            node: NodeLoop::new(machine, ports),
+            node: NodeLoop::new(machine, Tapped::new(ports, recording)),
             inputs,
             clock,
             last_id: 0,
@@ -65,7 +74,7 @@ impl<L: Hosted> InstanceLoop<L> {
     /// A handle for inputs, such as [`Input::Stop`].
     #[must_use]
     pub fn handle(&self) -> Handle<ReplicatedNode<L>> {
-        self.node.ports().node.clone()
+        self.node.ports().ports.node.clone()
     }
 
     /// Runs until the instance ends.
@@ -76,7 +85,7 @@ impl<L: Hosted> InstanceLoop<L> {
                 break ended;
             }
         };
-        let ports = self.node.ports_mut();
+        let ports = &mut self.node.ports_mut().ports;
         ports.links.close_all();
         if let Some(link) = ports.last_link.take() {
             // A master that no longer reads notices the end of the connection.
@@ -94,7 +103,7 @@ impl<L: Hosted> InstanceLoop<L> {
                 None => std::future::pending().await,
             }
         };
-        let owner = &mut self.node.ports_mut().owner;
+        let owner = &mut self.node.ports_mut().ports.owner;
         let command = tokio::select! {
             biased;
             // The ports own a sender, so this queue never ends.
@@ -110,7 +119,7 @@ impl<L: Hosted> InstanceLoop<L> {
             }
         }
         self.node.tick(&self.clock)?;
-        match command.or_else(|| self.node.ports_mut().owner.try_next()) {
+        match command.or_else(|| self.node.ports_mut().ports.owner.try_next()) {
             Some(command) => self.obey(command),
             None => ControlFlow::Continue(()),
         }
@@ -121,12 +130,12 @@ impl<L: Hosted> InstanceLoop<L> {
         let (id, now) = (self.last_id, self.clock.now());
         let input = match (command, self.node.machine().logic()) {
             (Command::Ask { request, answer }, _) => {
-                self.node.ports_mut().answers.insert(id, answer);
+                self.node.ports_mut().ports.answers.insert(id, answer);
                 Input::Request { id, request }
             }
             (Command::Read(read), Some(logic)) => {
                 let release = read(Some((logic, now)));
-                self.node.ports_mut().reads.insert(id, release);
+                self.node.ports_mut().ports.reads.insert(id, release);
                 Input::Barrier { id }
             }
             (Command::Read(read), None) => {

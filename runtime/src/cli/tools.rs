@@ -42,6 +42,7 @@ fn sim(arguments: Vec<OsString>) -> ExitCode {
         return code;
     }
     match arguments.first().and_then(|word| word.to_str()) {
+        Some("gather" | "replay") => tepui_replay::run(arguments),
         Some("serve") => tepui_serve::run(arguments.into_iter().skip(1), &schedulers, watch),
         _ => tepui_sim::cli::run_described(arguments, &schedulers, watch, describe_sim),
     }
@@ -53,7 +54,7 @@ fn describe_sim(command: clap::Command) -> clap::Command {
     let real = real.action(clap::ArgAction::SetTrue);
     let command = command.mut_subcommand("run", |run| run.arg(real));
     let about = "Answer the scheduler API on a real port, from a simulated cluster";
-    command.subcommand(clap::Command::new("serve").about(about))
+    tepui_replay::describe(command).subcommand(clap::Command::new("serve").about(about))
 }
 
 /// Requests a page of the leader. `from` has any of the forms that `--master` takes, or is the name

@@ -1,10 +1,11 @@
 //! Settings that hold for all jobs.
 
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_workload::DefaultUser;
 
 /// The settings of an instance. All instances of one scheduler should have the same.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// The time between two attempts, for jobs without [`crate::Job::retry_delay`].
     pub retry_delay: Duration,

@@ -6,13 +6,14 @@ use super::status::Counters;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_workload::SecretVersions;
 use thiserror::Error;
 
 /// A change that a user asks for. A rejected request changes nothing.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Request {
     /// Creates or replaces jobs: all of them, or none. They may be each other's parents, in any
@@ -47,7 +48,7 @@ impl Request {
 }
 
 /// One job of a [`Request::Post`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Post {
     /// The definition.
     pub job: Arc<Job>,
@@ -66,7 +67,7 @@ impl From<Job> for Post {
 }
 
 /// What happens to children whose only parent is deleted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Orphans {
     /// The request is rejected with [`Error::HasChildren`].
     #[default]
@@ -79,7 +80,7 @@ pub enum Orphans {
 pub type Answer = Result<Done, Error>;
 
 /// What an accepted request did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Done {
     /// So many jobs were created, and so many existed already.
@@ -95,7 +96,7 @@ pub enum Done {
 }
 
 /// Why a request was rejected.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Error {
     #[error(
@@ -106,6 +107,7 @@ pub enum Error {
     #[error("job '{name}' has an invalid {field}: {why}")]
     Invalid {
         name: JobName,
+        #[serde(skip)]
         field: &'static str,
         why: String,
     },
@@ -128,7 +130,11 @@ pub enum Error {
     #[error("job '{0}' is disabled: enable it before you run it")]
     Disabled(JobName),
     #[error("the limit of {max} {what} is reached")]
-    Limit { what: &'static str, max: usize },
+    Limit {
+        #[serde(skip)]
+        what: &'static str,
+        max: usize,
+    },
     #[error("task '{0}' does not belong to an open run")]
     UnknownTask(TaskId),
     #[error("job '{0}' is not asynchronous: its runs end with their tasks")]
@@ -138,7 +144,7 @@ pub enum Error {
 }
 
 /// An event for logs, notifications and subscribers. It is released once it is stored.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Output {
     /// A job was created or changed.

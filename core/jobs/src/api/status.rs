@@ -15,7 +15,7 @@ use tepui_core::time::Wall;
 
 /// A job with its state at one moment. The scheduler shares it through an `Arc`, and copies it
 /// before a change, so a reader can format it without holding up the scheduler.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JobStatus {
     pub(crate) job: Arc<Job>,
     /// Present exactly if the job has a schedule, as is `state.cursor`.
@@ -277,7 +277,7 @@ impl JobStatus {
 }
 
 /// What a job or one of its runs waits for. `Display` gives a sentence for users.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Waiting {
     /// The job is disabled.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::time::Wall;
 
 /// A schedule with everything that is needed to compute its due times.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Calendar {
     rule: Rule,
     zone: Zone,

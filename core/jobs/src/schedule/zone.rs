@@ -8,6 +8,7 @@ use alloc::string::{String, ToString};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::time::Wall;
 
 pub(super) const MINUTE: i64 = 60_000;
@@ -116,6 +117,21 @@ impl Zones {
 /// from 1970-01-01T00:00 on the zone's clock.
 #[derive(Clone, Debug)]
 pub(super) struct Zone(TimeZone);
+
+/// The name of the rules, and the offset of a zone that has none.
+impl Serialize for Zone {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.0.iana_name(), self.offset(0)).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Zone {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Zone, D::Error> {
+        let (name, offset): (Option<String>, i64) = Deserialize::deserialize(deserializer)?;
+        let named = name.and_then(|name| Zones::default().get(&name));
+        Ok(named.unwrap_or_else(|| Zone::fixed(offset)))
+    }
+}
 
 impl Zone {
     pub(super) fn fixed(offset: i64) -> Zone {

@@ -2,6 +2,7 @@
 
 use crate::JobName;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::time::{Now, Time, Wall};
 use tepui_core::timers::Timers;
 
@@ -9,7 +10,7 @@ use tepui_core::timers::Timers;
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// The timers count milliseconds since 1970. They never leave this type.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Agenda(Timers<JobName>);
 
 impl Agenda {

@@ -5,6 +5,7 @@ use crate::{Error, Job, JobName, Post};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::wire;
 
 /// The children of a job are all changed in the step in which its run ends.
@@ -16,7 +17,7 @@ const POSTED_BYTES_MAX: usize = 40 << 20;
 const STATE_BYTES: usize = 150;
 
 /// The children of each job that has any.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Children(BTreeMap<JobName, BTreeSet<JobName>>);
 
 impl Children {

@@ -21,7 +21,7 @@ pub(super) struct Unwanted {
     pub(super) is_reachable: bool,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Leftovers {
     tasks: BTreeMap<TaskId, Unwanted>,
     by_job: BTreeMap<JobName, BTreeSet<TaskId>>,

@@ -34,6 +34,7 @@ use edit::{Edit, ParentResult, Surroundings};
 use graph::Children;
 use leftovers::Leftovers;
 use queue::Queue;
+use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
@@ -51,7 +52,7 @@ type Table = BTreeMap<JobName, Arc<JobStatus>>;
 const TIMERS_PER_TICK: usize = 1_000;
 
 /// The scheduler of jobs. See the [crate's documentation](crate) for what it promises.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Jobs {
     config: Config,
     /// The time of the current or the last step.
@@ -64,6 +65,7 @@ pub struct Jobs {
     /// What all histories count against the limit of the store.
     history_bytes: u64,
     children: Children,
+    #[serde(skip)]
     zones: Zones,
     agenda: Agenda,
     queue: Queue,
@@ -77,6 +79,8 @@ pub struct Jobs {
     /// What `restore` has to write and to report. It goes out with the first step.
     restored: Step,
 }
+
+impl tepui_core::scheduler::replicated::Recordable for Jobs {}
 
 impl Replicated for Jobs {
     type Config = Config;

@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::resources::Scalar;
 use tepui_core::time::{Now, Wall};
 use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Waiting};
@@ -17,7 +18,7 @@ use tepui_workload::{Census, Constraint, Demand, Needs, Pool, SecretVersions, Wa
 const EXPLAINED_AGENTS_MAX: usize = 200;
 
 /// A waiting run. The order is that of launches: high priority first, then the oldest due time.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ticket {
     is_ordinary: bool,
     due: Wall,
@@ -25,7 +26,7 @@ pub(super) struct Ticket {
     pub(super) run: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ClassKey {
     amounts: [Scalar; 3],
     constraints: Vec<Constraint>,
@@ -34,7 +35,7 @@ pub(super) struct ClassKey {
     pub(super) owner: Option<JobName>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Class {
     pub(super) needs: Needs,
     /// `None` until the patterns of the constraints are compiled.
@@ -43,7 +44,7 @@ pub(super) struct Class {
     pub(super) tickets: BTreeSet<Ticket>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Queue {
     classes: BTreeMap<Arc<ClassKey>, Class>,
     by_job: BTreeMap<JobName, (Arc<ClassKey>, Vec<Ticket>)>,

@@ -5,12 +5,13 @@ use crate::{JobName, JobStatus, Phase, Run, Totals, Trigger, Waiting};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::time::Wall;
 use tepui_workload::SecretVersions;
 
 /// Figures about all jobs. The counts of events start at zero with each leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metrics {
     /// How many jobs exist.
     pub jobs: usize,

@@ -6,6 +6,7 @@
 use crate::{Job, JobName, Phase, Run};
 use alloc::collections::BTreeMap;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_core::timers::Timers;
@@ -22,7 +23,7 @@ const END_MARGIN: Duration = Duration::from_secs(10);
 /// taken to need at most this long for files and images.
 const START_MAX: Duration = Duration::from_secs(600);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) name: JobName,
     pub(super) agent_id: AgentId,
@@ -35,7 +36,7 @@ pub(super) struct Task {
     unreachable_since: Option<Time>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Tasks {
     tasks: BTreeMap<TaskId, Task>,
     limits: Timers<TaskId>,

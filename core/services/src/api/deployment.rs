@@ -32,7 +32,7 @@ impl fmt::Display for DeploymentId {
 }
 
 /// The plan that leads from one wanted state to the next. It never changes.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
     /// The id.
     pub id: DeploymentId,
@@ -45,7 +45,7 @@ pub struct Deployment {
 }
 
 /// One app before and after a change.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AppDifference {
     /// The app.
     pub id: PathId,

@@ -4,11 +4,12 @@ use super::DeploymentId;
 use crate::definition::{PathId, Version};
 use alloc::string::String;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use thiserror::Error;
 
 /// One broken rule.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     /// The place in Marathon's JSON, such as `/healthChecks(0)/portIndex`; `/` for the whole.
     pub path: String,
@@ -37,7 +38,7 @@ impl Problem {
 }
 
 /// Why a request was rejected. The texts are the `message` that Marathon's clients expect.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Error {
     /// 422.
     #[error("Object is not valid")]

@@ -4,12 +4,13 @@ use super::{Deployment, Probe, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, ExecutorId, FrameworkId, TaskId};
 use tepui_core::model::{MasterInfo, TaskState};
 use tepui_core::time::Wall;
 
 /// What the scheduler passes to its driver.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Output {
     /// Something happened at this time.
     Event(Wall, Event),
@@ -18,7 +19,7 @@ pub enum Output {
 }
 
 /// What happened. The names in the descriptions are Marathon's event types.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// `status_update_event` and `instance_changed_event`: [`Task::state`] has changed.
     Status {

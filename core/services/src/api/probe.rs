@@ -2,11 +2,12 @@
 
 use alloc::string::String;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 
 /// Asks the driver to connect to a task, and to answer with [`super::Request::Probed`]. A driver
 /// that is overloaded may drop a probe: this is not a failure, and the probe is repeated later.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     /// Must be returned with the result.
     pub id: ProbeId,
@@ -25,7 +26,7 @@ pub struct Probe {
 }
 
 /// Identifies a probe. Only the result of the latest probe of a check is used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeId {
     /// The task.
     pub task_id: TaskId,
@@ -36,7 +37,7 @@ pub struct ProbeId {
 }
 
 /// One of the checks of a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CheckId {
     /// The health check with this index.
     Health(usize),
@@ -45,7 +46,7 @@ pub enum CheckId {
 }
 
 /// How a probe is made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeProtocol {
     /// Connect.
     Tcp,
@@ -56,7 +57,7 @@ pub enum ProbeProtocol {
 }
 
 /// The result of a [`Probe`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeResult {
     /// The probe.
     pub id: ProbeId,
@@ -65,7 +66,7 @@ pub struct ProbeResult {
 }
 
 /// What happened to a probe.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeOutcome {
     /// The TCP connection was accepted.
     Connected,
@@ -76,7 +77,7 @@ pub enum ProbeOutcome {
 }
 
 /// An HTTP response.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
     /// The status code.
     pub status: u16,
@@ -87,7 +88,7 @@ pub struct Response {
 }
 
 /// The latest result of a task's readiness check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadinessResult {
     /// The name of the check.
     pub name: String,

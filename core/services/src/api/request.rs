@@ -7,11 +7,12 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_workload::{SecretVersions, TaskSpec};
 
 /// A request. One that is rejected changes nothing.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Changes apps or groups, and starts a deployment. The answer is [`Reply::Changed`].
     Change {
@@ -59,6 +60,7 @@ pub enum Request {
         /// Whether only to plan.
         dry_run: bool,
         /// Is asked in the step that makes the change, so that no other change comes in between.
+        #[serde(skip, default = "Guard::unrecorded")]
         guard: Guard,
     },
     /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
@@ -67,7 +69,7 @@ pub enum Request {
 }
 
 /// A change of the wanted state. All of it is applied, or none.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Change {
     /// Creates or updates apps.
     Apps {
@@ -100,7 +102,7 @@ pub enum Change {
 }
 
 /// Whether the target of a change must exist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     /// It must not exist (`POST`).
     Create,
@@ -111,12 +113,12 @@ pub enum Mode {
 }
 
 /// The new definition of one app. The id beside it overrides the id in it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AppChange {
     /// The whole definition.
     Replace(Arc<App>),
     /// A function of the current definition.
-    Patch(Patch),
+    Patch(#[serde(skip, default = "Patch::unrecorded")] Patch),
     /// The current definition with this number of instances.
     Scale(u32),
     /// The definition of an earlier version.
@@ -138,6 +140,11 @@ impl Patch {
     ) -> Patch {
         Patch(Arc::new(function))
     }
+
+    /// A function cannot be serialised. A replay replaces this one by its recorded result.
+    fn unrecorded() -> Patch {
+        Patch::new(|_| Err(Vec::new()))
+    }
 }
 
 impl fmt::Debug for Patch {
@@ -147,7 +154,7 @@ impl fmt::Debug for Patch {
 }
 
 /// The wanted state of a group. A field that is `None` is left as it is.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupUpdate {
     /// The group.
     pub id: PathId,
@@ -160,7 +167,7 @@ pub struct GroupUpdate {
 }
 
 /// Tasks to kill.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {
     /// One task, which must exist and belong to the app.
     Task(PathId, TaskId),
@@ -179,7 +186,7 @@ pub enum Selection {
 pub type Answer = Result<Reply, Error>;
 
 /// The answer to a request that was accepted.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
     /// The change was stored.
     Changed(Changed),
@@ -190,7 +197,7 @@ pub enum Reply {
 }
 
 /// The result of a [`Change`].
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Changed {
     /// The deployment. If nothing differed, it has no steps, has ended already, and has the
     /// version that was current before.
@@ -210,6 +217,13 @@ type GuardFunction = dyn Fn(&PathId, Option<TaskSpec>) -> Result<(), String> + S
 /// more than the number of instances changes, the outline of its new tasks.
 #[derive(Clone)]
 pub struct Guard(pub Arc<GuardFunction>);
+
+impl Guard {
+    /// As [`Patch::unrecorded`].
+    fn unrecorded() -> Guard {
+        Guard(Arc::new(|_, _| Err(String::new())))
+    }
+}
 
 impl fmt::Debug for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

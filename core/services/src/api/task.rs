@@ -16,7 +16,7 @@ use tepui_workload::{Agent, Network, Port};
 pub type Tasks = Arc<BTreeMap<TaskId, Arc<Task>>>;
 
 /// A task, from the moment before its launch until it has ended.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Task {
     /// `shop_db.UUID` for the app `/shop/db`.
     pub id: TaskId,

@@ -38,7 +38,7 @@ pub struct AppHistory {
 }
 
 /// Numbers of tasks, by [`super::Task::state`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// Staging or starting.
     pub staged: usize,

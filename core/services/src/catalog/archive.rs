@@ -8,17 +8,18 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Archive {
     apps: BTreeMap<PathId, BTreeMap<Version, Stored>>,
     bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Stored {
     value: Value,
     bytes: usize,
@@ -26,10 +27,28 @@ struct Stored {
 }
 
 /// Most old versions are never read again, so a new leader decodes only those in use.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Value {
     Encoded(Arc<[u8]>),
     Decoded(Arc<Definition>),
+}
+
+/// Decoded, so that a flight recording can hide single fields of it.
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let definition = match self {
+            Value::Encoded(bytes) => wire::decode(bytes).ok(),
+            Value::Decoded(definition) => Some(Arc::clone(definition)),
+        };
+        definition.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+        let definition = Option::deserialize(deserializer)?;
+        Ok(definition.map_or_else(|| Value::Encoded(Arc::default()), Value::Decoded))
+    }
 }
 
 fn key(id: &PathId, version: Version) -> String {

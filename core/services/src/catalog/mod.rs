@@ -28,7 +28,7 @@ use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::Wall;
 use tepui_core::wire::{self, DecodeError};
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Catalog {
     apps: BTreeMap<PathId, Listed>,
     /// Includes the root, and the parent of every app and group.
@@ -42,7 +42,7 @@ pub struct Catalog {
     pub archive: Archive,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Listed {
     definition: Arc<Definition>,
     /// Oldest first. The last one is that of `definition`.

@@ -4,10 +4,11 @@ use crate::definition::{App, Definition};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
+use serde::{Deserialize, Serialize};
 
 /// Assigned ports are unique. Users may give one port to several apps, as blue-green deployments
 /// do, so ports are counted.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServicePorts {
     range: RangeInclusive<u16>,
     used: BTreeMap<u16, u32>,

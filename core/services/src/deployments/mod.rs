@@ -19,14 +19,14 @@ use tepui_core::wire::{self, DecodeError};
 /// The earlier dependencies of groups; `None` for a group that did not exist.
 type GroupsBefore = Vec<(PathId, Option<Vec<PathId>>)>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Deployments {
     running: BTreeMap<DeploymentId, Running>,
     /// Each app's deployment, and whether it replaces the app's tasks.
     locks: BTreeMap<PathId, (DeploymentId, bool)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,

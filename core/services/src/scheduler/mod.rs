@@ -22,6 +22,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, FrameworkId, TaskId};
 use tepui_core::invariant::Invariant;
 use tepui_core::message::scheduler::Call;
@@ -38,7 +39,7 @@ const TASKS_PER_STEP_MAX: usize = 5_000;
 const TIMERS_PER_STEP_MAX: usize = 10_000;
 
 /// The scheduler of services.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Services {
     catalog: Catalog,
     deployments: Deployments,
@@ -203,6 +204,8 @@ impl Services {
         }
     }
 }
+
+impl tepui_core::scheduler::replicated::Recordable for Services {}
 
 impl Replicated for Services {
     type Config = Config;

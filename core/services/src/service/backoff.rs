@@ -20,6 +20,21 @@ pub(super) struct Delay {
     end: Time,
 }
 
+/// For `#[serde(with)]`: a delay with its end, which a flight recording needs.
+pub(super) mod with_end {
+    use super::Delay;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub fn serialize<S: Serializer>(delay: &Option<Delay>, to: S) -> Result<S::Ok, S::Error> {
+        delay.map(|delay| (delay, delay.end)).serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Delay>, D::Error> {
+        let read = Option::deserialize(from)?;
+        Ok(read.map(|(delay, end)| Delay { end, ..delay }))
+    }
+}
+
 /// The time since `then`; zero if the clock was set back.
 pub(super) fn elapsed(then: Wall, now: Now) -> Duration {
     Duration::from_millis(now.wall.0.saturating_sub(then.0).max(0).unsigned_abs())

@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::rng::Rng;
 use tepui_core::time::{Now, Time};
@@ -18,7 +19,7 @@ use tepui_workload::{Kills, Pool, SecretVersions};
 /// For how long offers are requested in order to find reservations that no instance owns.
 const SWEEP: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Timer {
     /// The launch timeout of a task, the end of its trial, or the next stage of its unreachable
     /// strategy.
@@ -42,7 +43,7 @@ pub enum Timer {
 }
 
 /// None of this is stored, apart from the names of load balancers.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shared {
     pub config: Config,
     pub term: u64,

@@ -16,6 +16,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Entries;
@@ -28,7 +29,7 @@ const BALANCERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 300;
 
 /// The registered load balancers, and the kills that wait for them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Balancers {
     names: BTreeSet<Arc<str>>,
     /// The agent of each task, and the load balancers that have not confirmed it.

@@ -11,13 +11,14 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{TaskId, UpdateId};
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Time;
 use tepui_workload::{Demand, Needs, Placement, Waiting};
 
 /// An app that needs offers.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Queued {
     since: Time,
     pub needs: Needs,

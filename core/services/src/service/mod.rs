@@ -34,13 +34,14 @@ use alloc::vec::Vec;
 use backoff::Delay;
 use core::cmp::Reverse;
 use launch::Queued;
+use serde::{Deserialize, Serialize};
 use tasks::{Class, TaskSet, empty_census};
 use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::time::Time;
 use tepui_workload::Census;
 use volumes::Reservations;
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Service {
     id: PathId,
     /// The version from which tasks are launched. It is older than the wanted one until the app's
@@ -57,6 +58,7 @@ pub struct Service {
     is_woken: bool,
     /// The configurations that have not served, by their first versions, oldest first.
     unserved: Vec<Version>,
+    #[serde(with = "backoff::with_end")]
     delay: Option<Delay>,
     last_failure: Option<Arc<Failure>>,
     reservations: Reservations,

@@ -6,13 +6,14 @@ use crate::definition::{App, KillSelection};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
 use tepui_workload::Census;
 
 /// How useful a task is. The least useful ones are killed first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Condition {
     /// It is being killed. It uses its resources, but counts as no instance.
     Ending,
@@ -26,7 +27,7 @@ pub enum Condition {
     Serving,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Class {
     pub condition: Condition,
     pub is_outdated: bool,
@@ -59,7 +60,7 @@ impl Class {
 }
 
 /// Which tasks the constraints are compared with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Counted {
     /// As in Marathon, so that an upgrade may start a new task beside an old one.
     Current,
@@ -84,7 +85,7 @@ impl Counted {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TaskSet {
     all: Tasks,
     /// Ordered by the time of the launch. No set is empty.

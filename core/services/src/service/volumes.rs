@@ -26,7 +26,7 @@ pub(super) struct Reservation {
     is_stopped: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Reservations {
     all: BTreeMap<Arc<str>, Reservation>,
     /// Those without a task, by `is_stopped` and key.

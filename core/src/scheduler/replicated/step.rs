@@ -5,12 +5,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 
 /// The stored state of one scheduler: values by their keys.
 pub type Entries = BTreeMap<String, Arc<[u8]>>;
 
 /// The writes, calls and outputs of one step.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Step<O> {
     /// New values by their keys. `None` deletes the entry.
     pub writes: BTreeMap<String, Option<Arc<[u8]>>>,

@@ -5,11 +5,12 @@ use super::rule::{Condition, Rule};
 use crate::Agent;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 
 /// Compiled constraints, and the counts of the instances that they are compared with. The owner
 /// calls [`Self::add`] and [`Self::remove`] as instances start and end.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Census {
     rules: Vec<Rule>,
     by_agent: BTreeMap<AgentId, u32>,

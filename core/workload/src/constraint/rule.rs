@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use regex::bytes::{Regex, RegexBuilder};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tepui_core::resources::Scalar;
 
 /// The largest size of a compiled pattern, in bytes. A list of a thousand host names fits.
@@ -122,6 +123,23 @@ pub(super) struct Rule {
     pub(super) condition: Condition,
     /// Empty for conditions that do not depend on other instances. No count is zero.
     pub(super) counts: BTreeMap<String, u32>,
+}
+
+/// Without the condition, which follows from the constraint.
+impl Serialize for Rule {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.constraint, &self.counts).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Rule {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Rule, D::Error> {
+        let (constraint, counts) = Deserialize::deserialize(deserializer)?;
+        Ok(Rule {
+            counts,
+            ..Rule::new(&constraint)
+        })
+    }
 }
 
 impl Rule {

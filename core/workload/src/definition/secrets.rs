@@ -100,7 +100,7 @@ impl Secrets {
 }
 
 /// The secrets that the masters have, with their versions. A new leader begins without this list.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretVersions(Option<Arc<BTreeMap<String, u64>>>);
 
 impl SecretVersions {

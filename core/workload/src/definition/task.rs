@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{ExecutorId, TaskId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
 use tepui_core::resources::Resources;
@@ -16,7 +17,7 @@ use tepui_mesos_v1::protobuf;
 pub const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
 
 /// Everything about one task except its id and its placement.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TaskSpec {
     /// For display. DNS names are built from it if there is no [`Self::discovery`].
     pub name: String,
@@ -54,7 +55,7 @@ pub struct TaskSpec {
 }
 
 /// How a task is found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discovery {
     /// For an application, its path in reverse with dots: `/shop/web` is `web.shop`.
     pub name: String,

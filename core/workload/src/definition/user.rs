@@ -2,10 +2,11 @@
 
 use super::TaskSpec;
 use alloc::string::String;
+use serde::{Deserialize, Serialize};
 use tepui_core::model::CommandInfo;
 
 /// Who runs a task that has neither a user nor an image.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultUser {
     /// The framework's user. The masters keep the one of its first subscription.
     #[default]

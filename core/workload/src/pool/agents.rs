@@ -5,6 +5,7 @@ use crate::Agent;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::Offer;
 use tepui_core::time::{Now, Time};
@@ -13,14 +14,14 @@ use tepui_core::time::{Now, Time};
 /// the half whose offers are oldest is dropped.
 const AGENTS_MAX: usize = 200_000;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Seen {
     pub(super) agent: Arc<Agent>,
     /// The unused part of the last offer, and the time at which it was returned.
     pub(super) last: Option<(Supply, Now)>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Agents {
     seen: BTreeMap<AgentId, Seen>,
     /// The agents that the last event has added or changed.

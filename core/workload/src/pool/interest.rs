@@ -6,6 +6,7 @@
 
 use alloc::vec::Vec;
 use core::time::Duration;
+use serde::{Deserialize, Serialize};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::Filters;
 use tepui_core::time::Time;
@@ -17,7 +18,7 @@ const REVIVE_GAP_PER_AGENT: Duration = Duration::from_micros(10);
 const REFUSE_MIN: Duration = Duration::from_secs(5);
 const REFUSE_MAX: Duration = Duration::from_secs(120);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Interest {
     is_subscribed: bool,
     /// `None` after a subscription, whose roles may or may not be suppressed.

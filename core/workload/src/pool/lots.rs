@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Bound;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::{AgentId, OfferId};
 use tepui_core::model::{Offer, OfferOperation};
 use tepui_core::placement::{Capacity, Free, GPUS_MAX, Measure, Policy, Rank, Shape};
@@ -18,7 +19,7 @@ use tepui_core::rng::Rng;
 const OVERSIZED_MAX: usize = 16;
 
 /// The offers of one agent to one role, which one `ACCEPT` can use together.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Lot {
     pub(super) supply: Supply,
     pub(super) offer_ids: Vec<OfferId>,
@@ -28,7 +29,7 @@ pub(super) struct Lot {
 
 /// The order of lots: the least room first, so that large agents stay free for large tasks. Agents
 /// with free GPUs come last, because their GPUs are of no use once their cpus are taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
     has_gpus: bool,
     rank: Rank,
@@ -45,7 +46,7 @@ impl Key {
     }
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Lots {
     lots: Vec<Lot>,
     by_agent: BTreeMap<(AgentId, Role), usize>,

@@ -24,6 +24,7 @@ use core::time::Duration;
 use interest::Interest;
 use lots::Lots;
 use search::Search;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{OfferOperation, TaskInfo};
@@ -41,7 +42,7 @@ pub const GROUP_PATIENCE: Duration = Duration::from_secs(3);
 const LAUNCHED_BYTES_MAX: usize = 32 << 20;
 
 /// Places tasks on offers, answers the offers, and requests new ones. It is not stored.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pool {
     rng: Rng,
     lots: Lots,

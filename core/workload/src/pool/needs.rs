@@ -4,12 +4,13 @@ use crate::{Agent, PersistentVolume, Reason};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::ids::FrameworkId;
 use tepui_core::placement::{Shape, WHOLE_GPU_MILLI};
 use tepui_core::resources::{Resources, Role, Scalar};
 
 /// The resources that one task needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Needs {
     /// In cpus.
     pub cpus: Scalar,

@@ -5,6 +5,7 @@ use crate::why::Reasons;
 use crate::{Agent, DiskKind, PersistentVolume, Reason};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
 use tepui_core::frameworks::Room;
 use tepui_core::model::Offer;
 use tepui_core::placement::{Capacity, Shape};
@@ -17,7 +18,7 @@ use tepui_core::time::Wall;
 /// No tasks are started on an agent whose maintenance begins within this time.
 const MAINTENANCE_AHEAD_NANOS: i64 = 300_000_000_000;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Supply {
     pub(super) agent: Arc<Agent>,
     /// The first of the offers.

@@ -16,7 +16,7 @@ use tepui_core::time::{Now, Time, Wall};
 
 /// What happened to the offers since some work began to wait. Create one at that moment, and keep
 /// it until the work is placed. It is not stored.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Waiting {
     started: Now,
     /// Since when `GROUP_BY` has left room unused.

@@ -75,7 +75,7 @@ pub struct FunnelRow {
 }
 
 /// Counts offers by their first reason.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
     processed: u64,
     declined: [u64; Reason::ALL.len()],

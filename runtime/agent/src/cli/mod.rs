@@ -174,6 +174,8 @@ pub struct Flags {
     #[command(flatten)]
     pub(crate) limits: Limits,
     #[command(flatten)]
+    recording: tepui_recorder::RecordingFlags,
+    #[command(flatten)]
     pub(crate) wire: WireVersion,
     #[command(flatten)]
     pub(crate) parent: EndWithParent,

@@ -25,6 +25,7 @@ use tepui_base::net::listener::listen;
 use tepui_base::node::fresh_rng;
 use tepui_core::agent::{AgentNode, Recovered};
 use tepui_core::model::AgentInfo;
+use tepui_recorder::Tapped;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Receiver;
 
@@ -63,6 +64,8 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let executors = flags.executors(&node, &history);
     let frames = flags.limits.frames();
     let ports = flags.ports(journal, &containers, &executors, &frames);
+    let name = format!("agent-{}:{}", info.hostname, info.port);
+    let ports = Tapped::new(ports, flags.recording.of("agent", name, &flags.work_dir));
     let rng = fresh_rng("agent").map_err(failed)?;
     let mut machine = AgentNode::recover(flags.config(), rng, info, clock.now(), recovered);
     let mut former = containers.find_former().await.map_err(failed)?;
@@ -78,7 +81,9 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let policy = flags.disk.policy();
     let disk = disk::start(policy, containers.clone(), node.clone(), ended).map_err(failed)?;
     let pages = flags.pages(&containers, &executors, began, disk);
-    let router = http::router(&pages, &executors, security.gate(), security.router());
+    let recorded = tepui_recorder::http::router(flags.recording.folder(&flags.work_dir));
+    let others = security.router().merge(recorded);
+    let router = http::router(&pages, &executors, security.gate(), others);
     let served = flags.limits.serve(router, flags.guard());
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");

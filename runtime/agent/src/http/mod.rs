@@ -105,15 +105,10 @@ impl AgentHistory {
 /// Mesos' prefix for an agent's endpoints.
 const PREFIX: &str = "/slave(1)";
 
-/// All that an agent serves, behind its gate. `of_security` are the routes that keep its identity.
-pub fn router(
-    agent: &AgentHttp,
-    executors: &ExecutorApi,
-    gate: Gate,
-    of_security: Router,
-) -> Router {
+/// All that an agent serves, behind its gate. `others` are routes with states of their own.
+pub fn router(agent: &AgentHttp, executors: &ExecutorApi, gate: Gate, others: Router) -> Router {
     let recognizer = Arc::new(Recognizer::new(agent, executors, gate.clone()));
-    let all = routes(agent, executors).merge(of_security);
+    let all = routes(agent, executors).merge(others);
     let guarded = gate.guard(all, needs::of_route);
     guarded.layer(from_fn_with_state(recognizer, intercept))
 }

@@ -27,6 +27,7 @@ use tepui_base::verbosity::Verbosity;
 use tepui_core::durable::WriteSequence;
 use tepui_core::ids::MasterId;
 use tepui_core::master::{Config, MasterNode};
+use tepui_recorder::Tapped;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::{Notify, mpsc};
@@ -86,9 +87,10 @@ async fn serve(
     }
     let served = served(flags, &config, (&ports, &keeper, clock), &names, &serving)?;
     flags.keep_timeline(&ports, &serving);
-    let mut node_loop = NodeLoop::built(ports, |fx| {
+    let recording = (flags.recording).of("master", format!("master-{}", flags.id), &flags.work_dir);
+    let mut node_loop = NodeLoop::built(Tapped::new(ports, recording), |fx| {
         let mut node = MasterNode::recover(config, &rng, clock.now(), recovered, fx);
-        node.read_launches_with(tepui_mesos::launch::of_task);
+        tepui_recorder::read_through_tape(&mut node);
         // The cluster's id is sent to the other masters, so set it before the first connection
         // opens.
         cluster.set(node.log().membership().cluster_id());
@@ -218,6 +220,9 @@ fn served(
     };
     serving.spawn(absence::watch(pages.clone()));
     let router = http::endpoints::of_master(&pages).merge(http::scheduler::router(api));
+    let router = router.merge(tepui_recorder::http::router(
+        flags.recording.folder(&flags.work_dir),
+    ));
     let gate = pages.security.gate().with_login(tepui_page::login::LOGIN);
     let router = gate
         .with_routes(http::needs::pages())

@@ -59,7 +59,7 @@ pub(super) fn served<L: Hosted>(
     flags: &InstanceFlags,
     kind: Kind,
     instance: &Instance<L>,
-    (api, gate): (Router, Gate),
+    (api, gate, recorded): (Router, Gate, Option<std::path::PathBuf>),
     refuse: Refuse,
 ) -> Served {
     let (reading, first) = (instance.clone(), flags.master.addresses()[0].clone());
@@ -81,6 +81,9 @@ pub(super) fn served<L: Hosted>(
         .route("/ui", page)
         .merge(instance.forwarding(debug, refuse).reset_fallback())
         .fallback_service(api);
+    if let Some(folder) = recorded {
+        router = router.merge(tepui_recorder::http::router(folder));
+    }
     if let Some(credentials) = flags.http_credentials.clone() {
         router = credentials.require(router, refuse);
     }

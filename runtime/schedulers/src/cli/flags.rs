@@ -12,6 +12,7 @@ use tepui_base::net::address;
 use tepui_base::net::find::Masters;
 use tepui_core::model::FrameworkInfo;
 use tepui_mesos::convert::framework;
+use tepui_recorder::{Recording, RecordingFlags};
 use tepui_workload::DefaultUser;
 
 /// What distinguishes the two schedulers.
@@ -87,6 +88,8 @@ pub struct InstanceFlags {
     #[command(flatten)]
     pub(super) logging: Logging,
     #[command(flatten)]
+    pub(super) recording: RecordingFlags,
+    #[command(flatten)]
     pub(super) parent: EndWithParent,
 }
 
@@ -98,6 +101,18 @@ fn task_variable(name: &str) -> Option<String> {
 }
 
 impl InstanceFlags {
+    /// `None` if the flight recorder is off.
+    pub(super) fn recording(&self, kind: Kind, address: &str) -> Option<Recording> {
+        if self.work_dir.is_none() && self.recording.needs_work_dir() {
+            // No error, because TEPUI_RECORDING_SIZE may be meant for the master of this host.
+            tracing::warn!("the flight recorder is off: it needs --work_dir or --recording_dir");
+            return None;
+        }
+        let node = format!("{}-{address}", kind.command);
+        let work_dir = self.work_dir.clone().unwrap_or_default();
+        self.recording.of(kind.command, node, &work_dir)
+    }
+
     fn given_hostname(&self) -> Option<String> {
         self.hostname.clone().or_else(|| task_variable("HOST"))
     }

@@ -8,8 +8,8 @@ mod unneeded;
 
 pub use flags::Kind;
 
-use crate::instance::{Hosted, Instance, Refuse};
-use crate::node::InstanceLoop;
+use crate::instance::{Instance, Refuse};
+use crate::node::{HostedRecordable, InstanceLoop};
 use axum::Router;
 use flags::InstanceFlags;
 use std::num::NonZero;
@@ -50,7 +50,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWERS_PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs an instance until a signal stops it. `router` builds its API, and may start tokio tasks.
-fn run<L: Hosted>(
+fn run<L: HostedRecordable>(
     flags: &InstanceFlags,
     kind: Kind,
     config: L::Config,
@@ -74,6 +74,7 @@ fn run<L: Hosted>(
     let node = Config::new(&flags.stored_name(kind), &address);
     node.validate()
         .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;
+    let recording = flags.recording(kind, &address);
     let rng = fresh_rng(kind.command).map_err(|error| Failure::run(error.to_string()))?;
     let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
     process::block_on_apart(threads.clamp(2, THREADS_MAX), |serving| async move {
@@ -83,20 +84,21 @@ fn run<L: Hosted>(
         let (instance, owner) = Instance::new(address);
         {
             let _entered = serving.enter();
-            let api = (router(instance.clone()), security.gate());
+            let recorded = recording.as_ref().map(|one| one.folder.clone());
+            let api = (router(instance.clone()), security.gate(), recorded);
             let served = api::served(flags, kind, &instance, api, refuse);
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             serving.spawn(api::accept(listener, served));
         }
         let (clock, masters) = (Clock::start(), flags.master.addresses().to_vec());
         let machine = ReplicatedNode::<L>::new(node, config, info, &rng, masters, clock.now());
-        let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner);
+        let node = InstanceLoop::new(machine, clock, flags.master.clone(), owner, recording);
         tepui_base::cli::notify::ready();
         until_stopped(node, signals).await
     })
 }
 
-async fn until_stopped<L: Hosted>(
+async fn until_stopped<L: HostedRecordable>(
     node: InstanceLoop<L>,
     mut signals: Signals,
 ) -> Result<ExitCode, Failure> {

@@ -9,12 +9,13 @@ use crate::api::run::Round;
 use crate::api::status::Mark;
 use crate::{After, Cause, JobName};
 use alloc::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
 
 /// How many ancestors a round records. Further ones are not compared.
 const ANCESTORS_MAX: usize = 16;
 
 /// The end of a run, as the job's children receive it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::scheduler) struct ParentResult {
     pub(in crate::scheduler) parent: JobName,
     pub(super) succeeded: bool,

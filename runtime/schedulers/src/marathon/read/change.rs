@@ -41,7 +41,7 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     json.check_types(|json| app::apply(json, &mut App::new(id.clone()), Surroundings::default()));
     let (body, new) = (json.value().clone(), App::new(id.clone()));
     let hints = json.hints();
-    let patch = Patch::new(move |current| {
+    let apply = move |current: Option<&App>| {
         let problems = Problems::with(&hints);
         let mut app = current.filter(|_| is_partial).unwrap_or(&new).clone();
         let listed = None;
@@ -56,7 +56,9 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
         } else {
             Err(found)
         }
-    });
+    };
+    // A replay has no body, so the result is recorded.
+    let patch = Patch::new(move |current| tepui_recorder::tape::through(|| apply(current)));
     (id, AppChange::Patch(patch))
 }
 

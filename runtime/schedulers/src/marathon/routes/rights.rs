@@ -197,13 +197,15 @@ impl Call {
         }
         let (caller, api) = (self.caller.clone(), Arc::clone(&self.api));
         Some(Guard(Arc::new(move |id, new| {
-            let (object, config) = (Object::app(id.as_str()), &api.settings.config);
-            // `check` has audited the change, so only a refusal gets a line here.
-            if !caller.may(Action::UpdateApps, &object) {
-                return caller.decide(Action::UpdateApps, &object);
-            }
-            new.map_or(Ok(()), |outline| {
-                may_launch(&caller, &object, &outline, &config.user)
+            tepui_recorder::tape::through(|| {
+                let (object, config) = (Object::app(id.as_str()), &api.settings.config);
+                // `check` has audited the change, so only a refusal gets a line here.
+                if !caller.may(Action::UpdateApps, &object) {
+                    return caller.decide(Action::UpdateApps, &object);
+                }
+                new.map_or(Ok(()), |outline| {
+                    may_launch(&caller, &object, &outline, &config.user)
+                })
             })
         })))
     }

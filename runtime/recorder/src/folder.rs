@@ -1,0 +1,274 @@
+//! The files of a recording, and the limits of their size. Nothing is synced: the journal needs the
+//! disk more.
+
+use crate::format;
+use crate::pack::Key;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// The recorder writes only while the file system has this much space left. Below half of it, the
+/// recorder deletes its segments too.
+const RESERVED_BYTES: u64 = 1 << 30;
+
+/// A node that restarts again and again makes many small segments.
+const SEGMENTS_MAX: usize = 1000;
+
+/// A quiet node begins a segment this often, so that an incident needs only a part of its history.
+const SEGMENT_AGE: Duration = Duration::from_secs(3600);
+
+const EXTENSION: &str = ".segment";
+
+pub const TOO_SMALL: &str = "the state needs more than a third of --recording_size: increase it";
+const NO_SPACE: &str = "the disk has less than 1 GiB left";
+
+pub const fn state_bytes_max(size: u64) -> u64 {
+    size / 3
+}
+
+/// A segment in a folder.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Listed {
+    pub number: u64,
+    pub bytes: u64,
+    /// How many seconds ago it was last written.
+    pub age: u64,
+}
+
+impl Listed {
+    #[must_use]
+    pub fn path(folder: &Path, number: u64) -> PathBuf {
+        folder.join(format!("{number:014}{EXTENSION}"))
+    }
+}
+
+/// The segments in a folder, the oldest first.
+///
+/// # Errors
+/// If the folder cannot be read.
+pub fn list(folder: &Path) -> io::Result<Vec<Listed>> {
+    let listed = |entry: fs::DirEntry| {
+        let (name, about) = (entry.file_name(), entry.metadata().ok()?);
+        Some(Listed {
+            number: name.to_str()?.strip_suffix(EXTENSION)?.parse().ok()?,
+            bytes: about.len(),
+            age: about
+                .modified()
+                .ok()?
+                .elapsed()
+                .map_or(0, |age| age.as_secs()),
+        })
+    };
+    let mut all: Vec<Listed> = fs::read_dir(folder)?.flatten().filter_map(listed).collect();
+    all.sort_by_key(|segment| segment.number);
+    Ok(all)
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(0o600).open(path)
+}
+
+/// Makes the folder, and reads or makes its key.
+pub fn key(folder: &Path) -> io::Result<Key> {
+    let path = folder.join("placeholders.key");
+    let stored = fs::read(&path).ok().and_then(|bytes| bytes.try_into().ok());
+    let mut bytes = stored.unwrap_or([0; 16]);
+    // A crash may have left zeros.
+    if bytes == [0; 16] {
+        File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+        // On a full disk the key serves only this process, which records once there is space.
+        let _ = make(folder);
+        let _ = fs::remove_file(&path);
+        let _ = create(&path).and_then(|mut file| file.write_all(&bytes));
+    }
+    let key = u128::from_le_bytes(bytes);
+    Ok(Key([key as u64, (key >> 64) as u64]))
+}
+
+/// A missing parent is an error: a work directory that was deleted must stay so.
+fn make(folder: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(folder) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        made => made,
+    }
+}
+
+/// The segment that is being written.
+#[derive(Debug)]
+struct Open {
+    file: File,
+    began: Instant,
+    /// `None` until the state is complete.
+    state_bytes: Option<u64>,
+}
+
+#[derive(Debug)]
+pub struct Folder {
+    path: PathBuf,
+    size: u64,
+    pub(crate) reserved: u64,
+    segments: VecDeque<Listed>,
+    open: Option<Open>,
+    /// The reason for the gap, which is logged only once.
+    trouble: String,
+}
+
+impl Folder {
+    pub fn new(path: PathBuf, size: u64) -> Folder {
+        Folder {
+            segments: list(&path).unwrap_or_default().into(),
+            path,
+            size,
+            reserved: RESERVED_BYTES,
+            open: None,
+            trouble: String::new(),
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        self.segments.back().map_or(0, |segment| segment.bytes)
+    }
+
+    /// States are copied seldom in relation to their size: after four times as many bytes of steps,
+    /// if the size of the recording allows it.
+    pub fn is_segment_full(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| {
+            let state = open.state_bytes.unwrap_or(0);
+            let steps = self.segment_bytes() - state;
+            let is_due = steps >= self.size / 8 || open.began.elapsed() >= SEGMENT_AGE;
+            is_due && steps >= (4 * state).min(self.size / 3)
+        })
+    }
+
+    /// Whether the disk has more than the reserve. Far below that, it deletes one segment.
+    pub fn has_space(&mut self) -> bool {
+        let Ok(disk) = rustix::fs::statvfs(&self.path) else {
+            // The next write reports what is wrong.
+            return true;
+        };
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free < self.reserved / 2 {
+            self.delete_oldest();
+        }
+        free >= self.reserved
+    }
+
+    /// Returns false if there is none but the open one.
+    fn delete_oldest(&mut self) -> bool {
+        let has_closed = self.segments.len() > usize::from(self.is_open());
+        if has_closed && let Some(oldest) = self.segments.pop_front() {
+            // An operator may have deleted it.
+            let _ = fs::remove_file(Listed::path(&self.path, oldest.number));
+        }
+        has_closed
+    }
+
+    /// Ends the open segment, and begins the next one.
+    pub fn begin(&mut self, at: i64, header: &[u8]) {
+        self.end(format::CONTINUED);
+        // Numbers grow even if the clock was set back.
+        let after = self.segments.back().map_or(0, |last| last.number + 1);
+        let number = after.max(at as u64);
+        match make(&self.path).and_then(|()| create(&Listed::path(&self.path, number))) {
+            Ok(file) => {
+                let (bytes, age) = (0, 0);
+                self.segments.push_back(Listed { number, bytes, age });
+                self.open = Some(Open {
+                    file,
+                    began: Instant::now(),
+                    state_bytes: None,
+                });
+                self.write(format::HEADER, header);
+            }
+            Err(error) => self.give_up(&format!("{}: {error}", self.path.display())),
+        }
+    }
+
+    pub fn end_state(&mut self, is_whole: bool) {
+        if is_whole {
+            self.write(format::STATE, &[]);
+        }
+        let bytes = self.segment_bytes();
+        match &mut self.open {
+            Some(open) if is_whole => {
+                open.state_bytes = Some(bytes);
+                if !std::mem::take(&mut self.trouble).is_empty() {
+                    tracing::info!("the flight recorder continues");
+                }
+            }
+            Some(_) => self.give_up("the state could not be recorded"),
+            None => {}
+        }
+    }
+
+    /// Appends a frame to the open segment. `None` if there is none, or if this has ended it.
+    pub fn write(&mut self, kind: u8, payload: &[u8]) -> Option<()> {
+        self.open.as_ref()?;
+        let written = self.append(&format::frame(kind, payload), kind == format::STATE);
+        written.map_err(|why| self.give_up(&why)).ok()
+    }
+
+    fn append(&mut self, frame: &[u8], is_state: bool) -> Result<(), String> {
+        let bytes = frame.len() as u64;
+        if is_state && self.segment_bytes() + bytes > state_bytes_max(self.size) {
+            return Err(TOO_SMALL.to_owned());
+        }
+        if !self.has_space() {
+            return Err(NO_SPACE.to_owned());
+        }
+        let total = |all: &VecDeque<Listed>| all.iter().map(|one| one.bytes).sum::<u64>();
+        while total(&self.segments) + bytes > self.size || self.segments.len() > SEGMENTS_MAX {
+            if !self.delete_oldest() {
+                return Err(String::from(
+                    "the inputs came too fast for --recording_size",
+                ));
+            }
+        }
+        if let (Some(open), Some(segment)) = (&mut self.open, self.segments.back_mut()) {
+            if let Err(error) = open.file.write_all(frame) {
+                // The reason for the end must follow a whole frame.
+                let _ = open.file.set_len(segment.bytes);
+                let _ = io::Seek::seek(&mut open.file, io::SeekFrom::End(0));
+                return Err(format!("cannot write: {error}"));
+            }
+            segment.bytes += bytes;
+        }
+        Ok(())
+    }
+
+    /// Ends the open segment with a gap.
+    pub fn give_up(&mut self, why: &str) {
+        if self.trouble != why {
+            tracing::warn!("the flight recorder pauses: {why}");
+            why.clone_into(&mut self.trouble);
+        }
+        self.end(why);
+    }
+
+    pub fn end(&mut self, why: &str) {
+        let Some(mut open) = self.open.take() else {
+            return;
+        };
+        let frame = format::frame(format::END, why.as_bytes());
+        // Errors are ignored: a segment is readable without its end.
+        if let Some(segment) = self
+            .segments
+            .back_mut()
+            .filter(|_| open.state_bytes.is_some())
+        {
+            segment.bytes += frame.len() as u64;
+            let _ = open.file.write_all(&frame);
+        } else if let Some(useless) = self.segments.pop_back() {
+            let _ = fs::remove_file(Listed::path(&self.path, useless.number));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Which values become placeholders.
+//!
+//! All bytes do, wherever they are. Texts do if [`of_field`] lists their field; a test fails for
+//! each new field with text until it was reviewed. A placeholder has the length of its value,
+//! because sizes decide about batches and limits. Equal values have equal placeholders.
+
+use std::hash::Hasher;
+use tepui_core::rng::{SplitMix64, mix};
+
+/// How many bytes of a placeholder identify its value. The rest is [`FILLER`].
+pub const TOKEN_BYTES: usize = 8;
+pub const FILLER: u8 = b'*';
+
+/// Only this many bytes of a value count for its token, which bounds the time on the node's thread.
+const HASHED_BYTES_MAX: usize = 64 << 10;
+
+/// What is hidden in a value, besides its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hidden {
+    Nothing,
+    Texts,
+    /// The texts in the second part of each pair.
+    Values,
+    /// As `Values`, except for the text `true`, which switches features on.
+    Labels,
+    /// One value of `Labels`.
+    Label,
+    /// Only the logins in URLs.
+    Logins,
+    /// Digests of the log. With them, a guess about the bytes of a record could be verified.
+    Digests,
+    /// Texts. Checksums leave the value out, because the node derives it from hidden values.
+    Derived,
+}
+
+/// What is hidden in a field. `owner` is the name of its struct or variant.
+#[inline]
+pub fn of_field(owner: &str, field: &str) -> Hidden {
+    match (field, owner) {
+        // The arguments of a job's run are a part of its task's id.
+        ("arguments", "Run") => Hidden::Logins,
+        ("environment" | "env" | "parameters", _) => Hidden::Values,
+        ("labels", "App" | "Port" | "NamedNetwork") => Hidden::Labels,
+        ("arguments" | "args" | "cmd" | "executor_flags" | "task_data", _)
+        | ("uri" | "uris" | "webui_url" | "callbacks" | "body" | "hints", _)
+        | ("value", "CommandInfo" | "Label")
+        | ("command", "HealthCheck" | "Job")
+        | ("note", "Token")
+        // These may quote a definition.
+        | ("message", "Problem")
+        | ("why", "Invalid") => Hidden::Texts,
+        ("digest" | "digests", _) | ("taking", "Compaction") => Hidden::Digests,
+        // The name of a command's executor has the beginning of the command.
+        ("name", "ExecutorInfo") | ("state", "Snapshot") | ("bytes", "SnapshotChunk") => {
+            Hidden::Derived
+        }
+        _ => Hidden::Nothing,
+    }
+}
+
+/// Whether the texts in the only, unnamed field of a variant are hidden.
+#[inline]
+pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
+    // These have the URL of a callback.
+    owner == "Request" && matches!(variant, "Subscribe" | "Unsubscribe")
+}
+
+/// `text` with filler in place of each `user:password` in a URL.
+pub fn without_logins(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for word in text.split_inclusive(' ') {
+        let start = word.find("://").map_or(word.len(), |at| at + 3);
+        let end = word[start..].rfind('@').map_or(start, |at| start + at);
+        let is_login = word[start..end].contains(':');
+        let is_hidden = |at, byte| is_login && (start..end).contains(&at) && byte != b':';
+        let masked = |(at, byte)| if is_hidden(at, byte) { FILLER } else { byte };
+        bytes.extend(word.bytes().enumerate().map(masked));
+    }
+    bytes
+}
+
+/// The secret from which tokens are made. It never leaves its host, so that a reader of a recording
+/// cannot verify a guess.
+#[derive(Clone, Copy, Debug)]
+pub struct Key(pub [u64; 2]);
+
+impl Key {
+    fn hash(self, length: usize, value: &[u8]) -> u64 {
+        #[expect(
+            deprecated,
+            reason = "its successor has neither a key nor a stable output"
+        )]
+        let mut hasher = std::hash::SipHasher::new_with_keys(self.0[0], self.0[1]);
+        hasher.write_u64(length as u64);
+        hasher.write(value);
+        hasher.finish()
+    }
+
+    /// Visible ASCII characters that identify `value`.
+    pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
+        const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+        if let [sign @ b'!'..=b'~'] = value {
+            // With a hash, a change from "1" to "2" would too often look like none.
+            let order = SplitMix64::new(self.hash(1, &[])).shuffled(94);
+            return [b'!' + order[usize::from(sign - b'!')] as u8; TOKEN_BYTES];
+        }
+        let hash = match value.len() {
+            ..=32 => self.hash(value.len(), value),
+            length => {
+                let short = quick_hash(&value[..length.min(HASHED_BYTES_MAX)]);
+                self.hash(length, &short.to_le_bytes())
+            }
+        };
+        hash.to_le_bytes().map(|byte| SIGNS[usize::from(byte % 32)])
+    }
+
+    /// Zero and one have special meanings in the log.
+    pub(crate) fn digest(self, digest: u64) -> u64 {
+        match digest {
+            0 | 1 => digest,
+            _ => self.hash(usize::MAX, &digest.to_le_bytes()).max(2),
+        }
+    }
+}
+
+/// A hash that is faster than a CRC for the short encodings of effects.
+#[inline]
+pub fn quick_hash(bytes: &[u8]) -> u64 {
+    let add = |hash: u64, word: u64| {
+        let product = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        product.rotate_left(29)
+    };
+    let (words, rest) = bytes.as_chunks::<8>();
+    let mut hash = bytes.len() as u64;
+    for word in words {
+        hash = add(hash, u64::from_le_bytes(*word));
+    }
+    let last = rest
+        .iter()
+        .fold(0, |word, byte| word << 8 | u64::from(*byte));
+    mix(add(hash, last))
+}

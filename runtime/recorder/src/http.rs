@@ -1,0 +1,53 @@
+//! The routes from which an incident is gathered. Like all below `/debug`, they are for
+//! administrators.
+
+use crate::folder::{Listed, list};
+use axum::Router;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::PathBuf;
+use tepui_base::http::reply;
+
+/// Lists the segments. `ROUTE/NUMBER/OFFSET` has the next piece of one.
+pub const ROUTE: &str = "/debug/recording";
+
+const PIECE_BYTES: u64 = 2 << 20;
+
+/// The bytes of a segment from `offset` on, but not too many.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn piece(folder: &std::path::Path, number: u64, offset: u64) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(Listed::path(folder, number))?, Vec::new());
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(PIECE_BYTES).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Serves the segments in `folder`.
+pub fn router(folder: PathBuf) -> Router {
+    let all = async |State(folder): State<PathBuf>| {
+        answer(Box::new(move || Ok(reply::json(&list(&folder)?, None)))).await
+    };
+    let one = async |State(folder): State<PathBuf>, Path((number, offset))| {
+        let read = move || Ok(piece(&folder, number, offset)?.into_response());
+        answer(Box::new(read)).await
+    };
+    Router::new()
+        .route(ROUTE, get(all))
+        .route("/debug/recording/{number}/{offset}", get(one))
+        .with_state(folder)
+}
+
+async fn answer(read: Box<dyn FnOnce() -> io::Result<Response> + Send>) -> Response {
+    let read = tokio::task::spawn_blocking(read).await;
+    match read.unwrap_or_else(|error| Err(error.into())) {
+        Ok(answer) => answer,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => reply::not_found(),
+        Err(error) => reply::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    }
+}

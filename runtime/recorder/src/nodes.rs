@@ -1,0 +1,203 @@
+//! What differs between the kinds of nodes.
+
+use crate::pack::{Packed, Packer};
+use crate::tape::{check, through};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tepui_core::agent::{self, AgentNode};
+use tepui_core::log::Action;
+use tepui_core::machine::Machine;
+use tepui_core::master::{self, Direct, MasterNode, Opaque, leading};
+use tepui_core::message::replicated::{Transaction, Value};
+use tepui_core::model::TaskState;
+use tepui_core::registry::{Batch, Registry};
+use tepui_core::scheduler::replicated::{self, Recordable, ReplicatedNode};
+use tepui_core::wire::Format;
+
+/// A state machine that can be recorded.
+///
+/// The methods for each step are `#[inline]`, so that they are optimised for speed with their
+/// caller. All others are compiled here, for size.
+pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
+    /// The gauge that [`Recorded::is_active`] sets.
+    const ACTIVE: &'static str;
+
+    /// Whether it builds its state from opaque bytes in the step in which it becomes active. That
+    /// step cannot be replayed, so a new segment begins after it.
+    const RESTORES: bool = false;
+
+    fn pack(&self, to: &mut Packer) -> Packed;
+
+    /// Packs what the checksum of an effect covers.
+    fn pack_effect(effect: &Self::Effect, to: &mut Packer) -> Packed;
+
+    /// The line that the page shows for an effect.
+    fn line(effect: &Self::Effect) -> Option<&dyn ToString>;
+
+    /// Whether the node leads, or an agent is registered.
+    fn is_active(&self) -> bool;
+
+    /// Counts of tasks and agents. Their sum predicts the size of the state.
+    fn gauges(&self) -> Vec<(&'static str, usize)>;
+}
+
+/// Other ends of tasks are too frequent for the page.
+fn is_trouble(state: TaskState) -> bool {
+    use TaskState::{Finished, Killed, Unreachable};
+    state == Unreachable || state.is_terminal() && !matches!(state, Finished | Killed)
+}
+
+impl Recorded for MasterNode {
+    const ACTIVE: &'static str = crate::format::LEADS;
+
+    fn pack(&self, to: &mut Packer) -> Packed {
+        to.pack(self)
+    }
+
+    #[inline]
+    fn pack_effect(effect: &master::Effect, to: &mut Packer) -> Packed {
+        match effect {
+            // This would encode the whole registry on the node's thread.
+            master::Effect::EncodeSnapshot { through, .. } => to.pack(through),
+            effect => to.pack(effect),
+        }
+    }
+
+    #[inline]
+    fn line(effect: &master::Effect) -> Option<&dyn ToString> {
+        use leading::Notice::{Ignored, Offered, Probe, Rescinded, TaskSaid, TaskState};
+        use master::Notice::{Cluster, Stored};
+        match effect {
+            master::Effect::Halt(fatal) => Some(fatal),
+            master::Effect::Notice(notice) => match notice {
+                Cluster(TaskState { to, .. }) if !is_trouble(*to) => None,
+                Cluster(TaskSaid { .. } | Offered { .. } | Rescinded { .. }) => None,
+                Cluster(Probe(_) | Ignored { .. }) | Stored { .. } => None,
+                notice => Some(notice),
+            },
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn is_active(&self) -> bool {
+        self.leading().is_some()
+    }
+
+    fn gauges(&self) -> Vec<(&'static str, usize)> {
+        let summary = self.leading().map(leading::Leading::summary);
+        let summary = summary.unwrap_or_default();
+        let tasks = |state| summary.tasks[state as usize];
+        vec![
+            ("agents", summary.agents),
+            ("running tasks", tasks(TaskState::Running)),
+            ("staging tasks", tasks(TaskState::Staging)),
+            ("unreachable tasks", tasks(TaskState::Unreachable)),
+        ]
+    }
+}
+
+impl Recorded for AgentNode {
+    const ACTIVE: &'static str = crate::format::FOLLOWS;
+
+    fn pack(&self, to: &mut Packer) -> Packed {
+        to.pack(self)
+    }
+
+    #[inline]
+    fn pack_effect(effect: &agent::Effect, to: &mut Packer) -> Packed {
+        to.pack(effect)
+    }
+
+    fn line(effect: &agent::Effect) -> Option<&dyn ToString> {
+        match effect {
+            agent::Effect::Halt(fatal) => Some(fatal),
+            agent::Effect::Notice(agent::Notice::Probe(_)) => None,
+            agent::Effect::Notice(notice) => Some(notice),
+            _ => None,
+        }
+    }
+
+    fn is_active(&self) -> bool {
+        self.registered_with().is_some()
+    }
+
+    fn gauges(&self) -> Vec<(&'static str, usize)> {
+        vec![("tasks", self.checkpoint().task_count())]
+    }
+}
+
+impl<L> Recorded for ReplicatedNode<L>
+where
+    L: Recordable<Config: Send, Request: Serialize, Answer: Send, Output: Send> + Clone + Send,
+{
+    const ACTIVE: &'static str = crate::format::LEADS;
+    const RESTORES: bool = true;
+
+    fn pack(&self, to: &mut Packer) -> Packed {
+        to.pack(self)
+    }
+
+    fn pack_effect(effect: &Self::Effect, to: &mut Packer) -> Packed {
+        // A scheduler composes commands and payloads. From placeholders it composes other ones.
+        to.omit_hidden();
+        to.pack(effect)
+    }
+
+    fn line(effect: &Self::Effect) -> Option<&dyn ToString> {
+        match effect {
+            replicated::Effect::Notice(notice) => Some(notice),
+            _ => None,
+        }
+    }
+
+    fn is_active(&self) -> bool {
+        self.logic().is_some()
+    }
+
+    fn gauges(&self) -> Vec<(&'static str, usize)> {
+        Vec::new()
+    }
+}
+
+/// Makes a master pass all that it computes from opaque bytes through the tape.
+pub fn read_through_tape(master: &mut MasterNode) {
+    master.read_opaque_bytes_with(&Taped);
+    master.read_launches_with(|task, executor, user| {
+        through(|| tepui_mesos::launch::of_task(task, executor, user))
+    });
+}
+
+struct Taped;
+
+/// The name of its field hides it.
+#[derive(Serialize, Deserialize)]
+struct Digest {
+    digest: u64,
+}
+
+impl Opaque for Taped {
+    fn record(&self, encoded: Arc<[u8]>) -> Arc<[u8]> {
+        let batch = || Direct.batch(&encoded, &Format::PRESENT);
+        check(batch, "it stores other operations in the registry");
+        // Other masters may send the record back, and then both must be the same placeholder.
+        through(|| Value(encoded)).0
+    }
+
+    fn batch(&self, record: &[u8], format: &Format) -> Result<Batch, String> {
+        through(|| Direct.batch(record, format))
+    }
+
+    fn registry(&self, snapshot: &[u8], format: &Format) -> Result<Registry, String> {
+        through(|| Direct.registry(snapshot, format))
+    }
+
+    fn transaction(&self, parts: &[u8]) -> Result<Transaction, String> {
+        through(|| Direct.transaction(parts))
+    }
+
+    fn digest(&self, before: u64, action: &Action) -> u64 {
+        let digest = || Direct.digest(before, action);
+        through(|| Digest { digest: digest() }).digest
+    }
+}

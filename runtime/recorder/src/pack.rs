@@ -1,0 +1,364 @@
+//! Encodes states, inputs and effects, with placeholders for all that is hidden.
+//!
+//! Unlike [`tepui_core::wire`], it needs no lengths of structs, because only the same build reads
+//! it. So a large state goes to the disk piece by piece.
+
+use crate::folder::Folder;
+use crate::format;
+pub use crate::hidden::Key;
+use crate::hidden::{self, Hidden, TOKEN_BYTES, quick_hash};
+use serde::ser::{self, Serialize};
+use std::fmt;
+
+/// The size of the pieces of a state.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// The value cannot be encoded, or the folder has refused a piece.
+#[derive(Clone, Copy, Debug)]
+pub struct Refused;
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value cannot be recorded")
+    }
+}
+
+impl std::error::Error for Refused {}
+
+impl ser::Error for Refused {
+    fn custom<T: fmt::Display>(_: T) -> Refused {
+        Refused
+    }
+}
+
+pub type Packed = Result<(), Refused>;
+
+/// The only serializer of the recorder, so that each type is compiled for it once.
+#[derive(Debug)]
+pub struct Packer {
+    pub(crate) bytes: Vec<u8>,
+    /// `None` in a replay, whose hidden values are placeholders already.
+    pub(crate) key: Option<Key>,
+    hidden: Hidden,
+    /// Whether the value is an element of a list. A list of `u8` counts as bytes.
+    is_listed: bool,
+    is_checksum: bool,
+    /// Whether checksums leave out all that is hidden.
+    omits_hidden: bool,
+    /// Takes the pieces of a state.
+    pub(crate) folder: Option<Box<Folder>>,
+}
+
+impl Packer {
+    #[must_use]
+    pub const fn new(key: Option<Key>) -> Packer {
+        Packer {
+            bytes: Vec::new(),
+            key,
+            hidden: Hidden::Nothing,
+            is_listed: false,
+            is_checksum: false,
+            omits_hidden: false,
+            folder: None,
+        }
+    }
+
+    /// Appends a value.
+    #[inline]
+    pub fn pack<T: Serialize + ?Sized>(&mut self, value: &T) -> Packed {
+        self.hidden = Hidden::Nothing;
+        self.is_listed = false;
+        value.serialize(self)
+    }
+
+    /// The checksum of what `pack` appends. Nothing of it stays.
+    #[inline]
+    pub fn checksum(&mut self, pack: impl FnOnce(&mut Packer) -> Packed) -> u32 {
+        let start = self.bytes.len();
+        self.is_checksum = true;
+        // A value that cannot be encoded fails at the same place in the replay.
+        let _ = pack(self);
+        (self.is_checksum, self.omits_hidden) = (false, false);
+        let checksum = quick_hash(&self.bytes[start..]) as u32;
+        self.bytes.truncate(start);
+        checksum
+    }
+
+    /// Leaves all that is hidden out of the current checksum.
+    pub(crate) fn omit_hidden(&mut self) {
+        self.omits_hidden = true;
+    }
+
+    #[inline]
+    pub(crate) fn number(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.bytes.push(value as u8 | 0x80);
+            value >>= 7;
+        }
+        self.bytes.push(value as u8);
+    }
+
+    /// The lowest bit of the length marks a placeholder, of which only the token is stored.
+    fn placeholder(&mut self, value: &[u8]) {
+        if self.omits_hidden || self.is_checksum && self.hidden == Hidden::Derived {
+            return;
+        }
+        self.number((value.len() as u64) << 1 | 1);
+        let shown = value.len().min(TOKEN_BYTES);
+        match self.key.filter(|_| shown > 0) {
+            Some(key) => self.bytes.extend_from_slice(&key.token(value)[..shown]),
+            None => self.bytes.extend_from_slice(&value[..shown]),
+        }
+    }
+
+    #[inline]
+    fn plain(&mut self, text: &[u8]) {
+        self.number((text.len() as u64) << 1);
+        self.bytes.extend_from_slice(text);
+    }
+
+    fn hidden_text(&mut self, text: &str) {
+        match self.hidden {
+            Hidden::Logins => self.plain(&hidden::without_logins(text)),
+            _ if self.omits_hidden => {}
+            Hidden::Label if text == "true" => self.plain(text.as_bytes()),
+            // Definitions with these are refused, and the replay must refuse them too.
+            _ if text.trim().is_empty() => self.plain(text.as_bytes()),
+            _ if text.contains('\0') => self.plain(&vec![0; text.len()]),
+            _ => self.placeholder(text.as_bytes()),
+        }
+    }
+
+    #[inline]
+    fn count(&mut self, count: Option<usize>) -> Packed {
+        // The number of a command's arguments may depend on the spaces in a hidden text.
+        if !(self.omits_hidden && self.hidden == Hidden::Texts) {
+            self.number(count.ok_or(Refused)? as u64);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn parts(&mut self, owner: &'static str) -> Result<Parts<'_>, Refused> {
+        self.is_listed = false;
+        Ok(Parts {
+            outer: self.hidden,
+            packer: self,
+            owner,
+            is_first: true,
+        })
+    }
+
+    /// Writes the bytes so far to the folder, if there is one.
+    pub(crate) fn spill(&mut self) -> Packed {
+        if let Some(folder) = &mut self.folder {
+            for piece in self.bytes.chunks(format::PAYLOAD_BYTES_MAX) {
+                folder.write(format::STATE, piece).ok_or(Refused)?;
+            }
+            self.bytes.clear();
+        }
+        Ok(())
+    }
+}
+
+/// The fields or elements of a value that is being packed.
+#[derive(Debug)]
+pub struct Parts<'a> {
+    packer: &'a mut Packer,
+    owner: &'static str,
+    /// What is hidden in the whole value.
+    outer: Hidden,
+    is_first: bool,
+}
+
+impl Parts<'_> {
+    #[inline]
+    fn field(&mut self, name: &str) -> &mut Packer {
+        self.packer.hidden = match self.outer {
+            Hidden::Nothing | Hidden::Digests => hidden::of_field(self.owner, name),
+            outer => outer,
+        };
+        self.packer.is_listed = false;
+        self.packer
+    }
+
+    /// A part of a tuple, or of an entry of a map.
+    #[inline]
+    fn of_pair(&mut self, is_key: bool) -> &mut Packer {
+        self.packer.hidden = match self.outer {
+            Hidden::Values | Hidden::Labels if is_key => Hidden::Nothing,
+            Hidden::Labels => Hidden::Label,
+            Hidden::Values => Hidden::Texts,
+            outer => outer,
+        };
+        self.packer.is_listed = false;
+        self.packer
+    }
+
+    #[inline]
+    fn of_tuple(&mut self) -> &mut Packer {
+        let is_first = std::mem::take(&mut self.is_first);
+        self.of_pair(is_first)
+    }
+
+    #[inline]
+    fn of_list(&mut self) -> Result<&mut Packer, Refused> {
+        if self.packer.bytes.len() >= PIECE_BYTES {
+            self.packer.spill()?;
+        }
+        (self.packer.hidden, self.packer.is_listed) = (self.outer, true);
+        Ok(self.packer)
+    }
+}
+
+macro_rules! values {
+    ($($method:ident($packer:ident $(, $name:tt: $type:ty)*) $body:expr;)*) => {$(
+        #[inline]
+        fn $method(self $(, $name: $type)*) -> Packed {
+            let $packer = self;
+            $body;
+            Ok(())
+        }
+    )*};
+}
+
+macro_rules! compounds {
+    ($($method:ident($($name:tt: $type:ty),*) $owner:expr $(, $number:expr)?;)*) => {$(
+        #[inline]
+        fn $method(self, $($name: $type),*) -> Result<Parts<'a>, Refused> {
+            $(self.number($number.into());)?
+            self.parts($owner)
+        }
+    )*};
+}
+
+type Name = &'static str;
+
+impl<'a> ser::Serializer for &'a mut Packer {
+    type Ok = ();
+    type Error = Refused;
+    type SerializeSeq = Parts<'a>;
+    type SerializeTuple = Parts<'a>;
+    type SerializeTupleStruct = Parts<'a>;
+    type SerializeTupleVariant = Parts<'a>;
+    type SerializeMap = Parts<'a>;
+    type SerializeStruct = Parts<'a>;
+    type SerializeStructVariant = Parts<'a>;
+
+    values! {
+        serialize_bool(to, value: bool) to.bytes.push(value.into());
+        serialize_u8(to, value: u8) to.bytes.push(if to.is_listed { 0 } else { value });
+        serialize_u16(to, value: u16) to.number(value.into());
+        serialize_u32(to, value: u32) to.number(value.into());
+        serialize_u64(to, value: u64) match (to.hidden, to.key) {
+            (Hidden::Digests, Some(key)) => to.number(key.digest(value)),
+            _ => to.number(value),
+        };
+        serialize_i8(to, value: i8) to.serialize_i64(value.into())?;
+        serialize_i16(to, value: i16) to.serialize_i64(value.into())?;
+        serialize_i32(to, value: i32) to.serialize_i64(value.into())?;
+        serialize_i64(to, value: i64) to.number(((value << 1) ^ (value >> 63)) as u64);
+        serialize_f32(to, value: f32) to.number(f64::from(value).to_bits());
+        serialize_f64(to, value: f64) to.number(value.to_bits());
+        serialize_char(to, value: char) to.number(value.into());
+        serialize_bytes(to, value: &[u8]) to.placeholder(value);
+        serialize_str(to, value: &str) match to.hidden {
+            Hidden::Nothing => to.plain(value.as_bytes()),
+            Hidden::Derived => to.placeholder(value.as_bytes()),
+            _ => to.hidden_text(value),
+        };
+        serialize_none(to) to.bytes.push(0);
+        serialize_unit(_to) {};
+        serialize_unit_struct(_to, _: Name) {};
+        serialize_unit_variant(to, _: Name, index: u32, _: Name) to.number(index.into());
+    }
+
+    compounds! {
+        serialize_tuple(_: usize) "";
+        serialize_tuple_struct(_: Name, _: usize) "";
+        serialize_tuple_variant(_: Name, index: u32, _: Name, _: usize) "", index;
+        serialize_struct(name: Name, _: usize) name;
+        serialize_struct_variant(_: Name, index: u32, name: Name, _: usize) name, index;
+    }
+
+    #[inline]
+    fn serialize_seq(self, count: Option<usize>) -> Result<Parts<'a>, Refused> {
+        self.count(count)?;
+        self.parts("")
+    }
+
+    #[inline]
+    fn serialize_map(self, count: Option<usize>) -> Result<Parts<'a>, Refused> {
+        self.serialize_seq(count)
+    }
+
+    #[inline]
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Packed {
+        self.bytes.push(1);
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Packed {
+        // A digest is a plain number. This one is a position beside it.
+        if self.hidden == Hidden::Digests {
+            self.hidden = Hidden::Nothing;
+        }
+        value.serialize(self)
+    }
+
+    #[inline]
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        owner: Name,
+        index: u32,
+        variant: Name,
+        value: &T,
+    ) -> Packed {
+        if hidden::is_variant_hidden(owner, variant) {
+            self.hidden = Hidden::Texts;
+        }
+        self.number(index.into());
+        self.is_listed = false;
+        value.serialize(self)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+macro_rules! parts {
+    ($($trait:ident { $($method:ident($parts:ident $(, $name:ident)?) $packer:expr;)* })*) => {$(
+        impl ser::$trait for Parts<'_> {
+            type Ok = ();
+            type Error = Refused;
+
+            $(
+                #[inline]
+                fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? value: &T) -> Packed {
+                    let $parts = self;
+                    value.serialize($packer)
+                }
+            )*
+
+            #[inline]
+            fn end(self) -> Packed {
+                Ok(())
+            }
+        }
+    )*};
+}
+
+parts! {
+    SerializeSeq { serialize_element(parts) parts.of_list()?; }
+    SerializeTuple { serialize_element(parts) parts.of_tuple(); }
+    SerializeTupleStruct { serialize_field(parts) parts.of_tuple(); }
+    SerializeTupleVariant { serialize_field(parts) parts.of_tuple(); }
+    SerializeStruct { serialize_field(parts, name) parts.field(name); }
+    SerializeStructVariant { serialize_field(parts, name) parts.field(name); }
+    SerializeMap {
+        serialize_key(parts) { parts.of_list()?; parts.of_pair(true) };
+        serialize_value(parts) parts.of_pair(false);
+    }
+}

@@ -1,0 +1,232 @@
+//! The recorder's work on the node's thread. It never waits for the disk.
+//!
+//! A step is the packed time and input, the tape and the checksums of the effects (each after its
+//! number of bytes), and an [`Ending`].
+
+use crate::Recording;
+use crate::format::Stretch;
+use crate::nodes::Recorded;
+use crate::pack::Packer;
+use crate::tape;
+use crate::writer::Writer;
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_base::driver::{Ended, Ports};
+use tepui_core::time::{Now, Time};
+
+/// How many lines are kept each second, and how many characters of each.
+const LINES_PER_SECOND_MAX: u32 = 200;
+const LINE_CHARS_MAX: usize = 500;
+
+/// A buffer that a large step has grown is shrunk to this size.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// How a step has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    Whole,
+    /// An effect has ended the node. Later effects are not recorded.
+    Halted,
+    Panicked,
+    /// See [`Recorded::RESTORES`].
+    Restored,
+}
+
+/// Ports that record what passes through them, if the recorder is on.
+#[derive(Debug)]
+pub struct Tapped<P> {
+    pub ports: P,
+    tap: Option<Tap>,
+}
+
+impl<P> Tapped<P> {
+    /// Starts the recorder's thread. If that fails, the node runs without it.
+    pub fn new(ports: P, recording: Option<Recording>) -> Tapped<P> {
+        let tap = recording.and_then(Writer::start).map(|writer| Tap {
+            writer,
+            packer: None,
+            now: Now::default(),
+            ending: None,
+            checksums: Vec::new(),
+            stretch: Stretch::default(),
+            second_ends: Time::ZERO,
+            lines_left: 0,
+            was_active: false,
+            is_active: None,
+            gauges: Vec::new(),
+        });
+        Tapped { ports, tap }
+    }
+}
+
+#[derive(Debug)]
+struct Tap {
+    writer: Writer,
+    /// `None` during a gap.
+    packer: Option<Packer>,
+    now: Now,
+    /// `Some` during a recorded step.
+    ending: Option<Ending>,
+    checksums: Vec<u8>,
+    stretch: Stretch,
+    second_ends: Time,
+    lines_left: u32,
+    was_active: bool,
+    /// The values that the segment has last recorded.
+    is_active: Option<bool>,
+    gauges: Vec<(&'static str, usize)>,
+}
+
+impl Tap {
+    fn add_line(&mut self, line: &dyn ToString) {
+        let Some(left) = self.lines_left.checked_sub(1) else {
+            self.stretch.lines_dropped += 1;
+            return;
+        };
+        self.lines_left = left;
+        let text = line.to_string().chars().take(LINE_CHARS_MAX).collect();
+        self.stretch.lines.push((self.now.wall.0, text));
+    }
+
+    fn add_gauge(&mut self, name: &str, value: usize) {
+        let point = (self.now.wall.0, name.to_owned(), value as u64);
+        self.stretch.gauges.push(point);
+    }
+
+    fn begin_second(&mut self, gauges: Vec<(&'static str, usize)>) {
+        self.second_ends = self.now.mono + Duration::from_secs(1);
+        self.lines_left = LINES_PER_SECOND_MAX;
+        for (name, value) in &gauges {
+            if !self.gauges.contains(&(name, *value)) {
+                self.add_gauge(name, *value);
+            }
+        }
+        self.gauges = gauges;
+    }
+
+    #[inline]
+    fn measure<M: Recorded>(&mut self, machine: &M) {
+        let is_active = machine.is_active();
+        let has_changed = self.is_active.replace(is_active) != Some(is_active);
+        if has_changed {
+            self.add_gauge(M::ACTIVE, is_active.into());
+        }
+        if has_changed || self.second_ends <= self.now.mono {
+            self.begin_second(machine.gauges());
+        }
+    }
+
+    /// Passes the step to the writer, if there is one. Returns whether the writer needs the state.
+    #[inline]
+    fn end_step(&mut self) -> bool {
+        let (Some(ending), Some(packer)) = (self.ending.take(), &mut self.packer) else {
+            return self.writer.needs_state();
+        };
+        for part in [&tape::recorded(), &self.checksums] {
+            packer.number(part.len() as u64);
+            packer.bytes.extend_from_slice(part);
+        }
+        packer.bytes.push(ending as u8);
+        self.stretch.until = self.now.wall.0;
+        let (is_taken, needs_state) = self.writer.add(&packer.bytes, &mut self.stretch);
+        for buffer in [&mut packer.bytes, &mut self.checksums] {
+            buffer.clear();
+            buffer.shrink_to(BUFFER_BYTES);
+        }
+        if !is_taken {
+            self.packer = None;
+        }
+        needs_state
+    }
+
+    /// Copies the state. The copy shares all descriptions with the original, and exists only until
+    /// the writer has packed it.
+    fn begin_segment<M: Recorded>(&mut self, machine: &M) {
+        let things = machine.gauges().iter().map(|(_, count)| *count).sum();
+        if !self.writer.has_room_for(things) {
+            self.packer = None;
+            return;
+        }
+        let copy = machine.clone();
+        let key = self.writer.begin(Box::new(move |to| copy.pack(to)));
+        self.packer = Some(Packer::new(Some(key)));
+        (self.stretch, self.is_active) = (Stretch::default(), None);
+        self.gauges.clear();
+        self.lines_left = LINES_PER_SECOND_MAX;
+    }
+}
+
+impl Drop for Tap {
+    fn drop(&mut self) {
+        // Only a panic ends a node within a step, and that step is the most valuable one.
+        if let Some(ending) = &mut self.ending {
+            *ending = Ending::Panicked;
+            self.add_line(&"panicked");
+            self.end_step();
+        }
+    }
+}
+
+impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
+    fn on_input(&mut self, now: Now, input: &M::Input) {
+        self.ports.on_input(now, input);
+        let Some(tap) = &mut self.tap else { return };
+        tap.now = now;
+        let Some(packer) = &mut tap.packer else {
+            return;
+        };
+        match (packer.pack(&(now, input)), packer.key) {
+            (Ok(()), Some(key)) => {
+                tap.ending = Some(Ending::Whole);
+                tape::record(key);
+            }
+            _ => {
+                tap.packer = None;
+                tap.writer.interrupt("an input could not be recorded");
+            }
+        }
+    }
+
+    fn perform(&mut self, now: Now, effect: M::Effect) -> ControlFlow<Ended> {
+        let Some(tap) = self.tap.as_mut().filter(|tap| tap.ending.is_some()) else {
+            return self.ports.perform(now, effect);
+        };
+        if let Some(packer) = &mut tap.packer {
+            let checksum = packer.checksum(|to| M::pack_effect(&effect, to));
+            tap.checksums.extend_from_slice(&checksum.to_le_bytes());
+        }
+        if let Some(line) = M::line(&effect) {
+            tap.add_line(line);
+        }
+        let flow = self.ports.perform(now, effect);
+        if flow.is_break() {
+            tap.ending = Some(Ending::Halted);
+        }
+        flow
+    }
+
+    fn flush(&mut self) {
+        self.ports.flush();
+    }
+
+    fn persisted(&mut self) -> Result<Option<M::Input>, Ended> {
+        self.ports.persisted()
+    }
+
+    fn observe(&mut self, machine: &M) {
+        if let Some(tap) = &mut self.tap {
+            if tap.ending.is_some() {
+                tap.measure(machine);
+            }
+            let has_restored = M::RESTORES && !tap.was_active && machine.is_active();
+            tap.was_active = M::RESTORES && machine.is_active();
+            let ending = tap.ending.as_mut().filter(|_| has_restored);
+            let is_cut = ending.map(|ending| *ending = Ending::Restored).is_some();
+            if tap.end_step() || is_cut {
+                tap.begin_segment(machine);
+            }
+        }
+        self.ports.observe(machine);
+    }
+}

@@ -1,0 +1,81 @@
+//! Results that a node computes from hidden values during one step. The recorder stores them with
+//! the input, and a replay returns them in the same order.
+//!
+//! The state machine gets no argument for this. A step runs on one thread from its beginning to its
+//! end, so the tape belongs to the thread.
+
+use crate::pack::{Key, Packer};
+use crate::unpack::Unpacker;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::cell::RefCell;
+
+enum Tape {
+    Off,
+    Recording(Packer),
+    Replaying(Unpacker),
+}
+
+thread_local!(static TAPE: RefCell<Tape> = const { RefCell::new(Tape::Off) });
+
+/// The payload of the unwinding that ends a replayed step which has left the recorded way.
+#[derive(Clone, Copy, Debug)]
+pub struct Departure(pub &'static str);
+
+pub(crate) fn record(key: Key) {
+    TAPE.set(Tape::Recording(Packer::new(Some(key))));
+}
+
+/// Ends [`record`], and returns the results.
+pub(crate) fn recorded() -> Vec<u8> {
+    match TAPE.replace(Tape::Off) {
+        Tape::Recording(packer) => packer.bytes,
+        _ => Vec::new(),
+    }
+}
+
+/// Makes [`through`] return these results.
+pub fn replay(results: Vec<u8>) {
+    TAPE.set(Tape::Replaying(Unpacker::new(results)));
+}
+
+/// Ends [`replay`]. Returns whether all results were used.
+pub fn replayed() -> bool {
+    matches!(TAPE.replace(Tape::Off), Tape::Replaying(rest) if rest.is_empty())
+}
+
+/// The result of `compute`, or in a replay the recorded one.
+pub fn through<T: Serialize + DeserializeOwned>(compute: impl FnOnce() -> T) -> T {
+    let recorded = TAPE.with_borrow_mut(|tape| match tape {
+        Tape::Replaying(results) => Some(results.unpack()),
+        _ => None,
+    });
+    if let Some(result) = recorded {
+        return result.unwrap_or_else(|_| depart("it reads a payload that the node did not read"));
+    }
+    let result = compute();
+    TAPE.with_borrow_mut(|tape| {
+        if let Tape::Recording(packer) = tape {
+            // The replay then names this step as different.
+            let _ = packer.pack(&result);
+        }
+    });
+    result
+}
+
+/// Records the checksum of a decision that is no effect. A replay must make the same one.
+pub(crate) fn check<T: Serialize>(decision: impl FnOnce() -> T, difference: &'static str) {
+    let checksum = |packer: &mut Packer| packer.checksum(|to| to.pack(&decision()));
+    let own = TAPE.with_borrow_mut(|tape| match tape {
+        Tape::Off => 0,
+        Tape::Recording(packer) => checksum(packer),
+        Tape::Replaying(_) => checksum(&mut Packer::new(None)),
+    });
+    if through(|| own) != own {
+        depart(difference);
+    }
+}
+
+fn depart(difference: &'static str) -> ! {
+    std::panic::resume_unwind(Box::new(Departure(difference)))
+}

@@ -1,0 +1,234 @@
+//! The recorder's thread, and the bounded queue to it. The thread holds the lock only to swap.
+
+use crate::Recording;
+use crate::folder::{self, Folder};
+use crate::format::{self, Header, Stretch};
+use crate::pack::{Key, Packed, Packer};
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+/// How many bytes of steps may wait for the disk. It is below the largest payload of a frame.
+const QUEUED_BYTES_MAX: usize = 32 << 20;
+
+/// Steps are written when this many bytes wait, or after this time. A killed process loses them.
+const WRITE_AT_BYTES: usize = 256 << 10;
+const WRITE_EVERY: Duration = Duration::from_millis(200);
+
+/// At the end of the process, how long to wait for the disk.
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Each task or agent takes at least this much of a packed state.
+const THING_BYTES: u64 = 256;
+
+/// After a gap, the next state is copied only after this many times the work for the last one.
+const RETRY_FACTOR: u32 = 50;
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
+
+/// Packs a copy of the state.
+pub type Start = Box<dyn FnOnce(&mut Packer) -> Packed + Send>;
+
+enum Item {
+    Start(Start, i64),
+    Steps(Vec<u8>, Stretch),
+    Gap(&'static str),
+}
+
+#[derive(Default)]
+struct Queue {
+    items: Vec<Item>,
+    bytes: usize,
+    /// Whether further steps continue a segment.
+    is_open: bool,
+    needs_state: bool,
+    is_stopping: bool,
+    has_stopped: bool,
+}
+
+impl Queue {
+    fn interrupt(&mut self, why: &'static str) {
+        self.is_open = false;
+        self.items.push(Item::Gap(why));
+    }
+}
+
+#[derive(Default)]
+struct Shared {
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+/// The node's end of the queue.
+pub struct Writer {
+    shared: Arc<Shared>,
+    key: Key,
+    size: u64,
+}
+
+impl std::fmt::Debug for Writer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Writer")
+    }
+}
+
+fn wall() -> i64 {
+    let since = SystemTime::UNIX_EPOCH.elapsed();
+    since.map_or(0, |since| since.as_millis() as i64)
+}
+
+impl Writer {
+    pub fn start(recording: Recording) -> Option<Writer> {
+        let warn = |error| tracing::warn!("the flight recorder is off: {error}");
+        let key = folder::key(&recording.folder).map_err(warn).ok()?;
+        let (shared, size) = (Arc::<Shared>::default(), recording.size);
+        shared.queue.lock().needs_state = true;
+        let mut packer = Packer::new(Some(key));
+        packer.folder = Some(Box::new(Folder::new(recording.folder, size)));
+        let header = Header {
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: tepui_base::http::version::commit().to_owned(),
+            role: recording.role.to_owned(),
+            node: recording.node,
+            started: wall(),
+            at: 0,
+        };
+        let theirs = Arc::clone(&shared);
+        let thread = std::thread::Builder::new().name(String::from("recorder"));
+        let started = thread.spawn(move || run(&theirs, packer, header));
+        started.map_err(warn).ok()?;
+        Some(Writer { shared, key, size })
+    }
+
+    pub fn needs_state(&self) -> bool {
+        self.shared.queue.lock().needs_state
+    }
+
+    /// Queues a step and empties `news`. Returns whether it was taken, and [`Self::needs_state`].
+    #[inline]
+    pub fn add(&self, step: &[u8], news: &mut Stretch) -> (bool, bool) {
+        let queue = &mut *self.shared.queue.lock();
+        let lines = news.lines.iter().map(|(_, text)| text.len() + 32);
+        let bytes = queue.bytes + step.len() + lines.sum::<usize>() + 64 * news.gauges.len();
+        if queue.is_open && bytes > QUEUED_BYTES_MAX {
+            queue.interrupt("the disk was too slow for the recording");
+        }
+        if !queue.is_open {
+            return (false, queue.needs_state);
+        }
+        if !matches!(queue.items.last(), Some(Item::Steps(..))) {
+            let steps = Item::Steps(Vec::new(), Stretch::default());
+            queue.items.push(steps);
+        }
+        if let Some(Item::Steps(steps, stretch)) = queue.items.last_mut() {
+            steps.extend_from_slice(step);
+            stretch.until = news.until;
+            stretch.inputs += 1;
+            stretch.lines.append(&mut news.lines);
+            stretch.lines_dropped += std::mem::take(&mut news.lines_dropped);
+            stretch.gauges.append(&mut news.gauges);
+        }
+        if (queue.bytes..bytes).contains(&WRITE_AT_BYTES) {
+            self.shared.changed.notify_one();
+        }
+        queue.bytes = bytes;
+        (true, queue.needs_state)
+    }
+
+    /// Ends the segment with a gap.
+    pub fn interrupt(&self, why: &'static str) {
+        self.shared.queue.lock().interrupt(why);
+    }
+
+    /// Whether a state with this many tasks and agents may fit. If not, a gap begins.
+    pub fn has_room_for(&self, things: usize) -> bool {
+        let fits = things as u64 * THING_BYTES <= folder::state_bytes_max(self.size);
+        if !fits {
+            let mut queue = self.shared.queue.lock();
+            queue.needs_state = false;
+            queue.interrupt(folder::TOO_SMALL);
+        }
+        fits
+    }
+
+    /// Begins a segment, and returns the key for its steps.
+    pub fn begin(&self, start: Start) -> Key {
+        let mut queue = self.shared.queue.lock();
+        (queue.needs_state, queue.is_open) = (false, true);
+        queue.items.push(Item::Start(start, wall()));
+        self.shared.changed.notify_one();
+        self.key
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        let mut queue = self.shared.queue.lock();
+        queue.is_stopping = true;
+        self.shared.changed.notify_one();
+        let is_busy = |queue: &mut Queue| !queue.has_stopped;
+        (self.shared.changed).wait_while_for(&mut queue, is_busy, LAST_WRITE_TIMEOUT);
+    }
+}
+
+fn json(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("plain data can always be encoded")
+}
+
+fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
+    fn folder(packer: &mut Packer) -> &mut Folder {
+        packer.folder.as_mut().expect("it was set at the start")
+    }
+    let (mut retry_at, mut retry_after) = (Instant::now(), RETRY_AFTER_MIN);
+    loop {
+        let mut queue = shared.queue.lock();
+        if queue.bytes <= WRITE_AT_BYTES && !queue.is_stopping {
+            shared.changed.wait_for(&mut queue, WRITE_EVERY);
+        }
+        let (items, is_stopping) = (std::mem::take(&mut queue.items), queue.is_stopping);
+        queue.bytes = 0;
+        drop(queue);
+        for item in items {
+            match item {
+                Item::Start(pack, at) => {
+                    let began = Instant::now();
+                    header.at = at;
+                    folder(&mut packer).begin(at, &json(&header));
+                    let packed = pack(&mut packer).and_then(|()| packer.spill());
+                    packer.bytes = Vec::new();
+                    folder(&mut packer).end_state(packed.is_ok());
+                    retry_after = RETRY_AFTER_MIN.max(began.elapsed() * RETRY_FACTOR);
+                    retry_at = Instant::now() + retry_after;
+                }
+                Item::Steps(steps, stretch) => {
+                    folder(&mut packer).write(format::STEPS, &steps);
+                    folder(&mut packer).write(format::STRETCH, &json(&stretch));
+                }
+                Item::Gap(why) => {
+                    folder(&mut packer).give_up(why);
+                    retry_at = Instant::now() + retry_after;
+                }
+            }
+        }
+        let folder = folder(&mut packer);
+        if is_stopping {
+            folder.end(format::STOPPED);
+            shared.queue.lock().has_stopped = true;
+            shared.changed.notify_all();
+            return;
+        }
+        let needs_state = match folder.is_open() {
+            true => folder.is_segment_full(),
+            false => retry_at <= Instant::now() && folder.has_space(),
+        };
+        let mut queue = shared.queue.lock();
+        // The node may have begun the next segment meanwhile.
+        if !queue
+            .items
+            .iter()
+            .any(|item| matches!(item, Item::Start(..)))
+        {
+            queue.is_open &= folder.is_open();
+            queue.needs_state |= needs_state;
+        }
+    }
+}

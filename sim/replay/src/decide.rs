@@ -1,0 +1,204 @@
+//! Passes the recorded inputs of a segment to its state, and compares the effects.
+
+use crate::incident::Segment;
+use crate::nodes::{Query, Replayed};
+use std::collections::VecDeque;
+use std::fmt::{self, Debug, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use tepui_core::outbox::Outbox;
+use tepui_core::time::Now;
+use tepui_recorder::pack::Packer;
+use tepui_recorder::unpack::{Unpacker, Unreadable};
+use tepui_recorder::{Ending, format, tape};
+
+/// How many of a segment's last messages are kept for the page, and how much of each.
+const MESSAGES_MAX: usize = 1000;
+const MESSAGE_BYTES_MAX: usize = 400;
+/// How much of an input or an effect is shown with a difference.
+const SHOWN_BYTES_MAX: usize = 2000;
+
+/// What to do with a segment.
+#[derive(Clone, Copy, Debug)]
+pub struct Order<'a> {
+    /// Ends the replay at this moment, and describes the state.
+    pub query: Option<&'a Query>,
+    pub keeps_messages: bool,
+}
+
+/// A step that did not go as it should.
+#[derive(Debug)]
+pub struct Finding {
+    pub at: i64,
+    pub what: String,
+    /// The input, and the effect if there is one.
+    pub details: Vec<String>,
+}
+
+/// The result of a segment.
+#[derive(Debug, Default)]
+pub struct Decided {
+    pub inputs: u64,
+    pub effects: u64,
+    pub difference: Option<Finding>,
+    /// The node panicked, and the replay did so too.
+    pub panic: Option<Finding>,
+    pub messages: VecDeque<(i64, String)>,
+    pub state: Vec<String>,
+}
+
+/// The beginning of the debug form of a value. The rest is not even formatted.
+fn shown(value: &dyn Debug, bytes_max: usize) -> String {
+    struct Limited(String, usize);
+    impl Write for Limited {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            for sign in text.chars() {
+                if self.0.len() >= self.1 {
+                    return Err(fmt::Error);
+                }
+                self.0.push(sign);
+            }
+            Ok(())
+        }
+    }
+    let mut text = Limited(String::new(), bytes_max);
+    let is_whole = write!(text, "{value:?}").is_ok();
+    text.0 + if is_whole { "" } else { "..." }
+}
+
+struct Replay<'a, M: Replayed> {
+    machine: M,
+    outbox: Outbox<M::Effect>,
+    order: Order<'a>,
+    now: Option<Now>,
+    decided: Decided,
+}
+
+/// Replays a segment that has a state.
+pub fn decide<M: Replayed>(segment: &Segment, order: Order<'_>) -> Result<Decided, Unreadable> {
+    let (mut state, mut replay) = (Vec::new(), None::<Replay<'_, M>>);
+    let mut take = |kind, payload: Vec<u8>| match (kind, &mut replay) {
+        (format::STATE, None) if payload.is_empty() => {
+            let mut packed = Unpacker::new(std::mem::take(&mut state));
+            let mut machine: M = packed.unpack()?;
+            machine.prepare();
+            replay = Some(Replay {
+                machine,
+                outbox: Outbox::new(M::EFFECTS_MAX),
+                order,
+                now: None,
+                decided: Decided::default(),
+            });
+            packed.is_empty().then_some(true).ok_or(Unreadable)
+        }
+        (format::STATE, None) => {
+            state.extend(payload);
+            Ok(true)
+        }
+        (format::STEPS, Some(replay)) => replay.steps(&mut Unpacker::new(payload)),
+        _ => Ok(true),
+    };
+    let mut result = Ok(true);
+    let read = segment.frames(&mut |kind, payload| {
+        result = take(kind, payload);
+        result == Ok(true)
+    });
+    read.map_err(|_| Unreadable).and(result)?;
+    let mut replay = replay.ok_or(Unreadable)?;
+    let is_sound = replay.decided.difference.is_none() && replay.decided.panic.is_none();
+    if let (Some(query), Some(now), true) = (order.query, replay.now, is_sound) {
+        replay.decided.state = replay.machine.describe(now, query);
+    }
+    Ok(replay.decided)
+}
+
+impl<M: Replayed> Replay<'_, M> {
+    /// Returns whether to go on.
+    fn steps(&mut self, steps: &mut Unpacker) -> Result<bool, Unreadable> {
+        while !steps.is_empty() {
+            let (now, input): (Now, M::Input) = steps.unpack()?;
+            let (results, checksums) = (steps.counted()?.to_vec(), steps.counted()?.to_vec());
+            let ending = steps.unpack()?;
+            let is_later = self.order.query.is_some_and(|query| query.at < now.wall.0);
+            if is_later || ending == Ending::Restored {
+                // The state at the beginning of a segment has no time of its own.
+                self.now.get_or_insert(now);
+                return Ok(false);
+            }
+            self.now = Some(now);
+            self.keep(now, &input);
+            tape::replay(results);
+            let Some((what, effect)) = self.step(now, input.clone(), &checksums, ending) else {
+                continue;
+            };
+            let input = format!("input: {}", shown(&input, SHOWN_BYTES_MAX));
+            let details = [input].into_iter().chain(effect).collect();
+            let slot = match ending {
+                Ending::Panicked if what.starts_with(PANICS) => &mut self.decided.panic,
+                _ => &mut self.decided.difference,
+            };
+            let at = now.wall.0;
+            *slot = Some(Finding { at, what, details });
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn keep(&mut self, now: Now, input: &M::Input) {
+        if self.order.keeps_messages && !M::is_routine(input) {
+            let messages = &mut self.decided.messages;
+            if messages.len() == MESSAGES_MAX {
+                messages.pop_front();
+            }
+            messages.push_back((now.wall.0, shown(input, MESSAGE_BYTES_MAX)));
+        }
+    }
+
+    /// What went wrong, and the effect that it concerns.
+    fn step(
+        &mut self,
+        now: Now,
+        input: M::Input,
+        checksums: &[u8],
+        ending: Ending,
+    ) -> Option<(String, Option<String>)> {
+        self.decided.inputs += 1;
+        let handle = || self.machine.handle(now, M::attach(input), &mut self.outbox);
+        let handled = catch_unwind(AssertUnwindSafe(handle));
+        let has_used_tape = tape::replayed();
+        if let Err(panic) = handled {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let text = text.or(panic.downcast_ref::<&str>().copied());
+            return Some(match panic.downcast_ref::<tape::Departure>() {
+                Some(departure) => (departure.0.to_owned(), None),
+                None => (format!("{PANICS}: {}", text.unwrap_or_default()), None),
+            });
+        }
+        let (recorded, mut packer) = (checksums.as_chunks::<4>().0, Packer::new(None));
+        let effects: Vec<M::Effect> = self.outbox.drain().collect();
+        let checksum = |effect| {
+            packer
+                .checksum(|to| M::pack_effect(effect, to))
+                .to_le_bytes()
+        };
+        let same =
+            (effects.iter().map(checksum).zip(recorded)).take_while(|(own, was)| own == *was);
+        let (same, count) = (same.count(), recorded.len());
+        self.decided.effects += same as u64;
+        // After an effect that ends the node, the others are not recorded.
+        if same == count && (effects.len() == count || ending != Ending::Whole) {
+            let is_whole = has_used_tape || ending == Ending::Panicked;
+            let what = "it does not read a payload that the node read";
+            return (!is_whole).then(|| (what.to_owned(), None));
+        }
+        let (number, own) = (same + 1, effects.len());
+        let what =
+            format!("effect {number} differs; the node had {count}, and the replay has {own}");
+        let effect = effects.get(same).map(|own| shown(own, SHOWN_BYTES_MAX));
+        Some((
+            what,
+            effect.map(|own| format!("effect {number} in the replay: {own}")),
+        ))
+    }
+}
+
+const PANICS: &str = "it panics";

@@ -1,0 +1,110 @@
+//! How the schedulers of apps and jobs are replayed, and how their states are described.
+
+use crate::nodes::{Query, Replayed};
+use std::sync::Arc;
+use tepui_core::message::replicated::ToInstance;
+use tepui_core::message::scheduler::ToScheduler;
+use tepui_core::scheduler::replicated::{Input, Replicated, ReplicatedNode};
+use tepui_core::time::Now;
+use tepui_core::words::counted;
+use tepui_jobs::Jobs;
+use tepui_recorder::tape::through;
+use tepui_services::{AppChange, Change, Guard, Patch, PathId, Request, Services};
+
+fn is_routine<R>(input: &Input<R>) -> bool {
+    match input {
+        Input::FromMaster { message, .. } => match message {
+            ToScheduler::Replicated(message) => matches!(**message, ToInstance::Pong { .. }),
+            message => matches!(message, ToScheduler::Alive { .. }),
+        },
+        input => matches!(input, Input::Tick | Input::Barrier { .. }),
+    }
+}
+
+fn standing<L: Replicated>(node: &ReplicatedNode<L>) -> Vec<String> {
+    vec![match (
+        node.term().filter(|_| node.logic().is_some()),
+        node.leader(),
+    ) {
+        (Some(term), _) => format!("leads in term {term}"),
+        (None, Some(leader)) => format!("stands by for {leader}"),
+        (None, None) => String::from("has no leader"),
+    }]
+}
+
+fn recorded<T>() -> T {
+    unreachable!("a replay takes each result from the tape")
+}
+
+impl Replayed for ReplicatedNode<Services> {
+    fn attach(mut input: Input<Request>) -> Input<Request> {
+        let Input::Request { request, .. } = &mut input else {
+            return input;
+        };
+        if let Request::Guarded { guard, .. } = request {
+            *guard = Guard(Arc::new(|_, _| through(recorded)));
+        }
+        if let Request::Change { change, .. } | Request::Guarded { change, .. } = request
+            && let Change::Apps { apps, .. } = change
+        {
+            for (_, change) in apps {
+                if let AppChange::Patch(patch) = change {
+                    *patch = Patch::new(|_| through(recorded));
+                }
+            }
+        }
+        input
+    }
+
+    fn is_routine(input: &Input<Request>) -> bool {
+        is_routine(input)
+    }
+
+    fn describe(&self, now: Now, query: &Query) -> Vec<String> {
+        let mut lines = standing(self);
+        let Some(services) = self.logic() else {
+            return lines;
+        };
+        for view in services.apps(&PathId::root()) {
+            let (app, running) = (&view.definition.app, view.counts.running);
+            lines.push(format!(
+                "app {}: {running} of {} run",
+                app.id, app.instances
+            ));
+            lines.extend(
+                services
+                    .why(now, &app.id)
+                    .map(|why| format!("  why: {why}")),
+            );
+            for task in view
+                .tasks
+                .values()
+                .filter(|task| query.lists(task.id.as_str()))
+            {
+                let (id, host) = (&task.id, &task.agent.hostname);
+                lines.push(format!("  task {id} on {host}: {}", task.reported));
+            }
+        }
+        lines
+    }
+}
+
+impl Replayed for ReplicatedNode<Jobs> {
+    fn is_routine(input: &Self::Input) -> bool {
+        is_routine(input)
+    }
+
+    fn describe(&self, _: Now, _: &Query) -> Vec<String> {
+        let mut lines = standing(self);
+        let Some(jobs) = self.logic() else {
+            return lines;
+        };
+        for status in jobs.jobs() {
+            let (name, runs) = (&status.job().name, counted(status.runs().len(), "open run"));
+            lines.push(format!("job {name}: {runs}"));
+            let reasons = jobs.why_waiting(name.as_str()).into_iter();
+            lines.extend(reasons.map(|why| format!("  why: {why}")));
+        }
+        lines
+    }
+}
