@@ -59,12 +59,13 @@ const fn entry(name: &'static str, minutes: u32, needs: &'static [Need]) -> Entr
 
 const OPENB: Need = Shared("../shared/traces/openb");
 
-const REPORTS: [Entry; 18] = [
+const REPORTS: [Entry; 19] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, Shared("../shared/bench")]),
     entry("speed", 1, &[Binary]),
     entry("tasks", 2, &[Binary]),
+    entry("recording", 3, &[Binary]),
     entry("containers", 3, &[Binary, Root]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),

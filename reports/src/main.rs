@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
-    planning, schedulers, security, soak, speed, state, swarm, tasks, timings,
+    planning, recording, schedulers, security, soak, speed, state, swarm, tasks, timings,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -46,6 +46,8 @@ enum Command {
     Mutants(mutants::Options),
     /// Measures the planner on a published trace, and checks its goals.
     Planning(planning::Options),
+    /// Measures what the flight recorder costs a busy master.
+    Recording(recording::Options),
     /// Measures the schedulers of services and of jobs, and checks their goals.
     Schedulers(schedulers::Options),
     /// Measures what TLS and rights cost, and how long a host takes to join.
@@ -87,6 +89,7 @@ fn main() -> ExitCode {
         Command::Launch(options) => launch::run(&options, &setup),
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
+        Command::Recording(options) => recording::run(&options, &setup),
         Command::Schedulers(options) => schedulers::run(&options, &setup),
         Command::Security(options) => security::run(&options, &setup),
         Command::Speed(options) => speed::run(&options, &setup),

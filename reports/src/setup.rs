@@ -76,7 +76,17 @@ impl Setup {
 
     /// Runs `tepui measure` and parses its output.
     pub(crate) fn measure<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, Error> {
+        self.measure_with(&[], arguments)
+    }
+
+    /// As [`Setup::measure`], with variables that the measured processes inherit.
+    pub(crate) fn measure_with<T: DeserializeOwned>(
+        &self,
+        variables: &[(&str, &str)],
+        arguments: &[&str],
+    ) -> Result<T, Error> {
         let mut command = Command::new(self.tepui()?);
+        command.envs(variables.iter().copied());
         let place = format!("tepui measure {}", arguments.join(" "));
         let output = at(&place, command.arg("measure").args(arguments).output())?;
         if !output.status.success() {

@@ -10,6 +10,7 @@ pub mod kills;
 pub mod launch;
 pub mod mutants;
 pub mod planning;
+pub mod recording;
 pub mod schedulers;
 pub mod security;
 pub mod soak;

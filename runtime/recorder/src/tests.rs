@@ -1,1 +1,271 @@
+use crate::folder::{Folder, TOO_SMALL};
+use crate::format::{self, Next, Stretch, frame, read_frame};
+use crate::pack::{Key, Packed, Packer};
+use crate::unpack::Unpacker;
+use crate::writer::Writer;
+use crate::{Ending, Listed, Recorded, Recording, Tapped, list};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::mpsc;
+use tepui_base::driver::{Driven, Ended, NodeLoop, Ports};
+use tepui_core::machine::Machine;
+use tepui_core::model::CommandInfo;
+use tepui_core::outbox::Outbox;
+use tepui_core::time::{Now, Time};
 
+fn again<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T, key: Option<Key>) -> T {
+    let mut packer = Packer::new(key);
+    packer.pack(value).unwrap();
+    Unpacker::new(packer.bytes).unpack().unwrap()
+}
+
+fn recording(folder: &Path) -> Recording {
+    Recording {
+        folder: folder.to_owned(),
+        size: 1 << 30,
+        role: "master",
+        node: String::from("master-1"),
+    }
+}
+
+/// The frames of all segments in a folder.
+fn frames(folder: &Path) -> Vec<(u8, Vec<u8>)> {
+    let paths = list(folder).unwrap().into_iter();
+    let bytes = paths.flat_map(|one| std::fs::read(Listed::path(folder, one.number)).unwrap());
+    let bytes: Vec<u8> = bytes.collect();
+    let mut rest = bytes.as_slice();
+    let next = || match read_frame(&mut rest).unwrap().0 {
+        Next::Frame(kind, payload) => Some((kind, payload)),
+        _ => None,
+    };
+    std::iter::from_fn(next).collect()
+}
+
+#[test]
+fn placeholders_keep_lengths_and_equality_and_depend_on_the_key() {
+    let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+    let command = CommandInfo {
+        environment: vec![
+            pair("A", "geheim-\u{fc}ber"),
+            pair("B", "geheim-\u{fc}ber"),
+            pair("C", "geheim-\u{fc}bel"),
+        ],
+        ..CommandInfo::shell("serve --password=x")
+    };
+    let key = Some(Key([1, 2]));
+    let hidden = again(&command, key);
+    let [a, b, c] = &hidden.environment[..] else {
+        panic!("{hidden:?}")
+    };
+    assert!(!format!("{hidden:?}").contains("geheim") && !hidden.value.contains("serve"));
+    assert_eq!((&*a.0, a.1.len(), &a.1), ("A", 12, &b.1));
+    assert_ne!(a.1, c.1);
+    assert_ne!(hidden, again(&command, Some(Key([1, 3]))));
+    // So a replay computes the checksums that the node has computed.
+    let checksum = |value: &CommandInfo, key| Packer::new(key).checksum(|to| to.pack(value));
+    assert_eq!(checksum(&command, key), checksum(&hidden, None));
+    assert_ne!(checksum(&command, key), checksum(&command, None));
+}
+
+#[test]
+fn bytes_are_hidden_even_as_a_plain_list_but_ids_are_not() {
+    let value = (b"secret".to_vec(), [7_u8; 16]);
+    assert_eq!(again(&value, Some(Key([1, 2]))), (vec![0; 6], [7; 16]));
+    let masked = crate::hidden::without_logins("-x ftp://me:pw@host/a a@b");
+    assert_eq!(masked, b"-x ftp://**:**@host/a a@b");
+}
+
+/// If this fails, decide in `hidden::of_field` whether the new field may have a secret. Then add it
+/// to `texts.txt`.
+#[test]
+fn every_field_with_text_was_reviewed() {
+    let reviewed: BTreeSet<&str> = include_str!("texts.txt").split_whitespace().collect();
+    let schemas = [
+        include_str!("../../../core/src/base/wire/schema.txt"),
+        include_str!("../../../core/services/schema.txt"),
+        include_str!("../../../core/jobs/schema.txt"),
+    ];
+    let (mut owner, mut count) = ("", 0);
+    for line in schemas.into_iter().flat_map(str::lines) {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["struct" | "enum", name] => owner = name,
+            [field, shape] if shape.split(['<', ',', '>']).any(|part| part == "text") => {
+                let name = format!("{owner}.{}", field.trim_end_matches('?'));
+                assert!(reviewed.contains(name.as_str()), "{name} is not reviewed");
+                count += 1;
+            }
+            _ => {}
+        }
+    }
+    assert!(count > 200, "{count}");
+}
+
+#[test]
+fn a_frame_never_changes_and_a_cut_is_no_damage() {
+    let bytes = frame(format::END, b"stopped");
+    assert_eq!(
+        bytes,
+        b"TPRE\x07\x00\x00\x00\xec\x48\xa6\xa6\x56\x5c\xff\x3astopped"
+    );
+    let read = |mut bytes: &[u8]| read_frame(&mut bytes).unwrap().0;
+    for at in 1..bytes.len() {
+        assert_eq!(read(&bytes[..at]), Next::Cut);
+        assert_eq!(read(&[&bytes[..at], &[0; 64]].concat()), Next::Cut);
+        let mut damaged = bytes.clone();
+        damaged[at] ^= 0x80;
+        assert_eq!(read(&damaged), Next::Damaged);
+    }
+}
+
+#[test]
+fn a_folder_keeps_its_size_and_leaves_the_reserve_to_the_journal() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut folder = Folder::new(dir.path().to_owned(), 10_000);
+    let bytes = || {
+        list(dir.path())
+            .unwrap()
+            .iter()
+            .map(|one| one.bytes)
+            .sum::<u64>()
+    };
+    folder.reserved = 0;
+    for _ in 0..20 {
+        folder.begin(1, b"{}");
+        folder.end_state(true);
+        while !folder.is_segment_full() {
+            folder.write(format::STEPS, &[1; 100]).unwrap();
+            assert!(bytes() <= 10_000);
+        }
+    }
+    let oldest = list(dir.path()).unwrap()[0].number;
+    let mode = Listed::path(dir.path(), oldest)
+        .metadata()
+        .unwrap()
+        .permissions();
+    assert!(oldest > 1 && bytes() > 8_000 && mode.mode() & 0o777 == 0o600);
+
+    folder.begin(1, b"{}");
+    assert_eq!(
+        folder.write(format::STATE, &[1; 4_000]),
+        None,
+        "{TOO_SMALL}"
+    );
+    assert!(
+        frames(dir.path())
+            .iter()
+            .all(|(_, payload)| payload.len() < 4_000)
+    );
+
+    folder.begin(1, b"{}");
+    folder.end_state(true);
+    folder.reserved = u64::MAX;
+    assert_eq!(folder.write(format::STEPS, &[1]), None);
+    let (kind, why) = frames(dir.path()).pop().unwrap();
+    assert!(kind == format::END && why.starts_with(b"the disk has less"));
+    (0..20).for_each(|_| assert!(!folder.has_space()));
+    assert_eq!(bytes(), 0);
+}
+
+#[test]
+fn a_disk_that_hangs_causes_a_gap_and_no_wait() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = Writer::start(recording(dir.path())).unwrap();
+    let (release, hang) = mpsc::channel::<()>();
+    let (entered, has_entered) = mpsc::channel();
+    writer.begin(Box::new(move |_| {
+        entered.send(()).unwrap();
+        hang.recv().map_err(|_| crate::pack::Refused)
+    }));
+    has_entered.recv().unwrap();
+    let step = vec![1; 20 << 20];
+    assert!(writer.add(&step[..10], &mut Stretch::default()).0);
+    assert!(
+        !writer
+            .add(&[&step[..], &step].concat(), &mut Stretch::default())
+            .0
+    );
+    release.send(()).unwrap();
+    tepui_harness::until("a new segment is due", || {
+        writer.needs_state().then_some(())
+    });
+    let (kind, why) = frames(dir.path()).pop().unwrap();
+    assert!(kind == format::END && why.starts_with(b"the disk was too slow"));
+}
+
+#[derive(Clone)]
+struct Fragile;
+
+impl Machine for Fragile {
+    type Input = u32;
+    type Effect = ();
+
+    fn handle(&mut self, _: Now, input: u32, _: &mut Outbox<()>) {
+        assert_ne!(input, 13);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        None
+    }
+}
+
+impl Driven for Fragile {
+    const EFFECTS_MAX: usize = 1;
+
+    fn tick() -> u32 {
+        0
+    }
+}
+
+impl Recorded for Fragile {
+    const ACTIVE: &'static str = format::LEADS;
+
+    fn pack(&self, _: &mut Packer) -> Packed {
+        Ok(())
+    }
+
+    fn pack_effect((): &(), _: &mut Packer) -> Packed {
+        Ok(())
+    }
+
+    fn line((): &()) -> Option<&dyn ToString> {
+        None
+    }
+
+    fn is_active(&self) -> bool {
+        false
+    }
+
+    fn gauges(&self) -> Vec<(&'static str, usize)> {
+        Vec::new()
+    }
+}
+
+impl Ports<Fragile> for Fragile {
+    fn perform(&mut self, _: Now, (): ()) -> ControlFlow<Ended> {
+        ControlFlow::Continue(())
+    }
+}
+
+#[test]
+fn the_input_at_which_a_node_panics_is_recorded() {
+    let dir = tempfile::tempdir().unwrap();
+    let ended = std::panic::catch_unwind(|| {
+        let ports = Tapped::new(Fragile, Some(recording(dir.path())));
+        let mut node = NodeLoop::new(Fragile, ports);
+        let _ = node.start(Now::default());
+        node.handle(Now::default(), 13)
+    });
+    assert!(ended.is_err());
+    let steps = || {
+        frames(dir.path())
+            .into_iter()
+            .find(|(kind, _)| *kind == format::STEPS)
+    };
+    let mut step = Unpacker::new(tepui_harness::until("the step is written", steps).1);
+    assert_eq!(
+        step.unpack(),
+        Ok((Now::default(), 13, 0_u8, 0_u8, Ending::Panicked))
+    );
+}

@@ -21,6 +21,7 @@ mod partition;
 mod placement;
 mod plan;
 mod pressure;
+mod replay;
 mod scheduler_api;
 mod scheduler_outcomes;
 mod schedulers;

@@ -16,7 +16,10 @@ expect: { at_most: { failovers: 0 } }
 
 fn sim(folder: &Path, words: &str) -> (Option<i32>, String) {
     let mut command = tepui();
-    command.current_dir(folder).arg("sim").args(words.split(' '));
+    command
+        .current_dir(folder)
+        .arg("sim")
+        .args(words.split(' '));
     let output = command.output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).unwrap())

@@ -41,5 +41,6 @@ async fn a_few_rounds(secure: Option<Duration>) {
     if let Some(failure) = &outcome.failure {
         panic!("{failure:?}; the logs are in {}", folder.keep().display());
     }
+    assert!(outcome.replays.len() >= 3, "{outcome:?}");
     assert!(outcome.writes.acknowledged > 0, "{outcome:?}");
 }

@@ -116,7 +116,7 @@ impl<M: Replayed> Replay<'_, M> {
     fn steps(&mut self, steps: &mut Unpacker) -> Result<bool, Unreadable> {
         while !steps.is_empty() {
             let (now, input): (Now, M::Input) = steps.unpack()?;
-            let (results, checksums) = (steps.counted()?.to_vec(), steps.counted()?.to_vec());
+            let (results, checksums) = (steps.counted(&)?.to_vec(), steps.counted()?.to_vec());
             let ending = steps.unpack()?;
             let is_later = self.order.query.is_some_and(|query| query.at < now.wall.0);
             if is_later || ending == Ending::Restored {

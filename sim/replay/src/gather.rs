@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tepui_base::cli::{Failure, process};
 use tepui_base::http::client::Expect;
+use tepui_base::net::find::Masters;
 use tepui_commands::{Access, Reach};
 use tepui_recorder::format::{self, Next, PAYLOAD_BYTES_MAX, read_frame};
 use tepui_recorder::http::{ROUTE, piece};
@@ -87,14 +88,13 @@ async fn get(expect: &Expect, address: &str, path: &str) -> Result<Vec<u8>, Stri
 }
 
 impl Flags {
-    async fn sources(&self, masters: Option<tepui_base::net::find::Masters>) -> Vec<Source> {
+    async fn sources(&self, masters: Option<Masters>) -> Vec<Source> {
         let mut addresses = BTreeSet::new();
-        for given in masters
-            .iter()
-            .flat_map(|all| all.addresses().iter().map(|one| (all, one)))
-        {
-            let found = given.0.target(given.1.clone()).find().await;
-            addresses.insert(found.unwrap_or_else(|_| given.1.clone()));
+        if let Some(masters) = masters {
+            for given in masters.addresses() {
+                let found = masters.target(given.clone()).find().await;
+                addresses.insert(found.unwrap_or_else(|_| given.clone()));
+            }
         }
         // Without a leader there is no list, and then the given masters are all that is known.
         for address in addresses.clone() {

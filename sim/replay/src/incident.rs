@@ -198,9 +198,9 @@ impl Incident {
                 first.header.node,
                 utc(first.header.at),
                 utc(last.all.until),
-                counted(inputs.fold(0, u64::saturating_add), "input"),
-                counted(segments.len(), "segment"),
-                counted(runs.count() - 1, "restart"),
+                counted(&inputs.fold(0, u64::saturating_add), "input"),
+                counted(&segments.len(), "segment"),
+                counted(&(runs.count() - 1), "restart"),
                 last.header.release
             ));
             for segment in segments {

@@ -111,7 +111,7 @@ impl Replayed for MasterNode {
         let state = leading.snapshot();
         lines.push(format!(
             "{} registered, {} not back since the election",
-            counted(state.agents.len(), "agent"),
+            counted(&state.agents.len(), "agent"),
             state.agents_recovered.len()
         ));
         for agent in state.agents.iter().filter(|agent| !agent.connected) {
@@ -138,7 +138,7 @@ fn describe_framework(
 ) {
     let info = &framework.info;
     let tasks = by_state(&mut framework.tasks.iter().map(|task| task.state));
-    let offers = counted(framework.offers.len(), "offer");
+    let offers = counted(&framework.offers.len(), "offer");
     lines.push(format!("framework {}: {tasks}; holds {offers}", info.name));
     for role in &info.roles {
         let waiting = Waiting {

@@ -142,8 +142,8 @@ impl Total {
     /// The result in one sentence, and the exit status.
     fn answer(&self) -> (String, u8) {
         let (inputs, effects) = (
-            counted(self.inputs, "input"),
-            counted(self.effects, "effect"),
+            counted(&self.inputs, "input"),
+            counted(&self.effects, "effect"),
         );
         match self.findings.first() {
             Some((true, node, Finding { at, what, .. })) => {

@@ -100,7 +100,10 @@ impl Replayed for ReplicatedNode<Jobs> {
             return lines;
         };
         for status in jobs.jobs() {
-            let (name, runs) = (&status.job().name, counted(status.runs().len(), "open run"));
+            let (name, runs) = (
+                &status.job().name,
+                counted(&status.runs().len(), "open run"),
+            );
             lines.push(format!("job {name}: {runs}"));
             let reasons = jobs.why_waiting(name.as_str()).into_iter();
             lines.extend(reasons.map(|why| format!("  why: {why}")));

@@ -51,7 +51,7 @@ struct Listed {
 
 /// What one change replaced. Earlier versions of groups are computed by undoing revisions, so a
 /// change stores only what it touches.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Revision {
     version: Version,
     apps: Vec<(PathId, Option<Version>)>,

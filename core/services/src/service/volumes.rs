@@ -17,7 +17,7 @@ use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_workload::Agent;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Reservation {
     agent: Arc<Agent>,
     /// Whether it was seen in an offer or has had a task. Until then its request may be lost.

@@ -6,7 +6,8 @@ use crate::left::{self, Usage};
 use crate::writes::{Writers, Written};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// How long the cluster may take to recover once all faults are over. This is long, because the
@@ -150,6 +151,39 @@ pub async fn at_the_end(scene: &mut Scene, written: &Written) -> Result<(), Fail
         cluster.restart(leader).map_err(Failure::harness)?;
         let level = cluster.wait_for_replicas(PATIENCE).await;
         level.map_err(|why| Failure::new("a restarted master catches up", &why))?;
+    }
+    Ok(())
+}
+
+/// Replays the flight recordings in these work directories, and adds the results to `answers`.
+/// Nodes on small disks have none, because the recorder leaves that space to the journal.
+///
+/// # Errors
+/// The first recording that does not replay with identical effects.
+pub fn replay(
+    binary: &Path,
+    work_dirs: &[PathBuf],
+    answers: &mut Vec<String>,
+) -> Result<(), Failure> {
+    for folder in work_dirs.iter().map(|one| one.join("recording")) {
+        let mut files = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        if !files.any(|file| file.path().extension().is_some_and(|end| end == "segment")) {
+            continue;
+        }
+        let output = Command::new(binary)
+            .args(["sim", "replay"])
+            .arg(&folder)
+            .output();
+        let output = output.map_err(Failure::harness)?;
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if !output.status.success() {
+            let seen = format!("{}: {text}", folder.display());
+            return Err(Failure::new(
+                "a flight recording replays identically",
+                &seen,
+            ));
+        }
+        answers.push(text.lines().take(2).collect::<Vec<_>>().join(" "));
     }
     Ok(())
 }

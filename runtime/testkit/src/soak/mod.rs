@@ -90,6 +90,8 @@ pub struct Outcome {
     pub usage: Usages,
     /// The kinds of faults that this host does not allow.
     pub left_out: Vec<String>,
+    /// What the replay of each node's flight recording has answered.
+    pub replays: Vec<String>,
     /// The first promise that was broken, if any. It ends the test.
     pub failure: Option<Failure>,
 }
@@ -145,7 +147,12 @@ pub async fn run(options: &Options, tell: &mut dyn FnMut(&Seen)) -> Result<Outco
     if outcome.failure.is_some() {
         scene.keep_small_disks();
     }
+    let nodes = 0..scene.cluster.nodes();
+    let work_dirs: Vec<PathBuf> = nodes.map(|node| scene.cluster.work_dir(node)).collect();
     drop(scene);
+    if outcome.failure.is_none() {
+        outcome.failure = checks::replay(&options.binary, &work_dirs, &mut outcome.replays).err();
+    }
     if outcome.failure.is_none() {
         outcome.failure = checks::left_behind(&options.folder).await.err();
     }

@@ -67,7 +67,7 @@ impl Scene {
             agents: options.agents,
             resources: String::from("cpus:8;mem:4096;disk:4096"),
             master_flags: Vec::new(),
-            agent_flags: Vec::new(),
+            agent_flags: vec![String::from("--recording_size=512MB")],
             secure: options.secure,
         };
         let disks = small_disks(folder, masters);

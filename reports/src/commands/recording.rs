@@ -1,0 +1,102 @@
+//! Measures what the flight recorder costs a busy master.
+
+use super::{Error, SIMULATED};
+use crate::{Report, Setup};
+use clap::Args;
+use serde::Deserialize;
+use tepui_show::Table;
+
+/// The goal, for the time and for the master's CPU time.
+const PERCENT_MAX: f64 = 5.0;
+
+/// How large the cluster is, and how often it is measured.
+#[derive(Args, Debug)]
+pub struct Options {
+    /// Agents.
+    #[arg(long, default_value_t = 1_000)]
+    agents: u32,
+    /// Tasks that run in the end.
+    #[arg(long, default_value_t = 200_000)]
+    tasks: u32,
+    /// Pairs of runs, one with the recorder and one without.
+    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..))]
+    pairs: u32,
+    /// The master's --recording_size.
+    #[arg(long, default_value = "512MB")]
+    size: String,
+}
+
+/// From the output of `tepui measure tasks`.
+#[derive(Deserialize)]
+struct Measured {
+    seconds: f64,
+    cpu: Cpu,
+    bytes_peak: u64,
+}
+
+#[derive(Deserialize)]
+struct Cpu {
+    master: f64,
+}
+
+/// The lowest value, the median and the highest value.
+fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    [0, values.len() / 2, values.len() - 1].map(|index| values[index])
+}
+
+/// Measures and writes `recording.md`.
+///
+/// # Errors
+/// If a task does not run, or if everything takes too long.
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    let (agents, tasks) = (options.agents.to_string(), options.tasks.to_string());
+    let measure = |size: &str| -> Result<[f64; 3], Error> {
+        let arguments = ["tasks", "--agents", &agents, "--tasks", &tasks];
+        let one: Measured = setup.measure_with(&[("TEPUI_RECORDING_SIZE", size)], &arguments)?;
+        Ok([
+            one.seconds,
+            one.cpu.master,
+            one.bytes_peak as f64 / f64::from(1 << 20),
+        ])
+    };
+    let mut pairs = Vec::new();
+    for pair in 0..options.pairs {
+        // The order changes, so that a host that gets slower or faster favours neither.
+        let first_off = (pair % 2 == 0).then(|| measure("off")).transpose()?;
+        let on = measure(&options.size)?;
+        pairs.push((first_off.map_or_else(|| measure("off"), Ok)?, on));
+    }
+    let mut table = Table::new(&["", "off", "on", "cost", "lowest", "highest", "goal"]);
+    for (index, name) in ["seconds", "master's CPU seconds", "master's peak MiB"]
+        .iter()
+        .enumerate()
+    {
+        let off = spread(pairs.iter().map(|(off, _)| off[index]))[1];
+        let on = spread(pairs.iter().map(|(_, on)| on[index]))[1];
+        let costs = pairs
+            .iter()
+            .map(|(off, on)| 100.0 * (on[index] / off[index] - 1.0));
+        let [lowest, median, highest] = spread(costs);
+        let goal = match index {
+            2 => String::new(),
+            _ if median <= PERCENT_MAX => format!("{PERCENT_MAX} %: met"),
+            _ => format!("{PERCENT_MAX} %: missed"),
+        };
+        let percents = [median, lowest, highest].map(|cost| format!("{cost:+.1} %"));
+        let cells = [(*name).to_owned(), format!("{off:.2}"), format!("{on:.2}")];
+        table.row(cells.into_iter().chain(percents).chain([goal]));
+    }
+    let mut report = Report::new("The cost of the flight recorder", SIMULATED);
+    report.text(format!(
+        "One master as a real process launches {tasks} tasks on {agents} simulated agents as fast \
+         as it can, as in the report on tasks. Each of {} pairs has one run with \
+         `--recording_size={}` and one with `off`. The table has the medians of both kinds, and the \
+         median, the lowest and the highest cost within a pair. The master's CPU time includes the \
+         recorder's thread.",
+        options.pairs, options.size
+    ));
+    report.table(table);
+    report.write(setup, "recording")
+}
