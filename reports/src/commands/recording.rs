@@ -92,9 +92,9 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
     report.text(format!(
         "One master as a real process launches {tasks} tasks on {agents} simulated agents as fast \
          as it can, as in the report on tasks. Each of {} pairs has one run with \
-         `--recording_size={}` and one with `off`. The table has the medians of both kinds, and the \
-         median, the lowest and the highest cost within a pair. The master's CPU time includes the \
-         recorder's thread.",
+         `--recording_size={}` and one with `off`. The table has the medians of both kinds, and \
+         the median, the lowest and the highest cost within a pair. The master's CPU time includes \
+         the recorder's thread.",
         options.pairs, options.size
     ));
     report.table(table);

@@ -6,6 +6,7 @@
 
 use std::hash::Hasher;
 use tepui_core::rng::{SplitMix64, mix};
+use tepui_mesos::{protobuf, v1};
 
 /// How many bytes of a placeholder identify its value. The rest is [`FILLER`].
 pub const TOKEN_BYTES: usize = 8;
@@ -27,6 +28,8 @@ pub enum Hidden {
     Label,
     /// Only the logins in URLs.
     Logins,
+    /// An encoded status. In the recording of a scheduler, [`addresses_only`] replaces it.
+    Status,
     /// Digests of the log. With them, a guess about the bytes of a record could be verified.
     Digests,
     /// Texts. Checksums leave the value out, because the node derives it from hidden values.
@@ -49,6 +52,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         // These may quote a definition.
         | ("message", "Problem")
         | ("why", "Invalid") => Hidden::Texts,
+        ("verbatim", "TaskStatus") => Hidden::Status,
         ("digest" | "digests", _) | ("taking", "Compaction") => Hidden::Digests,
         // The name of a command's executor has the beginning of the command.
         ("name", "ExecutorInfo") | ("state", "Snapshot") | ("bytes", "SnapshotChunk") => {
@@ -79,12 +83,34 @@ pub fn without_logins(text: &str) -> Vec<u8> {
     bytes
 }
 
+/// An encoded status with nothing but the IP addresses of `status`, which schedulers read.
+pub fn addresses_only(status: &[u8]) -> Vec<u8> {
+    let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
+    let networks = status.container_status.unwrap_or_default().network_infos;
+    let networks = networks.into_iter().map(|network| v1::NetworkInfo {
+        ip_addresses: network.ip_addresses,
+        ..v1::NetworkInfo::default()
+    });
+    let container = v1::ContainerStatus {
+        network_infos: networks.collect(),
+        ..v1::ContainerStatus::default()
+    };
+    protobuf::encode(&v1::TaskStatus {
+        // These two are required.
+        task_id: status.task_id,
+        state: status.state,
+        container_status: Some(container.into()),
+        ..v1::TaskStatus::default()
+    })
+}
+
 /// The secret from which tokens are made. It never leaves its host, so that a reader of a recording
 /// cannot verify a guess.
 #[derive(Clone, Copy, Debug)]
 pub struct Key(pub [u64; 2]);
 
 impl Key {
+    #[inline]
     fn hash(self, length: usize, value: &[u8]) -> u64 {
         #[expect(
             deprecated,
@@ -97,6 +123,7 @@ impl Key {
     }
 
     /// Visible ASCII characters that identify `value`.
+    #[inline]
     pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
         if let [sign @ b'!'..=b'~'] = value {

@@ -22,9 +22,9 @@ pub trait Recorded: Machine<Input: Serialize> + Clone + Send + 'static {
     /// The gauge that [`Recorded::is_active`] sets.
     const ACTIVE: &'static str;
 
-    /// Whether it builds its state from opaque bytes in the step in which it becomes active. That
+    /// A scheduler builds its state from opaque bytes in the step in which it becomes active. That
     /// step cannot be replayed, so a new segment begins after it.
-    const RESTORES: bool = false;
+    const IS_SCHEDULER: bool = false;
 
     fn pack(&self, to: &mut Packer) -> Packed;
 
@@ -132,7 +132,7 @@ where
     L: Recordable<Config: Send, Request: Serialize, Answer: Send, Output: Send> + Clone + Send,
 {
     const ACTIVE: &'static str = crate::format::LEADS;
-    const RESTORES: bool = true;
+    const IS_SCHEDULER: bool = true;
 
     fn pack(&self, to: &mut Packer) -> Packed {
         to.pack(self)

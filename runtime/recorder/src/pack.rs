@@ -45,6 +45,7 @@ pub struct Packer {
     is_checksum: bool,
     /// Whether checksums leave out all that is hidden.
     omits_hidden: bool,
+    pub(crate) is_scheduler: bool,
     /// Takes the pieces of a state.
     pub(crate) folder: Option<Box<Folder>>,
 }
@@ -59,6 +60,7 @@ impl Packer {
             is_listed: false,
             is_checksum: false,
             omits_hidden: false,
+            is_scheduler: false,
             folder: None,
         }
     }
@@ -99,9 +101,13 @@ impl Packer {
     }
 
     /// The lowest bit of the length marks a placeholder, of which only the token is stored.
+    #[inline]
     fn placeholder(&mut self, value: &[u8]) {
         if self.omits_hidden || self.is_checksum && self.hidden == Hidden::Derived {
             return;
+        }
+        if self.is_scheduler && self.hidden == Hidden::Status {
+            return self.plain(&hidden::addresses_only(value));
         }
         self.number((value.len() as u64) << 1 | 1);
         let shown = value.len().min(TOKEN_BYTES);
@@ -117,6 +123,7 @@ impl Packer {
         self.bytes.extend_from_slice(text);
     }
 
+    #[inline]
     fn hidden_text(&mut self, text: &str) {
         match self.hidden {
             Hidden::Logins => self.plain(&hidden::without_logins(text)),

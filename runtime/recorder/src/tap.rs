@@ -29,7 +29,7 @@ pub enum Ending {
     /// An effect has ended the node. Later effects are not recorded.
     Halted,
     Panicked,
-    /// See [`Recorded::RESTORES`].
+    /// See [`Recorded::IS_SCHEDULER`].
     Restored,
 }
 
@@ -149,8 +149,11 @@ impl Tap {
             return;
         }
         let copy = machine.clone();
-        let key = self.writer.begin(Box::new(move |to| copy.pack(to)));
-        self.packer = Some(Packer::new(Some(key)));
+        let key = self.writer.begin(Box::new(move |to| {
+            to.is_scheduler = M::IS_SCHEDULER;
+            copy.pack(to)
+        }));
+        self.packer.insert(Packer::new(Some(key))).is_scheduler = M::IS_SCHEDULER;
         (self.stretch, self.is_active) = (Stretch::default(), None);
         self.gauges.clear();
         self.lines_left = LINES_PER_SECOND_MAX;
@@ -219,8 +222,8 @@ impl<M: Recorded, P: Ports<M>> Ports<M> for Tapped<P> {
             if tap.ending.is_some() {
                 tap.measure(machine);
             }
-            let has_restored = M::RESTORES && !tap.was_active && machine.is_active();
-            tap.was_active = M::RESTORES && machine.is_active();
+            let has_restored = M::IS_SCHEDULER && !tap.was_active && machine.is_active();
+            tap.was_active = M::IS_SCHEDULER && machine.is_active();
             let ending = tap.ending.as_mut().filter(|_| has_restored);
             let is_cut = ending.map(|ending| *ending = Ending::Restored).is_some();
             if tap.end_step() || is_cut {

@@ -266,6 +266,6 @@ fn the_input_at_which_a_node_panics_is_recorded() {
     let mut step = Unpacker::new(tepui_harness::until("the step is written", steps).1);
     assert_eq!(
         step.unpack(),
-        Ok((Now::default(), 13, 0_u8, 0_u8, Ending::Panicked))
+        Ok((Now::default(), 13_u32, 0_u8, 0_u8, Ending::Panicked))
     );
 }

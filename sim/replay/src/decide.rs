@@ -15,7 +15,7 @@ use tepui_recorder::{Ending, format, tape};
 const MESSAGES_MAX: usize = 1000;
 const MESSAGE_BYTES_MAX: usize = 400;
 /// How much of an input or an effect is shown with a difference.
-const SHOWN_BYTES_MAX: usize = 2000;
+const SHOWN_BYTES_MAX: usize = 4000;
 
 /// What to do with a segment.
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +116,7 @@ impl<M: Replayed> Replay<'_, M> {
     fn steps(&mut self, steps: &mut Unpacker) -> Result<bool, Unreadable> {
         while !steps.is_empty() {
             let (now, input): (Now, M::Input) = steps.unpack()?;
-            let (results, checksums) = (steps.counted(&)?.to_vec(), steps.counted()?.to_vec());
+            let (results, checksums) = (steps.counted()?.to_vec(), steps.counted()?.to_vec());
             let ending = steps.unpack()?;
             let is_later = self.order.query.is_some_and(|query| query.at < now.wall.0);
             if is_later || ending == Ending::Restored {

@@ -87,7 +87,7 @@ impl Replayed for MasterNode {
         use master::Input::{FromAgent, FromMaster, FromPrincipal, FromScheduler, Persisted, Tick};
         use tepui_core::message::{replicated::ToMaster::Ping, scheduler::Call::Replicated};
         match input {
-            FromAgent { message, .. } => matches!(message, ToMaster::Pong { .. }),
+            FromAgent { message, .. } => matches!(message, ToMaster::Pong),
             FromScheduler { message, .. } | FromPrincipal { message, .. } => {
                 matches!(&message.call, Replicated(call) if matches!(**call, Ping { .. }))
             }

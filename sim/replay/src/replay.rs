@@ -230,7 +230,9 @@ fn state_at(at: i64, segments: &[&Segment], order: Order<'_>, total: &mut Total)
         return Vec::new();
     };
     let node = &first.header.node;
-    let Some(segment) = segments.iter().rfind(|segment| segment.header.at <= at) else {
+    // A state has no time of its own, so a segment without inputs cannot be asked.
+    let has_begun = |one: &&&Segment| one.header.at <= at && one.all.inputs > 0;
+    let Some(segment) = segments.iter().rfind(has_begun) else {
         return vec![format!(
             "{node} is recorded only from {} on",
             utc(first.header.at)

@@ -1,5 +1,9 @@
 //! The flight recorder: real clusters are gathered and replayed, and no secret is in the files.
 
+#![cfg(feature = "tools")]
+
+mod simulated;
+
 use crate::support::cluster::Cluster;
 use crate::support::secure::SecureCluster;
 use crate::support::{Folder, tepui, until};
@@ -40,6 +44,7 @@ fn app(id: &str, cpus: f64, version: usize) -> Value {
         "labels": { "key": format!("{PLANTED}-label") },
         "portDefinitions": [{ "port": 0, "labels": { "key": format!("{PLANTED}-port") } }],
         "healthChecks": [{
+            "delaySeconds": 0, "intervalSeconds": 1,
             "protocol": "COMMAND", "command": { "value": format!(": {PLANTED}-check") },
         }],
     })
@@ -160,8 +165,9 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     files.extend([file.clone(), page]);
     assert_hidden(&files, &[PLANTED]);
     // The search finds the value where it is.
-    let journal = fs::read(crate::support::journal_of(&cluster.work_dir("master", 0)).0).unwrap();
-    assert!(String::from_utf8_lossy(&journal).contains(PLANTED));
+    let journals = fs::read_dir(cluster.work_dir("master", 0).join("log")).unwrap();
+    let mut journals = journals.flat_map(|file| fs::read(file.unwrap().path()));
+    assert!(journals.any(|bytes| String::from_utf8_lossy(&bytes).contains(PLANTED)));
     refusals(&fs::read(&file).unwrap(), &cluster.path("changed"));
 }
 
@@ -205,7 +211,7 @@ fn a_secure_cluster_replays_its_checks_of_rights_and_shows_no_secret_or_token() 
     let mut set = set.spawn().unwrap();
     std::io::Write::write_all(&mut set.stdin.take().unwrap(), PLANTED.as_bytes()).unwrap();
     assert!(set.wait().unwrap().success());
-    let rights = json!({ "may": ["view", "run"], "apps": ["/shop/*"], "users": ["nobody"] });
+    let rights = json!({ "may": ["view", "run"], "apps": ["/shop/%"], "users": ["nobody"] });
     let token = cluster.principal("shop", &rights);
     let put = |id: &str| {
         let mut app = app(id, 0.1, 1);
