@@ -26,6 +26,8 @@ pub enum Hidden {
     Labels,
     /// One value of `Labels`.
     Label,
+    /// A text that is refused for some characters.
+    Uri,
     /// Only the logins in URLs.
     Logins,
     /// An encoded status. In the recording of a scheduler, [`addresses_only`] replaces it.
@@ -42,10 +44,11 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
     match (field, owner) {
         // The arguments of a job's run are a part of its task's id.
         ("arguments", "Run") => Hidden::Logins,
+        ("uri", _) => Hidden::Uri,
         ("environment" | "env" | "parameters", _) => Hidden::Values,
         ("labels", "App" | "Port" | "NamedNetwork") => Hidden::Labels,
         ("arguments" | "args" | "cmd" | "executor_flags" | "task_data", _)
-        | ("uri" | "uris" | "webui_url" | "callbacks" | "body" | "hints", _)
+        | ("uris" | "webui_url" | "callbacks" | "body" | "hints", _)
         | ("value", "CommandInfo" | "Label")
         | ("command", "HealthCheck" | "Job")
         | ("note", "Token")

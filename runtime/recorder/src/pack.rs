@@ -125,6 +125,7 @@ impl Packer {
 
     #[inline]
     fn hidden_text(&mut self, text: &str) {
+        let is_forbidden = |c: char| c.is_control() || " \"<>\\^`{|}".contains(c);
         match self.hidden {
             Hidden::Logins => self.plain(&hidden::without_logins(text)),
             _ if self.omits_hidden => {}
@@ -132,6 +133,7 @@ impl Packer {
             // Definitions with these are refused, and the replay must refuse them too.
             _ if text.trim().is_empty() => self.plain(text.as_bytes()),
             _ if text.contains('\0') => self.plain(&vec![0; text.len()]),
+            Hidden::Uri if text.contains(is_forbidden) => self.plain(&vec![b'^'; text.len()]),
             _ => self.placeholder(text.as_bytes()),
         }
     }

@@ -111,6 +111,8 @@ impl Tap {
         let has_changed = self.is_active.replace(is_active) != Some(is_active);
         if has_changed {
             self.add_gauge(M::ACTIVE, is_active.into());
+            // The counts of a new leader replace those of the former one, even if they are zero.
+            self.gauges.clear();
         }
         if has_changed || self.second_ends <= self.now.mono {
             self.begin_second(machine.gauges());
@@ -155,7 +157,6 @@ impl Tap {
         }));
         self.packer.insert(Packer::new(Some(key))).is_scheduler = M::IS_SCHEDULER;
         (self.stretch, self.is_active) = (Stretch::default(), None);
-        self.gauges.clear();
         self.lines_left = LINES_PER_SECOND_MAX;
     }
 }

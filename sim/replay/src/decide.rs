@@ -22,7 +22,8 @@ const SHOWN_BYTES_MAX: usize = 4000;
 pub struct Order<'a> {
     /// Ends the replay at this moment, and describes the state.
     pub query: Option<&'a Query>,
-    pub keeps_messages: bool,
+    /// The time of which messages are kept for the page.
+    pub shown: Option<(i64, i64)>,
 }
 
 /// A step that did not go as it should.
@@ -144,7 +145,8 @@ impl<M: Replayed> Replay<'_, M> {
     }
 
     fn keep(&mut self, now: Now, input: &M::Input) {
-        if self.order.keeps_messages && !M::is_routine(input) {
+        let is_shown = |(from, until)| (from..=until).contains(&now.wall.0);
+        if self.order.shown.is_some_and(is_shown) && !M::is_routine(input) {
             let messages = &mut self.decided.messages;
             if messages.len() == MESSAGES_MAX {
                 messages.pop_front();

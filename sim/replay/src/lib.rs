@@ -32,7 +32,12 @@ enum Command {
 /// Adds both subcommands to the help of `tepui sim`.
 #[must_use]
 pub fn describe(sim: clap::Command) -> clap::Command {
-    sim.subcommands(Arguments::command().get_subcommands().cloned())
+    let own = Arguments::command();
+    // They come after the subcommands for scenarios.
+    sim.subcommands(
+        own.get_subcommands()
+            .map(|one| one.clone().display_order(100)),
+    )
 }
 
 /// Runs `tepui sim ARGUMENTS`, where the first argument is `gather` or `replay`.

@@ -31,6 +31,12 @@ pub struct Flags {
     /// Write a page with the picture of the incident to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// With --html: where the page begins, in the forms of --at.
+    #[arg(long, value_name = "TIME", requires = "html")]
+    from: Option<String>,
+    /// With --html: where the page ends.
+    #[arg(long, value_name = "TIME", requires = "html")]
+    until: Option<String>,
     /// Show the state and why frameworks wait: at a time such as 2026-03-01T02:30:00Z, at a time of
     /// the page such as 90s, or at the `end`.
     #[arg(long, value_name = "TIME")]
@@ -68,29 +74,33 @@ impl Flags {
         Ok(incident)
     }
 
-    fn query(&self, text: &str, (from, until): (i64, i64)) -> Result<Query, String> {
-        let at = match (text.parse::<jiff::Timestamp>(), parse_duration(text)) {
-            _ if text == "end" => until,
-            (Ok(time), _) => time.as_millisecond(),
-            (_, Ok(after)) => from.saturating_add(after.as_millis().try_into().unwrap_or(i64::MAX)),
-            _ => {
-                return Err(format!(
-                    "--at={text} must be like {}, 90s or end",
-                    utc(from)
-                ));
-            }
-        };
-        if !(from..=until).contains(&at) {
-            let (from, until) = (utc(from), utc(until));
-            return Err(format!(
-                "--at={text} is outside of the recording: {from} to {until}"
-            ));
-        }
-        Ok(Query {
+    fn query(&self, at: i64) -> Query {
+        Query {
             at,
             wanted: self.needs.as_ref().map(Wanted::like),
             task: self.task.clone(),
-        })
+        }
+    }
+}
+
+/// The moment that a flag names, if it is given.
+fn moment(flag: &str, text: Option<&String>, span: (i64, i64)) -> Result<Option<i64>, Failure> {
+    let Some(text) = text else { return Ok(None) };
+    let (from, until) = span;
+    let refuse = |why: String| Err(Failure::usage(format!("--{flag}={text} {why}")));
+    let at = match (text.parse::<jiff::Timestamp>(), parse_duration(text)) {
+        _ if text == "end" => until,
+        (Ok(time), _) => time.as_millisecond(),
+        (_, Ok(after)) => from.saturating_add(after.as_millis().try_into().unwrap_or(i64::MAX)),
+        _ => return refuse(format!("must be like {}, 90s or end", utc(from))),
+    };
+    match (from..=until).contains(&at) {
+        true => Ok(Some(at)),
+        false => refuse(format!(
+            "is outside of the recording: {} to {}",
+            utc(from),
+            utc(until)
+        )),
     }
 }
 
@@ -99,7 +109,7 @@ impl Flags {
 struct Total {
     inputs: u64,
     effects: u64,
-    /// The earliest difference or repeated panic: whether it is a difference, and its node.
+    /// Differences and repeated panics: whether it is a difference, and its node.
     findings: Vec<(bool, String, Finding)>,
     /// Builds whose segments this one cannot replay.
     builds: Vec<String>,
@@ -177,25 +187,18 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
             "the recording ends before its first state is complete",
         ));
     }
-    let query = flags.at.as_ref().map(|at| flags.query(at, incident.span()));
-    let query = query.transpose().map_err(Failure::usage)?;
+    let span = incident.span();
+    let query = moment("at", flags.at.as_ref(), span)?.map(|at| flags.query(at));
+    let from = moment("from", flags.from.as_ref(), span)?.unwrap_or(span.0);
+    let until = moment("until", flags.until.as_ref(), span)?.unwrap_or(span.1);
+    if until < from {
+        return Err(Failure::usage("--until must not be before --from"));
+    }
     let order = Order {
         query: query.as_ref(),
-        keeps_messages: flags.html.is_some(),
+        shown: flags.html.as_ref().map(|_| (from, until)),
     };
-    let (mut total, mut lines) = (Total::default(), Vec::new());
-    for segments in incident.nodes() {
-        let whole: Vec<&Segment> = segments.iter().filter(|one| one.has_state).collect();
-        match &query {
-            Some(query) => lines.extend(state_at(query.at, &whole, order, &mut total)),
-            None => whole
-                .iter()
-                .for_each(|segment| drop(total.add(segment, order))),
-        }
-    }
-    total
-        .findings
-        .sort_by_key(|(differs, _, found)| (!differs, found.at));
+    let (total, mut lines) = decide_all(&incident, order);
     let (answer, code) = total.answer();
     say(&answer);
     let details = total
@@ -211,10 +214,21 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     lines.iter().for_each(|line| say(line));
     if let Some(path) = &flags.html {
         let mut story = page::story(&incident, total.messages);
+        story.failure = total
+            .findings
+            .first()
+            .map(|(_, node, found)| tepui_story::Failure {
+                at: page::since(span.0, found.at),
+                node: story.names.get(node).copied(),
+                found: found.what.clone(),
+                ..tepui_story::Failure::default()
+            });
         story.answer = answer;
         story.notes.splice(..0, details);
         let filter = Filter {
             nodes: flags.node.clone(),
+            from: flags.from.as_ref().map(|_| page::since(span.0, from)),
+            until: flags.until.as_ref().map(|_| page::since(span.0, until)),
             ..Filter::default()
         };
         let failed = |error| Failure::usage(format!("cannot write {}: {error}", path.display()));
@@ -222,6 +236,24 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
         say(&format!("Wrote {}.", path.display()));
     }
     Ok(code.into())
+}
+
+/// The results, and the description of the state if one is asked for.
+fn decide_all(incident: &Incident, order: Order<'_>) -> (Total, Vec<String>) {
+    let (mut total, mut lines) = (Total::default(), Vec::new());
+    for segments in incident.nodes() {
+        let whole: Vec<&Segment> = segments.iter().filter(|one| one.has_state).collect();
+        match order.query {
+            Some(query) => lines.extend(state_at(query.at, &whole, order, &mut total)),
+            None => whole
+                .iter()
+                .for_each(|segment| drop(total.add(segment, order))),
+        }
+    }
+    total
+        .findings
+        .sort_by_key(|(differs, _, found)| (!differs, found.at));
+    (total, lines)
 }
 
 /// Replays only the segment of one node in which the moment lies.

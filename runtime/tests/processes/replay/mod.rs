@@ -99,6 +99,9 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
         jobs[0]["successCount"] == 1
     });
     service.until("/v2/apps/web", "the new version runs", runs);
+    let mut invalid = app("/invalid", 0.1, 0);
+    invalid["fetch"] = json!([{ "uri": format!("http://host/ {PLANTED}") }]);
+    service.post("/v2/apps", &invalid).expect(422);
     // Its transaction needs two parts.
     let mut large = app("/large", 1000.0, 0);
     for name in ["A", "B", "C"] {
@@ -175,7 +178,8 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
 fn refusals(bytes: &[u8], file: &Path) {
     let check = |bytes: &[u8], code, expected: &str| {
         fs::write(file, bytes).unwrap();
-        replay(&[], file, code, &[expected]);
+        let html = format!("--html={}.html", file.display());
+        replay(&[&html], file, code, &[expected]);
     };
     let (mut rest, mut start) = (bytes, Vec::new());
     let mut steps = loop {
@@ -288,6 +292,12 @@ fn the_recording_of_another_release_has_a_page_and_names_that_release() {
     assert!(
         page.contains("master-7") && page.contains("elected &lt;b"),
         "{page}"
+    );
+    replay(&[&html, "--from=5s", "--until=end"], &file, 3, &["Wrote"]);
+    assert!(
+        !fs::read_to_string(folder.path().join("page"))
+            .unwrap()
+            .contains("elected")
     );
     replay(&["--at=1h"], &file, 2, &["outside of the recording"]);
     replay(&["--node=x"], &file, 2, &["no x, but master-7"]);

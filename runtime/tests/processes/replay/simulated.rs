@@ -107,14 +107,3 @@ fn simulated_faults_replay_from_any_state() {
         replays(Path::new(&format!("../scenarios/{name}.yaml")));
     }
 }
-
-#[test]
-#[ignore = "temporary"]
-fn others() {
-    for name in std::env::var("REC").unwrap().split_whitespace() {
-        let path = format!("../scenarios/{name}.yaml");
-        if std::panic::catch_unwind(|| replays(Path::new(&path))).is_err() {
-            println!("FAILED {name}");
-        }
-    }
-}
