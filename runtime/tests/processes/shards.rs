@@ -11,7 +11,7 @@ const SCENARIO: &str = "
 cluster: { masters: 3, agents: 1 }
 faults:
   - { at: 5s, power_cut: random master, for: 5s }
-expect: { at_most: { failovers: 0 } }
+expect: { at_most: { leader_changes: 0 } }
 ";
 
 fn sim(folder: &Path, words: &str) -> (Option<i32>, String) {
@@ -74,11 +74,47 @@ fn missing_damaged_and_foreign_shards_are_named() {
     fs::write(folder.join("cut"), &whole[..whole.len() - 9]).unwrap();
     fails("merge 1 cut 3", 2, "cut: a result is damaged");
 
-    let passing = SCENARIO.replace("failovers: 0", "failovers: 9");
+    let passing = SCENARIO.replace("changes: 0", "changes: 9");
     fs::write(folder.join("a.yaml"), passing).unwrap();
     let (status, other) = sim(folder, "run a.yaml --seeds 5..24 --shard 2/3");
     assert_eq!(status, Some(0), "{other}");
     fs::write(folder.join("other"), other).unwrap();
     fails("merge 1 other 3", 2, "from different runs");
     fails("merge other", 1, "missing or ended early: 1, 3.");
+
+    // This change does not show in the run of the first seed.
+    let varied = format!("{SCENARIO}variants: [ {{ name: rare, share: 1% }} ]");
+    fs::write(folder.join("a.yaml"), varied).unwrap();
+    let (_, other) = sim(folder, "run a.yaml --seeds 5..24 --shard 2/3");
+    fs::write(folder.join("other"), other).unwrap();
+    fails("merge 1 other 3", 2, "from different runs");
+}
+
+#[test]
+fn a_scenario_that_no_shard_has_finished_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    for name in ["a.yaml", "b.yaml"] {
+        fs::write(folder.join(name), "cluster: { masters: 1 }").unwrap();
+    }
+    let (_, whole) = sim(folder, "run a.yaml b.yaml --seeds 1..2 --shard 1/1");
+    fs::write(folder.join("whole"), &whole).unwrap();
+    assert_eq!(sim(folder, "merge whole").0, Some(0));
+    fs::write(
+        folder.join("cut"),
+        &whole[..whole.find("b.yaml: 2").unwrap()],
+    )
+    .unwrap();
+    let (status, text) = sim(folder, "merge cut");
+    assert_eq!(status, Some(1), "{text}");
+    assert!(text.contains("a result for b.yaml"), "{text}");
+}
+
+#[test]
+fn the_largest_seed_ends_a_run() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), SCENARIO).unwrap();
+    let words = format!("run a.yaml --seeds {}..{}", u64::MAX - 1, u64::MAX);
+    let (_, text) = sim(folder.path(), &words);
+    assert!(text.contains("a.yaml: 2 seeds"), "{text}");
 }

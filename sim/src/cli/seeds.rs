@@ -148,7 +148,8 @@ fn run_many(
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) && !interrupted.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed > *seeds.end() {
+                    // After the largest seed, the counter wraps.
+                    if !seeds.contains(&seed) {
                         break;
                     }
                     let started = Stopwatch::start();
@@ -182,7 +183,7 @@ fn run_many(
     let summary = reporter.finish(busy);
     let worst = summary.worst();
     if let Some(shard) = arguments.shard.filter(|_| !arguments.show.json) {
-        shards::print(plan, all, shard, summary, busy);
+        shards::print(&arguments.files, plan, all, shard, summary, busy);
     }
     Ok(worst)
 }
