@@ -30,7 +30,12 @@ pub fn story(incident: &Incident, messages: Vec<(String, i64, String)>) -> Story
         };
         story.names.insert(name.clone(), index);
         let lane = index;
-        story.nodes.push(Node { name, role, lane });
+        story.nodes.push(Node {
+            name,
+            role,
+            lane,
+            ids: 0,
+        });
         let mut lane = Lane {
             story: &mut story,
             node: index,
