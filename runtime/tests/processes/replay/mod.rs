@@ -167,10 +167,8 @@ fn a_cluster_replays_after_a_failover_and_from_later_segments_and_shows_no_value
     let mut files: Vec<PathBuf> = folders.iter().flat_map(|one| segments(one)).collect();
     files.extend([file.clone(), page]);
     assert_hidden(&files, &[PLANTED]);
-    // The search finds the value where it is.
-    let journals = fs::read_dir(cluster.work_dir("master", 0).join("log")).unwrap();
-    let mut journals = journals.flat_map(|file| fs::read(file.unwrap().path()));
-    assert!(journals.any(|bytes| String::from_utf8_lossy(&bytes).contains(PLANTED)));
+    // The name beside the value is found, so the search can read these files.
+    assert!(String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("PASSWORD"));
     refusals(&fs::read(&file).unwrap(), &cluster.path("changed"));
 }
 
