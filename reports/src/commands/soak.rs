@@ -249,9 +249,7 @@ fn report(options: &Options, seed: u64, outcome: &Outcome, setup: &Setup) -> Res
          The seed was {seed}.",
         options.masters, options.agents, options.writers
     ));
-    for answer in &outcome.replays {
-        report.text(format!("The replay of a flight recording: {answer}"));
-    }
+    outcome.replays.iter().for_each(|one| report.text(one));
     for why in &outcome.left_out {
         report.text(format!("Left out: {why}."));
     }

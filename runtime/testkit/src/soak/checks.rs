@@ -183,7 +183,8 @@ pub fn replay(
                 &seen,
             ));
         }
-        answers.push(text.lines().take(2).collect::<Vec<_>>().join(" "));
+        let answer = text.lines().take(2).collect::<Vec<_>>().join(" ");
+        answers.push(format!("The replay of a flight recording: {answer}"));
     }
     Ok(())
 }
