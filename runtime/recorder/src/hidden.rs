@@ -41,24 +41,25 @@ pub enum Hidden {
 /// What is hidden in a field. `owner` is the name of its struct or variant.
 #[inline]
 pub fn of_field(owner: &str, field: &str) -> Hidden {
-    match (field, owner) {
+    // Patterns of bytes become a tree of comparisons, and those of texts a row of calls.
+    match (field.as_bytes(), owner.as_bytes()) {
         // The arguments of a job's run are a part of its task's id.
-        ("arguments", "Run") => Hidden::Logins,
-        ("uri", _) => Hidden::Uri,
-        ("environment" | "env" | "parameters", _) => Hidden::Values,
-        ("labels", "App" | "Port" | "NamedNetwork") => Hidden::Labels,
-        ("arguments" | "args" | "cmd" | "executor_flags" | "task_data", _)
-        | ("uris" | "webui_url" | "callbacks" | "body" | "hints", _)
-        | ("value", "CommandInfo" | "Label")
-        | ("command", "HealthCheck" | "Job")
-        | ("note", "Token")
+        (b"arguments", b"Run") => Hidden::Logins,
+        (b"uri", _) => Hidden::Uri,
+        (b"environment" | b"env" | b"parameters", _) => Hidden::Values,
+        (b"labels", b"App" | b"Port" | b"NamedNetwork") => Hidden::Labels,
+        (b"arguments" | b"args" | b"cmd" | b"executor_flags" | b"task_data", _)
+        | (b"uris" | b"webui_url" | b"callbacks" | b"body" | b"hints", _)
+        | (b"value", b"CommandInfo" | b"Label")
+        | (b"command", b"HealthCheck" | b"Job")
+        | (b"note", b"Token")
         // These may quote a definition.
-        | ("message", "Problem")
-        | ("why", "Invalid") => Hidden::Texts,
-        ("verbatim", "TaskStatus") => Hidden::Status,
-        ("digest" | "digests", _) | ("taking", "Compaction") => Hidden::Digests,
+        | (b"message", b"Problem")
+        | (b"why", b"Invalid") => Hidden::Texts,
+        (b"verbatim", b"TaskStatus") => Hidden::Status,
+        (b"digest" | b"digests", _) | (b"taking", b"Compaction") => Hidden::Digests,
         // The name of a command's executor has the beginning of the command.
-        ("name", "ExecutorInfo") | ("state", "Snapshot") | ("bytes", "SnapshotChunk") => {
+        (b"name", b"ExecutorInfo") | (b"state", b"Snapshot") | (b"bytes", b"SnapshotChunk") => {
             Hidden::Derived
         }
         _ => Hidden::Nothing,
@@ -69,7 +70,10 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
 #[inline]
 pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
     // These have the URL of a callback.
-    owner == "Request" && matches!(variant, "Subscribe" | "Unsubscribe")
+    matches!(
+        (variant.as_bytes(), owner.as_bytes()),
+        (b"Subscribe" | b"Unsubscribe", b"Request")
+    )
 }
 
 /// `text` with filler in place of each `user:password` in a URL.
