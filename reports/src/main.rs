@@ -4,7 +4,8 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tepui_reports::commands::{
     self, agent_order, allocation, append, clusters, containers, failover, kills, launch, mutants,
-    planning, recording, schedulers, security, soak, speed, state, swarm, tasks, timings,
+    planning, recording, rehearsal, schedulers, security, soak, speed, state, swarm, tasks,
+    timings,
 };
 use tepui_reports::setup::SetupFlags;
 use tepui_reports::{Setup, all};
@@ -48,6 +49,8 @@ enum Command {
     Planning(planning::Options),
     /// Measures what the flight recorder costs a busy master.
     Recording(recording::Options),
+    /// Measures how soon rehearsals answer, and checks their goals.
+    Rehearsal(rehearsal::Options),
     /// Measures the schedulers of services and of jobs, and checks their goals.
     Schedulers(schedulers::Options),
     /// Measures what TLS and rights cost, and how long a host takes to join.
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
         Command::Recording(options) => recording::run(&options, &setup),
+        Command::Rehearsal(options) => rehearsal::run(&options, &setup),
         Command::Schedulers(options) => schedulers::run(&options, &setup),
         Command::Security(options) => security::run(&options, &setup),
         Command::Speed(options) => speed::run(&options, &setup),

@@ -11,6 +11,7 @@ pub mod launch;
 pub mod mutants;
 pub mod planning;
 pub mod recording;
+pub mod rehearsal;
 pub mod schedulers;
 pub mod security;
 pub mod soak;
