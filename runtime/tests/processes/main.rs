@@ -22,6 +22,7 @@ mod placement;
 mod plan;
 mod pressure;
 mod real;
+mod replay;
 mod scheduler_api;
 mod scheduler_outcomes;
 mod schedulers;

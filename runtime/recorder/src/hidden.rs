@@ -1,0 +1,176 @@
+//! Which values become placeholders.
+//!
+//! All bytes do, wherever they are. Texts do if [`of_field`] lists their field; a test fails for
+//! each new field with text until it was reviewed. A placeholder has the length of its value,
+//! because sizes decide about batches and limits. Equal values have equal placeholders.
+
+use std::hash::Hasher;
+use tepui_core::rng::{SplitMix64, mix};
+use tepui_mesos::{protobuf, v1};
+
+/// How many bytes of a placeholder identify its value. The rest is [`FILLER`].
+pub const TOKEN_BYTES: usize = 8;
+pub const FILLER: u8 = b'*';
+
+/// Only this many bytes of a value count for its token, which bounds the time on the node's thread.
+const HASHED_BYTES_MAX: usize = 64 << 10;
+
+/// What is hidden in a value, besides its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hidden {
+    Nothing,
+    Texts,
+    /// The texts in the second part of each pair.
+    Values,
+    /// As `Values`, except for the text `true`, which switches features on.
+    Labels,
+    /// One value of `Labels`.
+    Label,
+    /// A text that is refused for some characters.
+    Uri,
+    /// Only the logins in URLs.
+    Logins,
+    /// An encoded status. In the recording of a scheduler, [`addresses_only`] replaces it.
+    Status,
+    /// Digests of the log. With them, a guess about the bytes of a record could be verified.
+    Digests,
+    /// Texts. Checksums leave the value out, because the node derives it from hidden values.
+    Derived,
+}
+
+/// What is hidden in a field. `owner` is the name of its struct or variant.
+#[inline]
+pub fn of_field(owner: &str, field: &str) -> Hidden {
+    // Patterns of bytes become a tree of comparisons, and those of texts a row of calls.
+    match (field.as_bytes(), owner.as_bytes()) {
+        // The arguments of a job's run are a part of its task's id.
+        (b"arguments", b"Run") => Hidden::Logins,
+        (b"uri", _) => Hidden::Uri,
+        (b"environment" | b"env" | b"parameters", _) => Hidden::Values,
+        (b"labels", b"App" | b"Port" | b"NamedNetwork") => Hidden::Labels,
+        (b"arguments" | b"args" | b"cmd" | b"executor_flags" | b"task_data", _)
+        | (b"uris" | b"webui_url" | b"callbacks" | b"body" | b"hints", _)
+        | (b"value", b"CommandInfo" | b"Label")
+        | (b"command", b"HealthCheck" | b"Job")
+        | (b"note", b"Token")
+        // These may quote a definition.
+        | (b"message", b"Problem")
+        | (b"why", b"Invalid") => Hidden::Texts,
+        (b"verbatim", b"TaskStatus") => Hidden::Status,
+        (b"digest" | b"digests", _) | (b"taking", b"Compaction") => Hidden::Digests,
+        // The name of a command's executor has the beginning of the command.
+        (b"name", b"ExecutorInfo") | (b"state", b"Snapshot") | (b"bytes", b"SnapshotChunk") => {
+            Hidden::Derived
+        }
+        _ => Hidden::Nothing,
+    }
+}
+
+/// Whether the texts in the only, unnamed field of a variant are hidden.
+#[inline]
+pub fn is_variant_hidden(owner: &str, variant: &str) -> bool {
+    // These have the URL of a callback.
+    matches!(
+        (variant.as_bytes(), owner.as_bytes()),
+        (b"Subscribe" | b"Unsubscribe", b"Request")
+    )
+}
+
+/// `text` with filler in place of each `user:password` in a URL.
+pub fn without_logins(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for word in text.split_inclusive(' ') {
+        let start = word.find("://").map_or(word.len(), |at| at + 3);
+        let end = word[start..].rfind('@').map_or(start, |at| start + at);
+        let is_login = word[start..end].contains(':');
+        let is_hidden = |at, byte| is_login && (start..end).contains(&at) && byte != b':';
+        let masked = |(at, byte)| if is_hidden(at, byte) { FILLER } else { byte };
+        bytes.extend(word.bytes().enumerate().map(masked));
+    }
+    bytes
+}
+
+/// An encoded status with nothing but the IP addresses of `status`, which schedulers read.
+pub fn addresses_only(status: &[u8]) -> Vec<u8> {
+    let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
+    let networks = status.container_status.unwrap_or_default().network_infos;
+    let networks = networks.into_iter().map(|network| v1::NetworkInfo {
+        ip_addresses: network.ip_addresses,
+        ..v1::NetworkInfo::default()
+    });
+    let container = v1::ContainerStatus {
+        network_infos: networks.collect(),
+        ..v1::ContainerStatus::default()
+    };
+    protobuf::encode(&v1::TaskStatus {
+        // These two are required.
+        task_id: status.task_id,
+        state: status.state,
+        container_status: Some(container.into()),
+        ..v1::TaskStatus::default()
+    })
+}
+
+/// The secret from which tokens are made. It never leaves its host, so that a reader of a recording
+/// cannot verify a guess.
+#[derive(Clone, Copy, Debug)]
+pub struct Key(pub [u64; 2]);
+
+impl Key {
+    #[inline]
+    fn hash(self, length: usize, value: &[u8]) -> u64 {
+        #[expect(
+            deprecated,
+            reason = "its successor has neither a key nor a stable output"
+        )]
+        let mut hasher = std::hash::SipHasher::new_with_keys(self.0[0], self.0[1]);
+        hasher.write_u64(length as u64);
+        hasher.write(value);
+        hasher.finish()
+    }
+
+    /// Visible ASCII characters that identify `value`.
+    #[inline]
+    pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
+        const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+        if let [sign @ b'!'..=b'~'] = value {
+            // With a hash, a change from "1" to "2" would too often look like none.
+            let order = SplitMix64::new(self.hash(1, &[])).shuffled(94);
+            return [b'!' + order[usize::from(sign - b'!')] as u8; TOKEN_BYTES];
+        }
+        let hash = match value.len() {
+            ..=32 => self.hash(value.len(), value),
+            length => {
+                let short = quick_hash(&value[..length.min(HASHED_BYTES_MAX)]);
+                self.hash(length, &short.to_le_bytes())
+            }
+        };
+        hash.to_le_bytes().map(|byte| SIGNS[usize::from(byte % 32)])
+    }
+
+    /// Zero and one have special meanings in the log.
+    pub(crate) fn digest(self, digest: u64) -> u64 {
+        match digest {
+            0 | 1 => digest,
+            _ => self.hash(usize::MAX, &digest.to_le_bytes()).max(2),
+        }
+    }
+}
+
+/// A hash that is faster than a CRC for the short encodings of effects.
+#[inline]
+pub fn quick_hash(bytes: &[u8]) -> u64 {
+    let add = |hash: u64, word: u64| {
+        let product = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        product.rotate_left(29)
+    };
+    let (words, rest) = bytes.as_chunks::<8>();
+    let mut hash = bytes.len() as u64;
+    for word in words {
+        hash = add(hash, u64::from_le_bytes(*word));
+    }
+    let last = rest
+        .iter()
+        .fold(0, |word, byte| word << 8 | u64::from(*byte));
+    mix(add(hash, last))
+}
