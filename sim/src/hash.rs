@@ -78,10 +78,14 @@ impl Visitor for TraceHash {
             let chunk: [u8; 8] = chunk.try_into().expect("chunks of eight");
             self.word(u64::from_le_bytes(chunk));
         }
-        let mut last = [0; 8];
+        // The rest, filled up with zeros. Copying it would cost a call for each text.
         let rest = chunks.remainder();
-        last[..rest.len()].copy_from_slice(rest);
-        self.word(u64::from_le_bytes(last));
+        let last = match bytes.last_chunk() {
+            _ if rest.is_empty() => 0,
+            Some(end) => u64::from_le_bytes(*end) >> (64 - 8 * rest.len()),
+            None => (rest.iter()).rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+        };
+        self.word(last);
     }
 
     #[inline]
@@ -119,6 +123,21 @@ mod tests {
             hash.value(value);
         }
         hash.finish()
+    }
+
+    #[test]
+    fn bytes_are_words_that_are_filled_up_with_zeros() {
+        for length in 0..20 {
+            let mut bytes: Vec<u8> = (1..=length).collect();
+            let (mut found, mut expected) = (TraceHash::default(), TraceHash::default());
+            found.bytes(&bytes);
+            expected.word(length.into());
+            bytes.extend([0; 8]);
+            for chunk in bytes.as_chunks().0 {
+                expected.word(u64::from_le_bytes(*chunk));
+            }
+            assert_eq!(found, expected, "{length} bytes");
+        }
     }
 
     #[test]

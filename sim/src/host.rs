@@ -3,12 +3,10 @@
 use crate::node::NodeIndex;
 use crate::units::Chance;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
-use tepui_core::agent::ContainerLaunch;
 use tepui_core::executor::CommandExecutor;
 use tepui_core::frameworks::Script;
-use tepui_core::ids::{ContainerId, TaskId};
+use tepui_core::ids::{ContainerId, FrameworkId, TaskId};
 
 /// What runs on an agent's host besides the agent.
 #[derive(Debug, Default)]
@@ -90,12 +88,37 @@ pub struct ExecutorSim {
     pub node: CommandExecutor,
     /// The agent on whose host the executor runs.
     pub agent: NodeIndex,
-    /// What it was started with.
-    pub launch: Arc<ContainerLaunch>,
-    /// The processes of the executor's running tasks.
-    pub processes: BTreeMap<TaskId, TaskProcess>,
+    /// The processes of the executor's running tasks, sorted by task. Most executors have one, for
+    /// which a map would need ten times the memory.
+    pub processes: Vec<(TaskId, TaskProcess)>,
     /// The last assigned [`TaskProcess::serial`].
     pub serial: u64,
+}
+
+impl ExecutorSim {
+    /// The executor's framework.
+    #[must_use]
+    pub fn framework_id(&self) -> &FrameworkId {
+        &self.node.identity().framework_id
+    }
+
+    /// The process of a task, if it runs.
+    pub fn process(&mut self, task_id: &TaskId) -> Option<&mut TaskProcess> {
+        let place = self.place_of(task_id).ok()?;
+        Some(&mut self.processes[place].1)
+    }
+
+    /// Adds the process of a task, or replaces it.
+    pub fn add_process(&mut self, task_id: &TaskId, process: TaskProcess) {
+        match self.place_of(task_id) {
+            Ok(place) => self.processes[place].1 = process,
+            Err(place) => self.processes.insert(place, (task_id.clone(), process)),
+        }
+    }
+
+    fn place_of(&self, task_id: &TaskId) -> Result<usize, usize> {
+        self.processes.binary_search_by(|(id, _)| id.cmp(task_id))
+    }
 }
 
 /// The label by which a scenario makes a task ignore SIGTERM.

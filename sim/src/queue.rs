@@ -13,6 +13,9 @@ use std::collections::VecDeque;
 /// The number of buckets: one for each bit of a time.
 const BUCKETS: usize = 64;
 
+/// The most events for which an empty bucket keeps its memory.
+const KEPT_MAX: usize = 1 << 14;
+
 /// The event queue of one run.
 #[derive(Debug)]
 pub struct Queue<E> {
@@ -108,8 +111,11 @@ impl<E> Queue<E> {
         for (at, event) in events.drain(..) {
             self.sort_in(at, event);
         }
-        // Keep the memory of the empty bucket for later events.
-        self.buckets[next].events = events;
+        // Keep the memory of the empty bucket for later events. A burst passes through many
+        // buckets, so they must not all keep room for it.
+        if events.capacity() <= KEPT_MAX {
+            self.buckets[next].events = events;
+        }
     }
 
     /// The time of the next event.

@@ -9,6 +9,7 @@ use crate::log::Ballot;
 use crate::message::agent::{AgentRun, OperationReport};
 use crate::model::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 use crate::resources::Resources;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -53,8 +54,9 @@ pub struct FrameworkRecord {
     pub info: Option<Arc<FrameworkInfo>>,
     /// Executors whose containers have not exited.
     pub executors: BTreeMap<ExecutorId, ExecutorRecord>,
-    /// Tasks that are live or have unacknowledged updates.
-    pub tasks: BTreeMap<TaskId, TaskRecord>,
+    /// Tasks that are live or have unacknowledged updates. In boxes, because a map has room for
+    /// eleven tasks, and many frameworks have one on an agent.
+    pub tasks: BTreeMap<TaskId, Box<TaskRecord>>,
     /// Whether the framework was torn down and the agent only waits for its executors to exit.
     pub torn_down: bool,
 }
@@ -115,7 +117,7 @@ impl Checkpoint {
     /// One task.
     #[must_use]
     pub fn task(&self, framework: &FrameworkId, task: &TaskId) -> Option<&TaskRecord> {
-        self.frameworks.get(framework)?.tasks.get(task)
+        Some(self.frameworks.get(framework)?.tasks.get(task)?)
     }
 
     /// One executor.
@@ -136,7 +138,7 @@ impl Checkpoint {
                 framework
                     .tasks
                     .iter()
-                    .map(move |(task_id, task)| (framework_id, task_id, task))
+                    .map(move |(task_id, task)| (framework_id, task_id, &**task))
             })
     }
 

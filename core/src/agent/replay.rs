@@ -111,7 +111,7 @@ impl Checkpoint {
                 };
                 self.framework_mut(framework_id)
                     .tasks
-                    .insert(task.task_id.clone(), record);
+                    .insert(task.task_id.clone(), record.into());
             }
             Write::KillRequested {
                 framework_id,
@@ -191,6 +191,6 @@ impl Checkpoint {
     }
 
     fn task_mut(&mut self, framework: &FrameworkId, task: &TaskId) -> Option<&mut TaskRecord> {
-        self.frameworks.get_mut(framework)?.tasks.get_mut(task)
+        Some(self.frameworks.get_mut(framework)?.tasks.get_mut(task)?)
     }
 }

@@ -425,7 +425,7 @@ fn command_executor(framework_id: &FrameworkId, task: &TaskInfo) -> Arc<Executor
         command: task.command.clone().unwrap_or_default(),
         resources: Resources::default(),
         name: command_executor_name(task),
-        data: Arc::from([]),
+        data: Arc::default(),
         shutdown_grace: None,
         verbatim: Arc::default(),
     })

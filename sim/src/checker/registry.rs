@@ -3,8 +3,11 @@
 
 use super::Broken;
 use super::positions::Positions;
+use crate::hash::TraceHash;
+use std::sync::Arc;
+use tepui_core::ids::AgentId;
 use tepui_core::log::Position;
-use tepui_core::registry::Registry;
+use tepui_core::registry::{Admission, Registry};
 
 /// Registries with up to this many entries are compared after every change, larger ones only at
 /// every 64th position of the log.
@@ -15,6 +18,33 @@ const SMALL: usize = 256;
 pub struct RegistryChecker {
     digests: Positions<u64>,
     seen: Vec<Position>,
+    admitted: Vec<Admitted>,
+}
+
+/// The admitted agents of a replica when they were last hashed. They are most of a registry, and
+/// few entries of the log change them.
+#[derive(Debug, Default)]
+struct Admitted {
+    /// An admission cannot change in place while it is shared with this list.
+    agents: Vec<(AgentId, Arc<Admission>)>,
+    digest: Option<u128>,
+}
+
+impl Admitted {
+    fn digest_of(&mut self, registry: &Registry) -> u128 {
+        let now = registry.admitted();
+        let mut pairs = self.agents.iter().zip(now);
+        let is_same = self.agents.len() == now.len()
+            && pairs.all(|(old, new)| old.0 == *new.0 && Arc::ptr_eq(&old.1, new.1));
+        if let Some(digest) = self.digest.filter(|_| is_same) {
+            return digest;
+        }
+        let agents = now.iter().map(|(id, one)| (id.clone(), Arc::clone(one)));
+        self.agents = agents.collect();
+        let mut hash = TraceHash::default();
+        hash.value(now);
+        *self.digest.insert(hash.finish())
+    }
 }
 
 impl RegistryChecker {
@@ -30,6 +60,7 @@ impl RegistryChecker {
     ) -> Result<(), Broken> {
         if self.seen.len() <= index {
             self.seen.resize(index + 1, Position::default());
+            self.admitted.resize_with(index + 1, Admitted::default);
         }
         if self.seen[index] == applied {
             return Ok(());
@@ -40,11 +71,11 @@ impl RegistryChecker {
         if known > SMALL && !applied.0.is_multiple_of(64) {
             return Ok(());
         }
-        let mut hash = crate::hash::TraceHash::default();
+        let mut hash = TraceHash::default();
         hash.value(&(
             registry.version(),
             registry.leader(),
-            registry.admitted(),
+            self.admitted[index].digest_of(registry),
             registry.unreachable(),
             registry.gone(),
             registry.removed(),

@@ -157,20 +157,23 @@ impl TaskChecker {
         &'a self,
         framework: &'a FrameworkId,
     ) -> impl Iterator<Item = &'a TaskId> {
-        let running = self.tasks.iter().filter(|(_, task)| task.processes > 0);
-        let own = running.filter(move |((owner, _), _)| owner == framework);
-        own.map(|((_, id), _)| id)
+        let running = self.of(framework).filter(|(_, task)| task.processes > 0);
+        running.map(|((_, id), _)| id)
+    }
+
+    fn of(&self, framework: &FrameworkId) -> impl Iterator<Item = (&TaskKey, &Task)> + use<'_> {
+        // Ids are not empty, and have no control characters.
+        let least = TaskId::new(" ").expect("a space is an id");
+        let framework = framework.clone();
+        let from = self.tasks.range((framework.clone(), least)..);
+        from.take_while(move |((owner, _), _)| *owner == framework)
     }
 
     /// The tasks of a framework that have finished.
     #[must_use]
     pub fn finished_of(&self, framework: &FrameworkId) -> Finished<'_> {
         let mut finished = Finished::default();
-        for ((_, id), task) in self
-            .tasks
-            .iter()
-            .filter(|((owner, _), _)| owner == framework)
-        {
+        for ((_, id), task) in self.of(framework) {
             if task.finished {
                 finished.told.push(id);
             }

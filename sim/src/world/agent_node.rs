@@ -7,8 +7,6 @@ use crate::host::ExecutorSim;
 use crate::machine::{SimNode, Spec};
 use crate::node::{NodeIndex, Process, Role};
 use crate::record::Start;
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tepui_core::agent::{ContainerLaunch, Effect, Input};
 use tepui_core::executor::{CommandExecutor, Identity, Mode};
@@ -44,7 +42,7 @@ impl World {
                 other => unreachable!("nobody sends {other:?} to an agent"),
             },
             Delivery::LaunchContainer(launch) => {
-                let Some(input) = self.launch_container(index, launch) else {
+                let Some(input) = self.launch_container(index, &launch) else {
                     return;
                 };
                 input
@@ -158,11 +156,7 @@ impl World {
 
     /// Starts the executor in a new container. Returns `None` if the agent has destroyed the
     /// container before it started.
-    fn launch_container(
-        &mut self,
-        agent: NodeIndex,
-        launch: Arc<ContainerLaunch>,
-    ) -> Option<Input> {
+    fn launch_container(&mut self, agent: NodeIndex, launch: &ContainerLaunch) -> Option<Input> {
         let Spec::Agent(spec) = &self.nodes[agent.slot()].spec else {
             unreachable!("only agents launch containers");
         };
@@ -209,8 +203,7 @@ impl World {
         node.machine = Some(SimNode::Executor(Box::new(ExecutorSim {
             node: machine,
             agent,
-            launch,
-            processes: BTreeMap::new(),
+            processes: Vec::with_capacity(1),
             serial: 0,
         })));
         self.plan_tick(index);
@@ -298,13 +291,13 @@ impl World {
         node.backlog.clear();
         node.tick_at = crate::time::SimTime::MAX;
         self.drop_connections(executor);
-        for task in machine.processes.keys() {
-            let framework = &machine.launch.framework_id;
+        for (task, _) in &machine.processes {
+            let framework = machine.framework_id();
             self.observer
                 .on_process_end(self.now, executor, framework, task);
             self.report_process_end(framework, task, None);
         }
-        let container_id = machine.launch.container_id.clone();
+        let container_id = machine.node.identity().container_id.clone();
         let host = &mut self.nodes[machine.agent.slot()].host;
         host.containers.remove(&container_id);
         // The next executor in this node increments `run`, so that events for this one are ignored.

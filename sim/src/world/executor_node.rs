@@ -30,7 +30,7 @@ impl World {
                 payload: Payload::AgentToExecutor(event),
             } => {
                 if let Event::Kill { task_id, .. } = &event
-                    && let Some(process) = self.executor_mut(index).processes.get_mut(task_id)
+                    && let Some(process) = self.executor_mut(index).process(task_id)
                 {
                     process.is_to_end = true;
                 }
@@ -38,7 +38,7 @@ impl World {
             }
             Delivery::ProcessStarted { task_id } => {
                 let executor = self.executor_mut(index);
-                executor.processes.get_mut(&task_id)?.has_started = true;
+                executor.process(&task_id)?.has_started = true;
                 let agent = executor.agent;
                 let pid = self.nodes[agent.slot()].host.next_pid();
                 Input::ProcessStarted { task_id, pid }
@@ -49,12 +49,12 @@ impl World {
                 status,
             } => {
                 let executor = self.executor_mut(index);
-                let known = executor.processes.get(&task_id);
+                let known = executor.process(&task_id);
                 if known.is_none_or(|process| process.serial != serial) {
                     return None;
                 }
-                executor.processes.remove(&task_id);
-                let framework = executor.launch.framework_id.clone();
+                executor.processes.retain(|(id, _)| *id != task_id);
+                let framework = executor.framework_id().clone();
                 let observer = &mut self.observer;
                 observer.exits.on_exit(index, &framework, &task_id, status);
                 observer.on_process_end(self.now, index, &framework, &task_id);
@@ -147,8 +147,8 @@ impl World {
             is_to_end: false,
             is_signalled: false,
         };
-        executor.processes.insert(task.task_id.clone(), process);
-        let framework = executor.launch.framework_id.clone();
+        executor.add_process(&task.task_id, process);
+        let framework = executor.framework_id().clone();
         let host = executor.agent;
         self.observer
             .on_process_start(self.now, (index, host), &framework, &task.task_id);
@@ -180,7 +180,7 @@ impl World {
 
     /// The scheduler of a task and its program, if the scheduler's users have set one.
     fn program_of(&mut self, index: NodeIndex, task_id: &TaskId) -> Option<(usize, Arc<Program>)> {
-        let framework_id = self.executor_mut(index).launch.framework_id.clone();
+        let framework_id = self.executor_mut(index).framework_id().clone();
         let group = self.group_with(&framework_id)?;
         let process = self.groups[group].processes().get(task_id)?;
         Some((group, process.program.clone()?))
@@ -205,7 +205,7 @@ impl World {
             at = if force { at } else { at + program.stops_after };
             self.inform_users(group, Happening::Cue(Cue::Signalled(task_id)));
         }
-        let Some(process) = self.executor_mut(index).processes.get_mut(task_id) else {
+        let Some(process) = self.executor_mut(index).process(task_id) else {
             return;
         };
         process.is_signalled = true;

@@ -2,7 +2,7 @@
 
 use super::{Delivery, Event, Payload, World};
 use crate::net::{ConnectionKey, RuleAction, Side};
-use crate::node::{NodeIndex, Process};
+use crate::node::{NodeIndex, Process, Role};
 use crate::time::SimTime;
 use std::time::Duration;
 use tepui_core::ids::Peer;
@@ -93,7 +93,10 @@ impl World {
         let connection = self.net.connections.find(key).expect("opened just now");
         // The `Connected` event of the opener must arrive before any message from the acceptor.
         connection.lane(Side::Acceptor).last_arrival = back;
-        self.nodes[dial.from.slot()].outbound.push((peer, key));
+        let outbound = &mut self.nodes[dial.from.slot()].outbound;
+        // An executor has one connection. By default there would be room for four.
+        outbound.reserve_exact(1);
+        outbound.push((peer, key));
         self.plan_local(back, dial.from, Delivery::Connected { peer });
     }
 
@@ -317,7 +320,15 @@ impl World {
     /// All connections that a node treats as open, and which side of each the node is.
     #[must_use]
     pub fn connections_of(&self, node: NodeIndex) -> Vec<(ConnectionKey, Side)> {
-        self.net.connections.of_node(node)
+        if self.node(node).role != Role::Executor {
+            return self.net.connections.of_node(node);
+        }
+        // Executors end often, and nobody connects to them. So the search of all connections is
+        // avoided.
+        let outbound = self.node(node).outbound.iter();
+        let mut found: Vec<_> = outbound.map(|(_, key)| (*key, Side::Opener)).collect();
+        found.sort_unstable();
+        found
     }
 
     /// Closes all connections of a process that has died. The other sides are notified only if its

@@ -256,6 +256,11 @@ impl ExecutorDriver {
 
     fn retry(&mut self, cx: &mut Context<'_>) {
         if self.updates.is_empty() {
+            if self.timers.is_empty() && self.tasks.is_empty() {
+                // Empty collections keep their memory, and a simulated cluster has a million idle
+                // executors.
+                (self.timers, self.tasks, self.updates) = Default::default();
+            }
             return;
         }
         let deadline = cx.now.mono + self.config.update_retry;

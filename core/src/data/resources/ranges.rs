@@ -149,8 +149,12 @@ impl Ranges {
     /// When they overlap, since each number exists only once.
     pub fn checked_add(&self, other: &Ranges) -> Result<Ranges, RangesError> {
         let mut all = Vec::with_capacity(self.0.len() + other.0.len());
-        all.extend_from_slice(&self.0);
+        // Mostly one port is added. In its place, it leaves nothing to sort.
+        let is_before = |ours: &Range| Some(ours) < other.0.first();
+        let (before, after) = self.0.split_at(self.0.partition_point(is_before));
+        all.extend_from_slice(before);
         all.extend_from_slice(&other.0);
+        all.extend_from_slice(after);
         Ranges::join(all)
     }
 

@@ -32,7 +32,7 @@ impl CommandExecutor {
             timestamp: cx.now.wall,
             update_id: Some(update_id),
             healthy,
-            data: Arc::from([]),
+            data: Arc::default(),
             unreachable_at: None,
             verbatim,
         };

@@ -170,7 +170,10 @@ impl Tasks {
     /// Saves memory: makes the ids in a status share their text with the task's description.
     pub fn share_ids(&self, index: TaskIndex, status: &mut Arc<TaskStatus>) {
         let info = &self.arena[index].info;
-        let status = Arc::make_mut(status);
+        // In the simulator, the agent has the same status, and a copy would cost more than the ids.
+        let Some(status) = Arc::get_mut(status) else {
+            return;
+        };
         if status.task_id == info.task_id {
             status.task_id = info.task_id.clone();
         }

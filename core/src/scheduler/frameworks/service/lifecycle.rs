@@ -164,7 +164,7 @@ impl Service {
         let task_id = self.task_id(number, run);
         let given_up = self.take_run(number, serial);
         if let Some(instance) = self.instances.get_mut(&number) {
-            instance.given_up = given_up;
+            instance.given_up = given_up.map(Into::into);
         }
         self.waiting.insert(number);
         self.counters.replaced += 1;

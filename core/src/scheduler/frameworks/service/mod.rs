@@ -32,6 +32,7 @@ use crate::scheduler::{Action, ConfigError, Event, KillCause, Logic, Notice};
 use crate::time::{Now, Time};
 use crate::timers::Timers;
 use crate::wire::{self, DecodeError};
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -67,7 +68,7 @@ pub struct Instance {
     /// How many of its tasks in a row ended early. The wait before the next start depends on this.
     pub failures: u32,
     /// The task that was given up last. If it is reported again, the instance may take it back.
-    given_up: Option<Run>,
+    given_up: Option<Box<Run>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
