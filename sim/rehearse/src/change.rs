@@ -11,6 +11,7 @@ use std::time::Duration;
 use tepui_base::cli::Failure;
 use tepui_commands::code;
 use tepui_core::rng::SplitMix64;
+use tepui_page::schedulers;
 use tepui_services::{App, PathId};
 use tepui_what_if::{Loss, TASKS_MAX};
 
@@ -51,6 +52,8 @@ pub struct Change {
     pub added: (usize, usize),
     /// For the same trials: no role has a limit.
     pub is_unlimited: bool,
+    /// Instances that wait already compete for the room that the change frees.
+    pub has_rivals: bool,
 }
 
 fn missing(message: String) -> Failure {
@@ -65,6 +68,14 @@ fn absolute(id: &str) -> String {
 /// Whether a file defines a job. `tepui run` decides in the same way.
 pub fn is_job(definition: &Value) -> bool {
     definition.get("id").is_none() && definition.get("name").is_some()
+}
+
+/// A sentence about misspelt keys of a file, which change nothing.
+pub fn ignored_keys(definition: Value) -> Option<String> {
+    match is_job(&definition) {
+        true => schedulers::Change::PutJob { definition }.ignored_keys(),
+        false => schedulers::Change::put_app_or_group(definition).ignored_keys(),
+    }
 }
 
 fn is_group(definition: &Value) -> bool {
@@ -99,6 +110,7 @@ impl Change {
             within: flags.within,
             added: (0, 0),
             is_unlimited: false,
+            has_rivals: false,
         };
         if let Some((path, file)) = flags.file.as_ref().zip(file) {
             let defined = change.define(file, twin, originals);
@@ -163,7 +175,7 @@ impl Change {
     ) -> Result<(), String> {
         if twin.roles[usize::from(is_job(file))].is_none() {
             return Err(
-                "the cluster has no scheduler for it: start `tepui service` for apps, \
+                "no scheduler for it is visible: start `tepui service` for apps, \
                         or `tepui cron` for jobs"
                     .into(),
             );
@@ -263,6 +275,16 @@ impl Change {
         ]
     }
 
+    /// The apps that are not changed, and have instances that wait.
+    pub fn rivals<'a>(&self, twin: &'a Twin) -> Vec<&'a str> {
+        let waits = twin.apps.iter().filter(|(id, service)| {
+            // The instances of these apps wait for certain hosts, not for room.
+            let is_bound = service.app.every_agent || service.app.is_resident();
+            !is_bound && service.app.instances > twin.running(id) && !self.after.contains_key(*id)
+        });
+        waits.map(|(id, _)| &**id).collect()
+    }
+
     /// How long a run goes on after the change is done, which can be before the first crash.
     pub fn aftermath(&self) -> Duration {
         let crashes = self.programs.crashes_after.filter(|_| self.deploys());
@@ -301,7 +323,7 @@ fn same_program(old: &App, new: &App) -> bool {
     let parts = |app: &App| {
         let checks = Vec::from_iter(app.health_checks.iter().map(|one| {
             let path = one.path.as_deref().filter(|path| *path != "/");
-            (path, &one.command)
+            (path, &one.command, one.ignore_http_1xx, one.ipv6)
         }));
         let labels = Vec::from_iter(app.ports.iter().map(|port| &port.labels));
         let user = app.user.as_deref().unwrap_or_default();
