@@ -5,6 +5,7 @@ import os
 import sys
 import uuid
 from http.client import HTTPException
+from typing import Any
 
 from pymesos import MesosSchedulerDriver, Scheduler
 
@@ -16,17 +17,17 @@ RESOURCES = [
 ]
 
 
-def may_fail():
+def may_fail() -> contextlib.suppress:
     """Any call can fail with its master, and an exception would end the driver."""
     return contextlib.suppress(OSError, HTTPException, RuntimeError)
 
 
 class Keeper(Scheduler):
-    def __init__(self, reconciles):
+    def __init__(self, reconciles: bool) -> None:
         self.reconciles = reconciles
-        self.tasks = set()  # The ids of the tasks that are assumed to be alive.
+        self.tasks: set[str] = set()  # The ids of the tasks that are assumed to be alive.
 
-    def resourceOffers(self, driver, offers):
+    def resourceOffers(self, driver: MesosSchedulerDriver, offers: list[dict[str, Any]]) -> None:
         for offer in offers:
             tasks = []
             if len(self.tasks) < WANTED:
@@ -42,13 +43,13 @@ class Keeper(Scheduler):
             with may_fail():
                 driver.launchTasks(offer["id"], tasks)
 
-    def statusUpdate(self, driver, status):
+    def statusUpdate(self, driver: MesosSchedulerDriver, status: dict[str, Any]) -> None:
         if status["state"] not in ALIVE:
             self.tasks.discard(status["task_id"]["value"])
         with may_fail():
             driver.acknowledgeStatusUpdate(status)
 
-    def processHeartBeat(self, driver):
+    def processHeartBeat(self, driver: MesosSchedulerDriver) -> None:
         # A launch may have been lost with a connection, and no update will report that. Ask after
         # each subscription and again later: a new leader answers only when its agents are back.
         if self.reconciles:
