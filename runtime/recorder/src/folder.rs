@@ -90,6 +90,22 @@ pub fn key(folder: &Path) -> io::Result<Key> {
     Ok(Key([key as u64, (key >> 64) as u64]))
 }
 
+/// Keeps other processes from the folder, because each would delete the segments of the other.
+pub fn lock(folder: &Path) -> io::Result<Option<File>> {
+    // The first write reports a folder that cannot be made or opened.
+    let Ok(file) = make(folder).and_then(|()| File::open(folder)) else {
+        return Ok(None);
+    };
+    match file.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => Err(io::Error::other(format!(
+            "another process records in {}: give each its own --recording_dir",
+            folder.display()
+        ))),
+        // Some file systems have no locks.
+        _ => Ok(Some(file)),
+    }
+}
+
 /// A missing parent is an error: a work directory that was deleted must stay so.
 fn make(folder: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(folder) {

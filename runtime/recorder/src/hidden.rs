@@ -4,6 +4,7 @@
 //! each new field with text until it was reviewed. A placeholder has the length of its value,
 //! because sizes decide about batches and limits. Equal values have equal placeholders.
 
+use std::borrow::Cow;
 use std::hash::Hasher;
 use tepui_core::rng::{SplitMix64, mix};
 use tepui_mesos::{protobuf, v1};
@@ -30,6 +31,10 @@ pub enum Hidden {
     Uri,
     /// Only the logins in URLs.
     Logins,
+    /// Only what a message quotes from a definition: see [`without_quotes`].
+    Quotes,
+    /// Only the query of a path.
+    Query,
     /// An encoded status. In the recording of a scheduler, [`addresses_only`] replaces it.
     Status,
     /// Digests of the log. With them, a guess about the bytes of a record could be verified.
@@ -56,6 +61,8 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         // These may quote a definition.
         | (b"message", b"Problem")
         | (b"why", b"Invalid") => Hidden::Texts,
+        (b"message" | b"why" | b"cause" | b"failure" | b"last_failure_cause", _) => Hidden::Quotes,
+        (b"path", b"HealthCheck" | b"ReadinessCheck" | b"Probe") => Hidden::Query,
         (b"verbatim", b"TaskStatus") => Hidden::Status,
         (b"digest" | b"digests", _) | (b"taking", b"Compaction") => Hidden::Digests,
         // The name of a command's executor has the beginning of the command.
@@ -88,6 +95,45 @@ pub fn without_logins(text: &str) -> Vec<u8> {
         bytes.extend(word.bytes().enumerate().map(masked));
     }
     bytes
+}
+
+/// The texts before and after a hidden value in the messages of agents.
+const QUOTES: [(&str, &str); 4] = [
+    ("Failed to fetch '", "': "),
+    ("cannot run ", " "),
+    ("parameter '", "' "),
+    // The rest of any other URL, such as the target of a redirection.
+    ("://", " "),
+];
+
+/// `text` with filler for the values that it quotes. Nodes shorten messages, so each character
+/// keeps its size, and depends only on those before it.
+pub fn without_quotes(text: &str) -> Cow<'_, str> {
+    if text.is_empty() || !QUOTES.iter().any(|(start, _)| text.contains(start)) {
+        return Cow::Borrowed(text);
+    }
+    let (mut masked, mut end) = (String::with_capacity(text.len()), None::<&str>);
+    for sign in text.chars() {
+        masked.push(match end {
+            Some(end) if !end.contains(sign) => ['*', '·', '…', '𐄁'][sign.len_utf8() - 1],
+            _ => sign,
+        });
+        let begins = |(start, end): &(&str, &'static str)| masked.ends_with(start).then_some(*end);
+        end = match end {
+            Some(end) => Some(end).filter(|end| !masked.ends_with(end)),
+            None => QUOTES.iter().find_map(begins),
+        };
+    }
+    Cow::Owned(masked)
+}
+
+/// `path` with a placeholder for its query. Characters for which a path is refused stay.
+pub fn without_query(path: &str, key: Key) -> Vec<u8> {
+    let (start, query) = path.split_at(path.find('?').map_or(path.len(), |at| at + 1));
+    let token = key.token(&[b"?", query.as_bytes()].concat()).into_iter();
+    let signs = query.bytes().zip(token.chain(std::iter::repeat(FILLER)));
+    let hidden = signs.map(|(own, sign)| if own.is_ascii_graphic() { sign } else { own });
+    start.bytes().chain(hidden).collect()
 }
 
 /// An encoded status with nothing but the IP addresses of `status`, which schedulers read.

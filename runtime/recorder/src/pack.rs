@@ -128,6 +128,11 @@ impl Packer {
         let is_forbidden = |c: char| c.is_control() || " \"<>\\^`{|}".contains(c);
         match self.hidden {
             Hidden::Logins => self.plain(&hidden::without_logins(text)),
+            Hidden::Quotes => self.plain(hidden::without_quotes(text).as_bytes()),
+            Hidden::Query => match self.key {
+                Some(key) => self.plain(&hidden::without_query(text, key)),
+                None => self.plain(text.as_bytes()),
+            },
             _ if self.omits_hidden => {}
             Hidden::Label if text == "true" => self.plain(text.as_bytes()),
             // Definitions with these are refused, and the replay must refuse them too.
@@ -184,7 +189,9 @@ impl Parts<'_> {
     #[inline]
     fn field(&mut self, name: &str) -> &mut Packer {
         self.packer.hidden = match self.outer {
-            Hidden::Nothing | Hidden::Digests => hidden::of_field(self.owner, name),
+            Hidden::Nothing | Hidden::Digests | Hidden::Quotes => {
+                hidden::of_field(self.owner, name)
+            }
             outer => outer,
         };
         self.packer.is_listed = false;

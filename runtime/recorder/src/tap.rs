@@ -85,7 +85,8 @@ impl Tap {
             return;
         };
         self.lines_left = left;
-        let text = line.to_string().chars().take(LINE_CHARS_MAX).collect();
+        let text: String = line.to_string().chars().take(LINE_CHARS_MAX).collect();
+        let text = crate::hidden::without_quotes(&text).into_owned();
         self.stretch.lines.push((self.now.wall.0, text));
     }
 

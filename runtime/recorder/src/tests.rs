@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::mpsc;
+use std::time::Duration;
 use tepui_base::driver::{Driven, Ended, NodeLoop, Ports};
 use tepui_core::machine::Machine;
 use tepui_core::model::CommandInfo;
@@ -75,6 +76,38 @@ fn bytes_are_hidden_even_as_a_plain_list_but_ids_are_not() {
     assert_eq!(again(&value, Some(Key([1, 2]))), (vec![0; 6], [7; 16]));
     let masked = crate::hidden::without_logins("-x ftp://me:pw@host/a a@b");
     assert_eq!(masked, b"-x ftp://**:**@host/a a@b");
+}
+
+#[test]
+fn a_message_hides_what_it_quotes_even_if_it_is_cut() {
+    use crate::hidden::without_quotes;
+    let text = "Failed to fetch '/a b?é': 404; cannot run /x (y); parameter 'k=v w' at ftp://h/p.";
+    let masked = without_quotes(text);
+    assert_eq!(
+        masked,
+        "Failed to fetch '** **·': 404; cannot run ** (y); parameter '*** *' at ftp://****"
+    );
+    assert_eq!(without_quotes(&masked), masked);
+    for (at, _) in text.char_indices() {
+        assert_eq!(without_quotes(&text[..at]), &masked[..at]);
+    }
+}
+
+#[test]
+fn a_folder_serves_one_process_and_a_useless_one_gets_ever_fewer_states() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = Writer::start(recording(dir.path())).unwrap();
+    assert!(Writer::start(recording(dir.path())).is_none());
+    drop(first);
+    assert!(Writer::start(recording(dir.path())).is_some());
+    let after = |before, is_written| {
+        let before = Duration::from_secs(before);
+        crate::writer::retry_after(before, Duration::ZERO, is_written).as_secs()
+    };
+    assert_eq!(
+        [after(4, false), after(300, false), after(300, true)],
+        [8, 300, 1]
+    );
 }
 
 /// If this fails, decide in `hidden::of_field` whether the new field may have a secret. Then add it

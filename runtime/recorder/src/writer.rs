@@ -25,6 +25,18 @@ const THING_BYTES: u64 = 256;
 const RETRY_FACTOR: u32 = 50;
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 
+/// Each copy pauses the node. While none can be written, the time between them doubles up to this.
+const RETRY_AFTER_FAILURES: Duration = Duration::from_secs(300);
+
+/// The time until the next copy of the state, after one that took `work`.
+pub fn retry_after(before: Duration, work: Duration, is_written: bool) -> Duration {
+    let least = match is_written {
+        true => RETRY_AFTER_MIN,
+        false => RETRY_AFTER_FAILURES.min(2 * before),
+    };
+    least.max(work * RETRY_FACTOR)
+}
+
 /// Packs a copy of the state.
 pub type Start = Box<dyn FnOnce(&mut Packer) -> Packed + Send>;
 
@@ -63,6 +75,7 @@ pub struct Writer {
     shared: Arc<Shared>,
     key: Key,
     size: u64,
+    _lock: Option<std::fs::File>,
 }
 
 impl std::fmt::Debug for Writer {
@@ -79,6 +92,7 @@ fn wall() -> i64 {
 impl Writer {
     pub fn start(recording: Recording) -> Option<Writer> {
         let warn = |error| tracing::warn!("the flight recorder is off: {error}");
+        let lock = folder::lock(&recording.folder).map_err(warn).ok()?;
         let key = folder::key(&recording.folder).map_err(warn).ok()?;
         let (shared, size) = (Arc::<Shared>::default(), recording.size);
         shared.queue.lock().needs_state = true;
@@ -96,7 +110,12 @@ impl Writer {
         let thread = std::thread::Builder::new().name(String::from("recorder"));
         let started = thread.spawn(move || run(&theirs, packer, header));
         started.map_err(warn).ok()?;
-        Some(Writer { shared, key, size })
+        Some(Writer {
+            shared,
+            key,
+            size,
+            _lock: lock,
+        })
     }
 
     pub fn needs_state(&self) -> bool {
@@ -196,7 +215,8 @@ fn run(shared: &Shared, mut packer: Packer, mut header: Header) {
                     let packed = pack(&mut packer).and_then(|()| packer.spill());
                     packer.bytes = Vec::new();
                     folder(&mut packer).end_state(packed.is_ok());
-                    retry_after = RETRY_AFTER_MIN.max(began.elapsed() * RETRY_FACTOR);
+                    let is_written = folder(&mut packer).is_open();
+                    retry_after = self::retry_after(retry_after, began.elapsed(), is_written);
                     retry_at = Instant::now() + retry_after;
                 }
                 Item::Steps(steps, stretch) => {

@@ -188,9 +188,12 @@ impl<M: Replayed> Replay<'_, M> {
         self.decided.effects += same as u64;
         // After an effect that ends the node, the others are not recorded.
         if same == count && (effects.len() == count || ending != Ending::Whole) {
-            let is_whole = has_used_tape || ending == Ending::Panicked;
-            let what = "it does not read a payload that the node read";
-            return (!is_whole).then(|| (what.to_owned(), None));
+            let what = match ending {
+                Ending::Panicked => "the node panicked, and the replay does not: see its log",
+                _ if has_used_tape => return None,
+                _ => "it does not read a payload that the node read",
+            };
+            return Some((what.to_owned(), None));
         }
         let (number, own) = (same + 1, effects.len());
         let what =

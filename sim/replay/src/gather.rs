@@ -135,6 +135,9 @@ struct Gathered {
 impl Gathered {
     async fn add(&mut self, source: &Source, since: Duration) -> Result<(), String> {
         let mut segments = source.list().await?;
+        if segments.is_empty() {
+            return Err(String::from("it has recorded nothing: its log says why"));
+        }
         segments.retain(|segment| segment.age <= since.as_secs());
         if segments.is_empty() {
             return Err(String::from(
@@ -172,6 +175,10 @@ impl Gathered {
                     (Next::End | Next::Cut, _) => break,
                     _ => {
                         self.write(&pending[..whole])?;
+                        if has_header {
+                            // A reader of the file must see this too.
+                            self.write(&format::frame(format::END, b"the segment is damaged"))?;
+                        }
                         let number = segment.number;
                         return Err(format!(
                             "segment {number} is damaged, so its rest is missing"
@@ -232,11 +239,9 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     say(&format!("Wrote {path}, {kilobytes} kB:"));
     let incident = Incident::read(&flags.file).map_err(Failure::run)?;
     incident.contents().iter().for_each(|line| say(line));
-    say("It has the names of hosts, users, frameworks, tasks and variables, resources, and the");
-    say(
-        "messages of statuses. Commands, the values of variables and labels, secrets, tokens, keys",
-    );
-    say("and all payloads are placeholders of the same length.");
+    say("It has the names of hosts, users, frameworks, tasks and variables, resources, the");
+    say("messages of statuses, and the arguments of jobs' runs. Commands, the values of variables");
+    say("and labels, secrets, tokens, keys and all payloads are placeholders of the same length.");
     problems
         .iter()
         .for_each(|why| say(&format!("Missing: {why}")));

@@ -90,6 +90,10 @@ impl Incident {
     }
 
     fn add(&mut self, path: &Path) -> io::Result<()> {
+        // A pipe cannot be read twice, and a device may never end.
+        if !path.metadata()?.is_file() {
+            return Err(io::Error::other("it is no regular file: copy it into one"));
+        }
         let (mut file, mut offset) = (BufReader::new(File::open(path)?), 0);
         loop {
             let (next, size) = read_frame(&mut file)?;

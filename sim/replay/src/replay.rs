@@ -175,6 +175,7 @@ impl Total {
                     0,
                 )
             }
+            None if self.inputs == 0 => (String::from("There is no input to compare."), 0),
             None => (format!("Identical: {inputs} caused the same {effects}."), 0),
         }
     }

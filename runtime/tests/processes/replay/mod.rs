@@ -99,6 +99,24 @@ fn work(cluster: &Cluster, service: &Api, cron: &Api) {
         jobs[0]["successCount"] == 1
     });
     service.until("/v2/apps/web", "the new version runs", runs);
+    // The messages of their statuses quote the values.
+    let mut fetches = app("/fetches", 0.1, 0);
+    fetches["fetch"] = json!([{ "uri": format!("/missing/file?token={PLANTED}") }]);
+    let path = format!("/?token={PLANTED}");
+    let probed = json!({
+        "id": "/probed", "cpus": 0.1, "mem": 16, "cmd": "exec sleep 600", "ports": [0],
+        "healthChecks": [{ "protocol": "HTTP", "path": path, "intervalSeconds": 1 }],
+    });
+    let starts = json!({ "id": "/starts", "cpus": 0.1, "args": [format!("/{PLANTED}")] });
+    service.post("/v2/apps", &probed).expect(201);
+    for failing in [fetches, starts] {
+        service.post("/v2/apps", &failing).expect(201);
+        let path = format!("/v2/apps{}", failing["id"].as_str().unwrap());
+        service.until(&path, "its task fails", |app| {
+            app["app"]["lastTaskFailure"].to_string().contains(PLANTED)
+        });
+        service.delete(&format!("{path}?force=true")).expect(200);
+    }
     let mut invalid = app("/invalid", 0.1, 0);
     invalid["fetch"] = json!([{ "uri": format!("http://host/ {PLANTED}") }]);
     service.post("/v2/apps", &invalid).expect(422);
@@ -189,6 +207,11 @@ fn refusals(bytes: &[u8], file: &Path) {
     };
     let end = bytes.len() - rest.len();
     check(&bytes[..end + 5], 0, "is cut after");
+    check(&start, 0, "no input to compare");
+    replay(&[], Path::new("/dev/zero"), 2, &["no regular file"]);
+    // A tick at time 0 without effects, at which the node panicked.
+    let panicked = frame(format::STEPS, &[0, 0, 0, 0, 0, 2]);
+    check(&[&start[..], &panicked].concat(), 1, "the replay does not");
     check(&bytes[..start.len() - 5], 2, "before its first state");
     check(b"name: a scenario\n", 2, "no flight recording");
     check(b"", 2, "has no recording");
