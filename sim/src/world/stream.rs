@@ -323,8 +323,7 @@ impl World {
         if self.node(node).role != Role::Executor {
             return self.net.connections.of_node(node);
         }
-        // Executors end often, and nobody connects to them. So the search of all connections is
-        // avoided.
+        // Executors end often, and accept no connections. So the search of all is avoided.
         let outbound = self.node(node).outbound.iter();
         let mut found: Vec<_> = outbound.map(|(_, key)| (*key, Side::Opener)).collect();
         found.sort_unstable();
