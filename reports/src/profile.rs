@@ -1,13 +1,18 @@
 //! Measures in which parts a program spends its time, by sampling its stacks with `perf`, if that
 //! is installed.
 
+use crate::Report;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
+use tepui_show::Table;
 
 /// The parts of a program: a text to search for in a stack, and the name of the part. A sample
 /// counts for the first entry that any function of its stack contains. So a part must come before
 /// the parts that call it.
-const PARTS: [(&str, &str); 10] = [
+pub type Parts = &'static [(&'static str, &'static str)];
+
+/// The parts of the simulator.
+pub const SIMULATOR: Parts = &[
     ("check_node", "checks of the core's invariants"),
     ("TraceHash", "the trace hash"),
     ("tepui_sim::observe", "the observers"),
@@ -41,16 +46,38 @@ pub struct Profile {
     pub memory: f64,
 }
 
+impl Profile {
+    /// Adds the table of a profile to a report, or the reason why there is none. `sampled` says
+    /// what ran.
+    pub fn show(profile: Option<Profile>, sampled: &str, report: &mut Report) {
+        let Some(profile) = profile else {
+            report.text("No profile: that needs perf, its permission, and a binary with symbols.");
+            return;
+        };
+        let mut table = Table::new(&["where the time goes", "percent"]);
+        for (part, percent) in profile.parts {
+            table.row([part.to_owned(), format!("{percent:.0}")]);
+        }
+        report.table(table);
+        report.text(format!(
+            "Sampled by perf over {sampled}. Of all of it, {:.0} % is spent allocating, freeing \
+             and copying memory.",
+            profile.memory
+        ));
+    }
+}
+
 /// Runs a program to its end and samples it. `None` if `perf` is missing or has no permission.
 #[must_use]
-pub fn of(program: &Path, arguments: &[&str], scratch: &Path) -> Option<Profile> {
+pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> Option<Profile> {
+    std::fs::create_dir_all(scratch).ok()?;
     let data = scratch.join("perf.data");
     let mut record = Command::new("perf");
     record.args([
         "record",
         "-q",
         "-F",
-        "499",
+        "199",
         "--call-graph",
         "dwarf,16384",
         "-o",
@@ -61,13 +88,13 @@ pub fn of(program: &Path, arguments: &[&str], scratch: &Path) -> Option<Profile>
     let mut script = Command::new("perf");
     script.args(["script", "-F", "ip,sym", "-i"]).arg(&data);
     let stacks = script.stderr(Stdio::null()).output().ok()?;
-    shares(&String::from_utf8_lossy(&stacks.stdout))
+    shares(&String::from_utf8_lossy(&stacks.stdout), parts)
 }
 
 /// Computes the shares from the output of `perf script`: the innermost function of a stack comes
 /// first, and stacks are separated by empty lines.
-fn shares(stacks: &str) -> Option<Profile> {
-    let mut counts = [0_u32; PARTS.len()];
+fn shares(stacks: &str, parts: Parts) -> Option<Profile> {
+    let mut counts = vec![0_u32; parts.len()];
     let (mut memory, mut all) = (0_u32, 0_u32);
     for stack in stacks
         .split("\n\n")
@@ -77,7 +104,7 @@ fn shares(stacks: &str) -> Option<Profile> {
         let innermost = stack.trim_start().lines().next().unwrap_or_default();
         let function = innermost.split_whitespace().nth(1).unwrap_or_default();
         memory += u32::from(MEMORY.iter().any(|name| function.starts_with(name)));
-        if let Some(part) = PARTS.iter().position(|(name, _)| stack.contains(name)) {
+        if let Some(part) = parts.iter().position(|(name, _)| stack.contains(name)) {
             counts[part] += 1;
         }
     }
@@ -86,7 +113,7 @@ fn shares(stacks: &str) -> Option<Profile> {
         return None;
     }
     let percent = |count: u32| 100.0 * f64::from(count) / f64::from(all);
-    let mut parts: Vec<_> = PARTS
+    let mut parts: Vec<_> = parts
         .iter()
         .zip(counts)
         .map(|((_, name), count)| (*name, percent(count)))
@@ -110,7 +137,7 @@ mod tests {
             \n  1 tepui_core::master::x\n  2 tepui_sim::world::World::run_until\n\
             \n  1 tepui_core::master::log::x\n  2 tepui_sim::world::World::check_node\n\
             \n  1 tepui_sim::world::World::run_until\n\n";
-        let profile = shares(stacks).unwrap();
+        let profile = shares(stacks, SIMULATOR).unwrap();
         assert_eq!(profile.memory, 25.0);
         for name in [
             "the master's allocator",
@@ -121,7 +148,7 @@ mod tests {
             assert!(profile.parts.contains(&(name, 25.0)), "{name}");
         }
         assert!(profile.parts.contains(&("the trace hash", 0.0)));
-        assert_eq!(shares("\n"), None);
-        assert_eq!(shares("\n  1 [unknown]\n\n"), None);
+        assert_eq!(shares("\n", SIMULATOR), None);
+        assert_eq!(shares("\n  1 [unknown]\n\n", SIMULATOR), None);
     }
 }

@@ -1,6 +1,7 @@
 //! Measures what the flight recorder costs a busy master.
 
-use super::{Error, SIMULATED};
+use super::{Error, SIMULATED, target_folder};
+use crate::profile::{self, Profile};
 use crate::{Report, Setup};
 use clap::Args;
 use serde::Deserialize;
@@ -8,6 +9,20 @@ use tepui_show::Table;
 
 /// The goal, for the time and for the master's CPU time.
 const PERCENT_MAX: f64 = 5.0;
+
+/// The recorder's work, and the state machine to compare it with.
+const PARTS: profile::Parts = &[
+    ("Tap::begin_segment", "recorder: copying the state"),
+    (
+        "tepui_recorder::writer",
+        "recorder: packing states, writing",
+    ),
+    (
+        "tepui_recorder::pack",
+        "recorder: packing inputs and effects",
+    ),
+    ("tepui_core::master", "the master's state machine"),
+];
 
 /// How large the cluster is, and how often it is measured.
 #[derive(Args, Debug)]
@@ -24,6 +39,9 @@ pub struct Options {
     /// The master's --recording_size.
     #[arg(long, default_value = "512MB")]
     size: String,
+    /// Also show where the time goes, in one more run with the default size.
+    #[arg(long)]
+    perf: bool,
 }
 
 /// From the output of `tepui measure tasks`.
@@ -98,5 +116,16 @@ pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
         options.pairs, options.size
     ));
     report.table(table);
+    if options.perf {
+        let run = ["measure", "tasks", "--agents", &agents, "--tasks", &tasks];
+        let profile = profile::of(
+            setup.tepui()?,
+            &run,
+            PARTS,
+            &target_folder().join("profile"),
+        );
+        let sampled = "one run, with the process that simulates the agents and the scheduler";
+        Profile::show(profile, sampled, &mut report);
+    }
     report.write(setup, "recording")
 }

@@ -127,19 +127,8 @@ fn explain(setup: &Setup, name: &str, scenario: &str, report: &mut Report) -> Re
     let run = [
         "sim", "run", &file, "--seeds", SEEDS, "--jobs", "1", "--json",
     ];
-    let Some(profile) = profile::of(setup.tepui()?, &run, &target_folder().join("profile")) else {
-        report.text("No profile: that needs perf, its permission, and a binary with symbols.");
-        return Ok(());
-    };
-    let mut table = Table::new(&["where the time goes", "percent"]);
-    for (part, percent) in profile.parts {
-        table.row([part.to_owned(), format!("{percent:.0}")]);
-    }
-    report.table(table);
-    report.text(format!(
-        "Sampled by perf over seeds {SEEDS}. Of all of it, {:.0} % is spent allocating, freeing \
-         and copying memory.",
-        profile.memory
-    ));
+    let scratch = target_folder().join("profile");
+    let profile = profile::of(setup.tepui()?, &run, profile::SIMULATOR, &scratch);
+    profile::Profile::show(profile, &format!("seeds {SEEDS}"), report);
     Ok(())
 }
