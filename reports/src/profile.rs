@@ -86,7 +86,9 @@ pub fn of(program: &Path, arguments: &[&str], parts: Parts, scratch: &Path) -> O
     let quiet = record.stdout(Stdio::null()).stderr(Stdio::null());
     quiet.status().ok().filter(ExitStatus::success)?;
     let mut script = Command::new("perf");
-    script.args(["script", "-F", "ip,sym", "-i"]).arg(&data);
+    // To look for inlined functions takes minutes in this large program.
+    script.args(["script", "--no-inline", "-F", "ip,sym", "-i"]);
+    script.arg(&data);
     let stacks = script.stderr(Stdio::null()).output().ok()?;
     shares(&String::from_utf8_lossy(&stacks.stdout), parts)
 }

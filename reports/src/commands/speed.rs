@@ -18,7 +18,7 @@ pub struct Options {
     /// Measure with few samples. The results are not exact enough to publish.
     #[arg(long)]
     quick: bool,
-    /// Also show where a run that misses its goal spends its time. This takes some minutes.
+    /// Also show where a run that misses its goal spends its time. This needs symbols.
     #[arg(long)]
     perf: bool,
 }
