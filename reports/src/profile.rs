@@ -47,8 +47,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Adds the table of a profile to a report, or the reason why there is none. `sampled` says
-    /// what ran.
+    /// Adds a profile to a report. If it is missing, adds what profiling needs. `sampled`
+    /// describes the run.
     pub fn show(profile: Option<Profile>, sampled: &str, report: &mut Report) {
         let Some(profile) = profile else {
             report.text("No profile: that needs perf, its permission, and a binary with symbols.");

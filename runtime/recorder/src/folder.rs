@@ -178,7 +178,7 @@ impl Folder {
         free >= self.reserved
     }
 
-    /// Returns false if there is none but the open one.
+    /// Deletes the oldest closed segment. Returns false if no segment is closed.
     fn delete_oldest(&mut self) -> bool {
         let has_closed = self.segments.len() > usize::from(self.is_open());
         if has_closed && let Some(oldest) = self.segments.pop_front() {
@@ -226,7 +226,8 @@ impl Folder {
         }
     }
 
-    /// Appends a frame to the open segment. `None` if there is none, or if this has ended it.
+    /// Appends a frame to the open segment. Returns `None` if no segment is open, or if the write
+    /// failed. A failed write ends the segment.
     pub fn write(&mut self, kind: u8, payload: &[u8]) -> Option<()> {
         self.open.as_ref()?;
         let written = self.append(&format::frame(kind, payload), kind == format::STATE);

@@ -76,7 +76,7 @@ impl Story {
         explanation
     }
 
-    /// The event of the failure. If there is none, the last one about the things concerned.
+    /// The event that caused the failure, or else the last event about the things concerned.
     fn last_link(&self, failure: &Failure, about: &Explanation, end: usize) -> Option<usize> {
         let last = |test: &dyn Fn(&Event) -> bool| self.events[..end].iter().rposition(test);
         let is_notable = |event: &Event| event.weight == Weight::Notable && event.node.is_some();

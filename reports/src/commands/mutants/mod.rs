@@ -79,7 +79,7 @@ struct Found {
     missed: Vec<u64>,
     /// The first seed that found the bug.
     first: Option<u64>,
-    /// With `--shrink`: the lines of the smallest scenario, or why there is none.
+    /// With `--shrink`: the number of lines of the smallest scenario, or why shrinking failed.
     lines: Option<Result<usize, Error>>,
 }
 
