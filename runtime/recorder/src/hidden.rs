@@ -13,6 +13,10 @@ use tepui_mesos::{protobuf, v1};
 pub const TOKEN_BYTES: usize = 8;
 pub const FILLER: u8 = b'*';
 
+/// Up to this length, different visible values have different tokens. A hash cut to two characters
+/// would make one change in 1,024 look like none, and the replay would then decide otherwise.
+const PERMUTED_BYTES_MAX: usize = 5;
+
 /// Only this many bytes of a value count for its token, which bounds the time on the node's thread.
 const HASHED_BYTES_MAX: usize = 64 << 10;
 
@@ -130,7 +134,7 @@ pub fn without_quotes(text: &str) -> Cow<'_, str> {
 /// `path` with a placeholder for its query. Characters for which a path is refused stay.
 pub fn without_query(path: &str, key: Key) -> Vec<u8> {
     let (start, query) = path.split_at(path.find('?').map_or(path.len(), |at| at + 1));
-    let token = key.token(&[b"?", query.as_bytes()].concat()).into_iter();
+    let token = key.token(query.as_bytes()).into_iter();
     let signs = query.bytes().zip(token.chain(std::iter::repeat(FILLER)));
     let hidden = signs.map(|(own, sign)| if own.is_ascii_graphic() { sign } else { own });
     start.bytes().chain(hidden).collect()
@@ -180,9 +184,12 @@ impl Key {
     pub(crate) fn token(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
         const SIGNS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
         if let [sign @ b'!'..=b'~'] = value {
-            // With a hash, a change from "1" to "2" would too often look like none.
+            // One character has no others to depend on. A mere shift would show its distances.
             let order = SplitMix64::new(self.hash(1, &[])).shuffled(94);
             return [b'!' + order[usize::from(sign - b'!')] as u8; TOKEN_BYTES];
+        }
+        if value.len() <= PERMUTED_BYTES_MAX && value.iter().all(u8::is_ascii_graphic) {
+            return self.permuted(value);
         }
         let hash = match value.len() {
             ..=32 => self.hash(value.len(), value),
@@ -192,6 +199,18 @@ impl Key {
             }
         };
         hash.to_le_bytes().map(|byte| SIGNS[usize::from(byte % 32)])
+    }
+
+    /// Shifts each character by a hash of the others. Each shift can be undone, so none collides.
+    fn permuted(self, value: &[u8]) -> [u8; TOKEN_BYTES] {
+        let mut token = [FILLER; TOKEN_BYTES];
+        token[..value.len()].copy_from_slice(value);
+        for (round, at) in (0..value.len()).cycle().take(value.len() + 2).enumerate() {
+            let own = std::mem::take(&mut token[at]) - b'!';
+            let shift = self.hash(round << 8 | value.len(), &token) % 94;
+            token[at] = b'!' + (own + shift as u8) % 94;
+        }
+        token
     }
 
     /// Zero and one have special meanings in the log.

@@ -45,6 +45,22 @@ fn frames(folder: &Path) -> Vec<(u8, Vec<u8>)> {
 }
 
 #[test]
+fn short_values_that_differ_have_placeholders_that_differ() {
+    let key = Key([1, 2]);
+    let environment = (0..20_000).map(|number| (String::from("A"), number.to_string()));
+    let command = CommandInfo {
+        environment: environment.collect(),
+        ..CommandInfo::shell("serve")
+    };
+    let hidden = again(&command, Some(key)).environment;
+    let values: BTreeSet<_> = hidden.iter().map(|(_, value)| value).collect();
+    assert_eq!(values.len(), hidden.len());
+    assert_ne!(hidden[10..20], command.environment[10..20]);
+    let path = |number| crate::hidden::without_query(&format!("/?{number}"), key);
+    assert_eq!((0..1000).map(path).collect::<BTreeSet<_>>().len(), 1000);
+}
+
+#[test]
 fn placeholders_keep_lengths_and_equality_and_depend_on_the_key() {
     let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let command = CommandInfo {
