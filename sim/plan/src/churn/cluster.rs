@@ -2,19 +2,17 @@
 
 use super::load::Arrival;
 use super::options::{CYCLE, Options};
-use super::outcome::Point;
+use super::outcome::{Outcome, Point};
 use crate::PlanError;
-use crate::cluster::Workload;
+use crate::cluster::{Machine, Workload, offered};
+use crate::frameworks::Frameworks;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_core::allocator::{
-    AgentIndex, Allocation, Allocator, AllocatorError, FrameworkIndex, Options as Allocating,
-};
+use tepui_core::allocator::{Allocation, Options as Allocating};
 use tepui_core::frameworks::Room;
-use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_core::placement::{Capacity, Devices, Free, Measure, Mix, Shape};
-use tepui_core::resources::{Resource, ResourceKind, Resources, Role, Scalar, Value};
-use tepui_core::rng::Rng;
+use tepui_core::ids::AgentId;
+use tepui_core::placement::{Amounts, Devices, Free, Measure, Mix, Shape};
+use tepui_core::resources::{Resources, Role};
 use tepui_core::time::Time;
 
 /// How long a framework that has waiting tasks is not offered resources that it declined. This is
@@ -24,24 +22,6 @@ const REFUSE: Duration = Duration::from_secs(5);
 /// The steps of a budget that an offer takes, and that a filter on it takes in addition.
 const OFFER_STEPS: u64 = 50;
 const FILTER_STEPS: u64 = 70;
-
-/// The counts of one cycle.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cycle {
-    pub(super) steps: u64,
-    pub(super) offers: u64,
-    pub(super) given_up: u64,
-    pub(super) given_up_large: u64,
-    pub(super) waited_s: u64,
-}
-
-#[derive(Debug)]
-struct Framework {
-    role: Role,
-    /// The tasks that wait for an offer, oldest first.
-    waiting: Vec<Arrival>,
-    suppressed: bool,
-}
 
 #[derive(Debug)]
 struct Running {
@@ -54,10 +34,9 @@ struct Running {
 
 #[derive(Debug)]
 pub(super) struct Cluster<'a> {
-    allocator: Allocator,
     shapes: &'a [Shape],
     asked: Vec<Resources>,
-    frameworks: Vec<Framework>,
+    pub(super) frameworks: Frameworks<Arrival>,
     /// The resources of each machine that no task uses.
     idle: Vec<Free>,
     /// The fragmentation of each machine, as [`Measure::of`] computes it. `None` if the machine has
@@ -68,29 +47,20 @@ pub(super) struct Cluster<'a> {
     /// The running tasks, by the second in which they end.
     ends: BTreeMap<u64, Vec<Running>>,
     cycle: Vec<Allocation>,
-}
-
-fn refused(why: &AllocatorError) -> PlanError {
-    PlanError::Mismatch(format!("the allocator refuses: {why}"))
+    /// The steps of the current cycle.
+    steps: u64,
 }
 
 /// Converts amounts to the resources that agents offer and tasks request.
 fn resources(cpu_milli: i64, memory_mib: i64, gpus: i64) -> Result<Resources, PlanError> {
-    let amounts = [
-        ("cpus", cpu_milli),
-        ("mem", memory_mib.saturating_mul(1000)),
-        ("gpus", gpus * 1000),
-    ];
-    let mut items = Vec::new();
-    for (name, milli) in amounts.into_iter().filter(|(_, milli)| *milli > 0) {
-        let amount = Scalar::from_milli(milli);
-        let amount = amount.map_err(|why| PlanError::Mismatch(format!("{name}: {why}")))?;
-        items.push(Resource::new(
-            ResourceKind::plain(name),
-            Value::Scalar(amount),
-        ));
-    }
-    Resources::new(items).map_err(|why| PlanError::Mismatch(why.to_string()))
+    // One of the scalar `gpus` is a whole GPU here, not a thousandth.
+    let amounts = Amounts {
+        cpu_milli,
+        memory_mib,
+        gpu_milli: gpus,
+        ..Amounts::default()
+    };
+    offered::unreserved(&amounts).map_err(PlanError::Mismatch)
 }
 
 fn time(second: u64) -> Time {
@@ -109,99 +79,60 @@ impl<'a> Cluster<'a> {
             agent_order: options.order,
             ..Allocating::default()
         };
-        let rng = Rng::from_seed(options.seed, "allocator");
         let asked = shapes.iter();
         let asked = asked.map(|s| resources(s.cpu_milli, s.memory_mib, i64::from(s.gpus)));
-        let mut cluster = Cluster {
-            allocator: Allocator::new(allocating, rng),
+        let agents = workload.machines.iter().map(|machine| {
+            let (name, has) = (&machine.name, &machine.capacity);
+            let bad = |why| PlanError::Mismatch(format!("machine '{name}': {why}"));
+            let id = AgentId::new(name).map_err(bad)?;
+            Ok((
+                id,
+                resources(has.cpu_milli, has.memory_mib, has.gpus as i64)?,
+            ))
+        });
+        let roles = (0..options.frameworks).map(|number| {
+            let role = Role::new(&format!("role-{number:04}")).expect("a role");
+            (format!("framework-{number:04}"), role)
+        });
+        Ok(Cluster {
             shapes,
             asked: asked.collect::<Result<_, _>>()?,
-            frameworks: Vec::new(),
-            idle: Vec::new(),
+            frameworks: Frameworks::new((allocating, options.seed), agents, roles)?,
+            idle: workload.machines.iter().map(Machine::free).collect(),
             fragments: vec![None; workload.machines.len()],
             gpu_milli: workload.gpu_milli(),
             mix: Mix::default(),
             ends: BTreeMap::new(),
             cycle: Vec::new(),
-        };
-        for machine in &workload.machines {
-            cluster.add_agent(&machine.name, &machine.capacity)?;
-        }
-        for number in 0..options.frameworks {
-            cluster.add_framework(number)?;
-        }
-        Ok(cluster)
-    }
-
-    fn add_agent(&mut self, name: &str, capacity: &Capacity) -> Result<(), PlanError> {
-        let bad = |why: String| PlanError::Mismatch(format!("machine '{name}': {why}"));
-        let id = AgentId::new(name).map_err(|why| bad(why.to_string()))?;
-        let total = resources(
-            capacity.cpu_milli,
-            capacity.memory_mib,
-            capacity.gpus as i64,
-        )?;
-        let agent = AgentIndex::nth(self.idle.len());
-        let added = self.allocator.add_agent(agent, id, total, &[]);
-        added.map_err(|why| refused(&why))?;
-        self.idle.push(Free::all_of(capacity));
-        Ok(())
-    }
-
-    fn add_framework(&mut self, number: usize) -> Result<(), PlanError> {
-        let id = FrameworkId::new(&format!("framework-{number:04}")).expect("an id");
-        let role = Role::new(&format!("role-{number:04}")).expect("a role");
-        let roles = std::slice::from_ref(&role);
-        let index = FrameworkIndex::nth(number);
-        let added = self.allocator.add_framework(index, id, roles, roles);
-        added.map_err(|why| refused(&why))?;
-        self.allocator
-            .activate_framework(index)
-            .expect("it was just added");
-        self.frameworks.push(Framework {
-            role,
-            waiting: Vec::new(),
-            suppressed: true,
-        });
-        Ok(())
-    }
-
-    pub(super) fn allocator(&self) -> &Allocator {
-        &self.allocator
+            steps: 0,
+        })
     }
 
     /// Adds a waiting task, and returns whether it requests several GPUs.
     pub(super) fn arrive(&mut self, arrival: Arrival) -> bool {
-        let number = arrival.framework;
-        let framework = &mut self.frameworks[number];
-        framework.waiting.push(arrival);
-        if framework.suppressed {
-            framework.suppressed = false;
-            self.allocator
-                .revive(FrameworkIndex::nth(number), &[])
-                .expect("it is never removed");
-        }
+        self.frameworks.all[arrival.framework].waiting.push(arrival);
+        self.frameworks.update(arrival.framework);
         self.shapes[arrival.shape].gpus > 1
     }
 
     /// Runs one cycle: ends tasks whose time is over, gives up tasks that waited too long, and lets
-    /// the allocator make offers, which frameworks use or decline immediately.
-    pub(super) fn cycle(&mut self, second: u64, patience_s: u64) -> Cycle {
-        let mut done = Cycle::default();
+    /// the allocator make offers, which frameworks use or decline immediately. Returns its steps.
+    pub(super) fn cycle(&mut self, second: u64, patience_s: u64, done: &mut Outcome) -> u64 {
+        self.steps = 0;
         self.end_tasks(second);
-        for framework in &mut self.frameworks {
+        for framework in &mut self.frameworks.all {
             framework.waiting.retain(|task| {
                 let stays = second < task.at_s + patience_s;
-                done.given_up += u64::from(!stays);
-                done.given_up_large += u64::from(!stays && self.shapes[task.shape].gpus > 1);
+                done.failed += u64::from(!stays);
+                done.failed_large += u64::from(!stays && self.shapes[task.shape].gpus > 1);
                 stays
             });
         }
-        self.allocator.update_typical(&self.mix);
+        self.frameworks.allocator.update_typical(&self.mix);
         let mut cycle = std::mem::take(&mut self.cycle);
-        self.allocator.allocate(time(second), &mut cycle);
-        done.offers = cycle.len() as u64;
-        let mut received = Vec::from_iter(self.frameworks.iter().map(|_| Vec::new()));
+        self.frameworks.allocator.allocate(time(second), &mut cycle);
+        done.offers += cycle.len() as u64;
+        let mut received = Vec::from_iter(self.frameworks.all.iter().map(|_| Vec::new()));
         for offer in &mut cycle {
             received[offer.framework.slot() as usize].push(offer);
         }
@@ -211,26 +142,22 @@ impl<'a> Cluster<'a> {
                 // Most offers are of no use, and numbers show that much faster than resources do.
                 let machine = offer.agent.slot() as usize;
                 if wanted.iter().any(|shape| self.fits(*shape, machine)) {
-                    self.launch(number, offer, second, &mut done);
+                    self.launch(number, offer, second, done);
                     wanted = self.wanted(number);
                 }
             }
             let refuse = (!wanted.is_empty()).then_some(REFUSE);
-            done.steps += offers.len() as u64 * (OFFER_STEPS + refuse.map_or(0, |_| FILTER_STEPS));
+            self.steps += offers.len() as u64 * (OFFER_STEPS + refuse.map_or(0, |_| FILTER_STEPS));
             for offer in offers.into_iter().filter(|one| !one.resources.is_empty()) {
-                let (left, now) = (std::mem::take(&mut offer.resources), time(second));
-                let (framework, role, agent) = (offer.framework, &offer.role, offer.agent);
-                let back =
-                    (self.allocator).recover_resources(now, framework, role, agent, left, refuse);
-                back.expect("it holds what it was offered");
+                let at = (time(second), number, offer.agent.slot() as usize);
+                let left = std::mem::take(&mut offer.resources);
+                self.frameworks.give_back(at, left, refuse);
             }
         }
         cycle.clear();
         self.cycle = cycle;
-        for number in 0..self.frameworks.len() {
-            self.suppress_if_idle(number);
-        }
-        done
+        (0..self.frameworks.all.len()).for_each(|one| self.frameworks.update(one));
+        self.steps
     }
 
     fn end_tasks(&mut self, second: u64) {
@@ -239,21 +166,14 @@ impl<'a> Cluster<'a> {
             self.idle[task.machine].give_back(shape, task.devices);
             self.fragments[task.machine] = None;
             self.mix.remove(shape);
-            let back = self.allocator.recover_resources(
-                time(second),
-                FrameworkIndex::nth(task.framework),
-                &self.frameworks[task.framework].role,
-                AgentIndex::nth(task.machine),
-                task.resources,
-                None,
-            );
-            back.expect("a task uses what it was offered");
+            let at = (time(second), task.framework, task.machine);
+            self.frameworks.give_back(at, task.resources, None);
         }
     }
 
     /// The different shapes of a framework's waiting tasks.
     fn wanted(&self, number: usize) -> Vec<usize> {
-        let waiting = self.frameworks[number].waiting.iter();
+        let waiting = self.frameworks.all[number].waiting.iter();
         // Thousands of tasks may wait, and this runs after each launch: sort each shape only once.
         let mut seen = vec![false; self.shapes.len()];
         let is_new = |shape: &usize| !std::mem::replace(&mut seen[*shape], true);
@@ -270,16 +190,16 @@ impl<'a> Cluster<'a> {
     }
 
     /// Launches the oldest tasks that fit on an offer, and leaves the rest of the offer.
-    fn launch(&mut self, number: usize, offer: &mut Allocation, second: u64, done: &mut Cycle) {
+    fn launch(&mut self, number: usize, offer: &mut Allocation, second: u64, done: &mut Outcome) {
         let machine = offer.agent.slot() as usize;
         let mut room = Room::new(&offer.resources);
-        let mut waiting = std::mem::take(&mut self.frameworks[number].waiting);
+        let mut waiting = std::mem::take(&mut self.frameworks.all[number].waiting);
         waiting.retain(|task| {
             let (shape, fits) = (&self.shapes[task.shape], self.fits(task.shape, machine));
             let Some(resources) = fits.then(|| room.take(&self.asked[task.shape])).flatten() else {
                 return true;
             };
-            done.steps += 10 * OFFER_STEPS;
+            self.steps += 10 * OFFER_STEPS;
             let devices = self.idle[machine].usual_devices(shape);
             self.idle[machine].take(shape, devices);
             self.fragments[machine] = None;
@@ -295,18 +215,8 @@ impl<'a> Cluster<'a> {
             });
             false
         });
-        self.frameworks[number].waiting = waiting;
+        self.frameworks.all[number].waiting = waiting;
         offer.resources = room.left().clone();
-    }
-
-    fn suppress_if_idle(&mut self, number: usize) {
-        let framework = &mut self.frameworks[number];
-        if framework.waiting.is_empty() && !framework.suppressed {
-            framework.suppressed = true;
-            self.allocator
-                .suppress(FrameworkIndex::nth(number), &[])
-                .expect("it is never removed");
-        }
     }
 
     /// The state of the cluster after a cycle.
@@ -319,8 +229,9 @@ impl<'a> Cluster<'a> {
         let fragments = fragments as f64 / measure.count.max(1) as f64;
         let percent = |part: f64, whole: i64| 100.0 * part / whole.max(1) as f64;
         let used = (self.gpu_milli - idle) as f64;
-        let competing = self.frameworks.iter().filter(|one| !one.waiting.is_empty());
-        let shares = competing.filter_map(|one| self.allocator.role_share(&one.role));
+        let frameworks = &self.frameworks.all;
+        let competing = frameworks.iter().filter(|one| !one.waiting.is_empty());
+        let shares = competing.filter_map(|one| self.frameworks.allocator.role_share(&one.role));
         let (least, most) = shares.fold((f64::MAX, 0.0_f64), |(least, most), share| {
             (least.min(share), most.max(share))
         });
@@ -329,7 +240,7 @@ impl<'a> Cluster<'a> {
             alloc_pct: percent(used, self.gpu_milli),
             frag_pct: percent(fragments, self.gpu_milli),
             frag_idle_pct: percent(fragments, idle),
-            waiting: self.frameworks.iter().map(|one| one.waiting.len()).sum(),
+            waiting: frameworks.iter().map(|one| one.waiting.len()).sum(),
             spread_pct: 100.0 * (most - least).max(0.0),
         }
     }

@@ -46,11 +46,7 @@ impl<'a> Load<'a> {
             .iter()
             .map(|shape| u64::from(shapes[*shape].gpus));
         let wanted: u64 = of_task.sum();
-        let gpus: u64 = workload
-            .machines
-            .iter()
-            .map(|m| m.capacity.gpus as u64)
-            .sum();
+        let gpus = workload.gpu_milli() as u64 / 1000;
         if wanted == 0 || gpus == 0 {
             let text = "orders are compared by GPUs: the lists need tasks and machines with some";
             return Err(PlanError::Mismatch(text.to_owned()));

@@ -24,7 +24,6 @@ use crate::cluster::Workload;
 use crate::parallel::in_parallel;
 use cluster::Cluster;
 use load::Load;
-use outcome::Sums;
 use std::sync::Mutex;
 use tepui_core::allocator::INVARIANTS;
 use tepui_core::invariant::{self, Cost};
@@ -60,10 +59,7 @@ pub fn run_all(
             options.check()?;
             let load = Load::new(workload, &shapes, options)?;
             let cluster = Cluster::new(workload, &shapes, options)?;
-            Ok((
-                options,
-                Mutex::new((load, cluster, Outcome::default(), Sums::default())),
-            ))
+            Ok((options, Mutex::new((load, cluster, Outcome::default()))))
         });
         let runs: Vec<_> = runs.collect::<Result<_, PlanError>>()?;
         let end = some.iter().map(Options::end_s).max().unwrap_or(0);
@@ -86,8 +82,8 @@ pub fn run_all(
             }
         }
         done.extend(runs.into_iter().map(|(options, run)| {
-            let (.., mut outcome, sums) = run.into_inner().expect("no thread panicked with it");
-            outcome.mean = sums.mean();
+            let (.., mut outcome) = run.into_inner().expect("no thread panicked with it");
+            outcome.finish();
             (*options, outcome)
         }));
     }
@@ -96,36 +92,32 @@ pub fn run_all(
 
 /// Simulates one second, and returns its steps.
 fn advance(
-    (load, cluster, outcome, sums): &mut (Load<'_>, Cluster<'_>, Outcome, Sums),
+    (load, cluster, outcome): &mut (Load<'_>, Cluster<'_>, Outcome),
     options: &Options,
     second: u64,
     measure: &Measure,
 ) -> u64 {
-    let counts = second >= options.warm_up_s();
+    if second == options.warm_up_s() {
+        // The warm-up counts only for the curves and the checks.
+        let before = std::mem::take(outcome);
+        (outcome.points, outcome.checks) = (before.points, before.checks);
+    }
     for arrival in load.until(second) {
-        let is_large = cluster.arrive(arrival);
-        outcome.arrived += u64::from(counts);
-        outcome.arrived_large += u64::from(counts && is_large);
+        outcome.arrived += 1;
+        outcome.arrived_large += u64::from(cluster.arrive(arrival));
     }
-    let cycle = cluster.cycle(second, options.patience_s);
+    let steps = cluster.cycle(second, options.patience_s, outcome);
     let point = cluster.look(second, measure);
-    if counts {
-        outcome.counted_s += 1;
-        outcome.failed += cycle.given_up;
-        outcome.failed_large += cycle.given_up_large;
-        outcome.waited_s += cycle.waited_s;
-        outcome.offers += cycle.offers;
-        sums.add(&point);
-    }
+    outcome.add(&point);
     if second.is_multiple_of((options.end_s() / POINTS).max(1)) {
         outcome.points.push(point);
     }
     if second.is_multiple_of(CHECK_EVERY) {
-        let broken = invariant::check(INVARIANTS, cluster.allocator(), Cost::Linear);
+        let broken = invariant::check(INVARIANTS, &cluster.frameworks.allocator, Cost::Linear);
         assert!(broken.is_empty(), "{broken:?}");
         outcome.checks += 1;
     }
-    cycle.steps
+    steps
 }
 
 /// Returns a shape that requests whole GPUs instead of parts.

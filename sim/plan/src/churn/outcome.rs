@@ -66,34 +66,23 @@ impl Outcome {
         let launched = self.arrived.saturating_sub(self.failed).max(1);
         self.waited_s as f64 / launched as f64
     }
-}
 
-/// The sums from which means over all cycles are computed.
-#[derive(Debug, Default)]
-pub(super) struct Sums {
-    count: f64,
-    point: Point,
-}
-
-impl Sums {
+    /// Counts a second. `mean` has sums until [`Outcome::finish`].
     pub(super) fn add(&mut self, point: &Point) {
-        self.count += 1.0;
-        self.point.alloc_pct += point.alloc_pct;
-        self.point.frag_pct += point.frag_pct;
-        self.point.frag_idle_pct += point.frag_idle_pct;
-        self.point.waiting += point.waiting;
-        self.point.spread_pct += point.spread_pct;
+        self.counted_s += 1;
+        self.mean.alloc_pct += point.alloc_pct;
+        self.mean.frag_pct += point.frag_pct;
+        self.mean.frag_idle_pct += point.frag_idle_pct;
+        self.mean.waiting += point.waiting;
+        self.mean.spread_pct += point.spread_pct;
     }
 
-    pub(super) fn mean(&self) -> Point {
-        let count = self.count.max(1.0);
-        Point {
-            at_s: 0,
-            alloc_pct: self.point.alloc_pct / count,
-            frag_pct: self.point.frag_pct / count,
-            frag_idle_pct: self.point.frag_idle_pct / count,
-            waiting: (self.point.waiting as f64 / count).round() as usize,
-            spread_pct: self.point.spread_pct / count,
-        }
+    pub(super) fn finish(&mut self) {
+        let (mean, count) = (&mut self.mean, self.counted_s.max(1) as f64);
+        mean.alloc_pct /= count;
+        mean.frag_pct /= count;
+        mean.frag_idle_pct /= count;
+        mean.waiting = (mean.waiting as f64 / count).round() as usize;
+        mean.spread_pct /= count;
     }
 }

@@ -14,6 +14,7 @@
 //! the fewest. This is Kubernetes' `maxSkew`, and plain `GROUP_BY:3` has a skew of 1.
 
 use super::machine::{Machine, is_host};
+use crate::lists::numbered;
 use regex::bytes::Regex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -159,22 +160,18 @@ impl Constraint {
     /// Whether a machine is allowed while there are no instances.
     #[must_use]
     pub fn admits(&self, machine: &Machine) -> bool {
-        match machine.value(&self.field) {
-            _ if matches!(self.condition, Condition::AtMost(0)) => false,
-            Some(value) => self.accepts(value),
-            None => self.condition.accepts(None),
-        }
+        !matches!(self.condition, Condition::AtMost(0)) && self.accepts(machine.value(&self.field))
     }
 
     /// Whether a machine's value is allowed, without regard to instances.
-    fn accepts(&self, value: &str) -> bool {
+    fn accepts(&self, value: Option<&str>) -> bool {
         // An agent offers the attribute `2.0` as `2`, but files and a master's JSON have `2.0`.
         if let Condition::Equals(_, Some(wanted)) = &self.condition
-            && let Ok(number) = Scalar::parse(value)
+            && let Some(Ok(number)) = value.map(Scalar::parse)
         {
             return number.to_string() == **wanted;
         }
-        self.condition.accepts(Some(value))
+        self.condition.accepts(value)
     }
 }
 
@@ -193,8 +190,6 @@ impl fmt::Display for Constraint {
 #[derive(Clone, Debug)]
 pub struct Spread {
     constraints: Vec<Counted>,
-    /// The machine that an instance leaves once the next one runs, as in a move.
-    replaced: Option<usize>,
 }
 
 /// A constraint, with the numbers of instances that it needs.
@@ -242,26 +237,20 @@ impl Spread {
         };
         Spread {
             constraints: all.iter().map(counted).collect(),
-            replaced: None,
         }
     }
 
     /// Counts an instance that was added to a machine.
     pub fn add(&mut self, machine: usize) {
-        self.constraints.iter_mut().for_each(|one| one.add(machine));
+        self.constraints
+            .iter_mut()
+            .for_each(|one| one.count(machine, 1));
     }
 
     /// Counts an instance that was removed from a machine.
     pub fn remove(&mut self, machine: usize) {
         let all = self.constraints.iter_mut();
-        all.for_each(|one| one.remove(machine));
-    }
-
-    /// Sets the machine that an instance leaves once the next one runs, as in a move. `GROUP_BY`
-    /// then requires that the groups are even both before and after the old instance has left.
-    /// Otherwise each move could make them less even.
-    pub fn replace(&mut self, machine: Option<usize>) {
-        self.replaced = machine;
+        all.for_each(|one| one.count(machine, -1));
     }
 
     /// Identifies a machine's value for each constraint. Machines with equal results are the same
@@ -302,43 +291,34 @@ impl Spread {
     /// The first constraint that forbids one more instance on a machine.
     #[must_use]
     pub fn forbids(&self, machine: usize) -> Option<&Constraint> {
+        self.forbids_move(machine, None)
+    }
+
+    /// The same if an instance leaves `from` once the new one runs. `GROUP_BY` then requires that
+    /// the groups are even both before and after the old instance has left. Otherwise each move
+    /// could make them less even.
+    pub(super) fn forbids_move(&self, machine: usize, from: Option<usize>) -> Option<&Constraint> {
         let mut all = self.constraints.iter();
-        let found = all.find(|one| !one.allows(machine, self.replaced));
+        let found = all.find(|one| !one.allows(machine, from));
         found.map(|one| &one.column.constraint)
     }
 }
 
 impl Counted {
     fn new(constraint: &Constraint, machines: &[&Machine]) -> Counted {
-        let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
-        let mut allowed = vec![constraint.condition.accepts(None)];
-        let group_of = machines.iter().map(|machine| {
-            let Some(value) = machine.value(&constraint.field) else {
-                return 0;
-            };
-            *numbers.entry(value).or_insert_with(|| {
-                allowed.push(constraint.accepts(value));
-                allowed.len() as u32 - 1
-            })
-        });
+        let values = machines.iter().map(|one| one.value(&constraint.field));
+        let (values, numbers) = numbered([None].into_iter().chain(values));
+        let allowed = values.into_iter().map(|value| constraint.accepts(value));
         let column = Column {
             constraint: constraint.clone(),
-            group_of: group_of.collect(),
-            allowed,
+            group_of: numbers[1..].iter().map(|one| *one as u32).collect(),
+            allowed: allowed.collect(),
         };
         Counted {
             instances: vec![0; column.allowed.len()].into(),
             column: Arc::new(column),
             sizes: BTreeMap::new(),
         }
-    }
-
-    fn add(&mut self, machine: usize) {
-        self.count(machine, 1);
-    }
-
-    fn remove(&mut self, machine: usize) {
-        self.count(machine, -1);
     }
 
     fn count(&mut self, machine: usize, change: i32) {

@@ -204,6 +204,6 @@ fn is_stated(constraints: &[Constraint]) -> bool {
 }
 
 /// Whether a machine could run one instance if it were empty.
-fn can_run(machine: &Machine, shape: &Shape, constraints: &[Constraint]) -> bool {
+pub(crate) fn can_run(machine: &Machine, shape: &Shape, constraints: &[Constraint]) -> bool {
     machine.free().fits(shape) && constraints.iter().all(|one| one.admits(machine))
 }

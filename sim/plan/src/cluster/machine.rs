@@ -1,6 +1,6 @@
 //! Machines of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tepui_core::placement::{Amounts, Capacity, Free};
 
@@ -58,6 +58,13 @@ impl Machine {
             None => is_host(field).then(|| self.host()),
         }
     }
+}
+
+/// The names of the attributes that any of these machines has.
+#[must_use]
+pub fn attribute_names(machines: &[Machine]) -> BTreeSet<&str> {
+    let names = machines.iter().flat_map(|one| one.attributes.keys());
+    names.map(String::as_str).collect()
 }
 
 /// Whether a field of a constraint, or of a `what-if --lose`, means the host name.

@@ -19,7 +19,8 @@ mod workload;
 
 pub use constraints::{BadConstraint, Columns, Constraint, Spread, per_host};
 pub use daemons::Daemons;
-pub use machine::{Machine, Sums, is_host, same_name};
+pub(crate) use daemons::can_run;
+pub use machine::{Machine, Sums, attribute_names, is_host, same_name};
 pub use models::ModelNames;
 pub use rules::{Demand, Obstacle, Rules, Tenant};
 pub use snapshot::{Running, Snapshot};
@@ -27,4 +28,4 @@ pub use task::Task;
 pub use tepui_workload::{Condition, Operator};
 pub use unmatched::{some_of, unmatched};
 pub use words::{amount_alone, amount_in_words, shape_in_words, size_in_words};
-pub use workload::{Order, Workload, arrivals_up_to_load, up_to_load};
+pub use workload::{Order, Workload, arrivals_up_to_load};

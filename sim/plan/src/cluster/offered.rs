@@ -22,7 +22,8 @@ pub const SLOTS: &str = "gpu_slots";
 /// How many numbers the ranges contain for each GPU: one for each thousandth of it.
 const GPU: u64 = WHOLE_GPU_MILLI as u64;
 
-const SCALARS: [Dimension; 4] = [
+/// The resources that are scalars. Only these count in shares and in quota.
+pub const SCALARS: [Dimension; 4] = [
     Dimension::Cpu,
     Dimension::Memory,
     Dimension::Disk,
@@ -140,48 +141,46 @@ pub fn machine(machine: &Machine) -> Result<Resources, PlanError> {
 /// If an amount is larger than the allocator supports.
 pub fn task(shape: &Shape) -> Result<Resources, PlanError> {
     let bad = |why: String| PlanError::Mismatch(format!("a task: {why}"));
-    let mut items = Vec::new();
-    scalars(&Amounts::of_shape(shape), None, &mut items).map_err(bad)?;
-    Resources::new(items).map_err(|why| bad(why.to_string()))
+    unreserved(&Amounts::of_shape(shape)).map_err(bad)
 }
 
-/// The ranges of the resource `name`.
-fn ranges<'a>(resources: &'a Resources, name: &'a str) -> impl Iterator<Item = &'a Range> {
+pub(crate) fn unreserved(amounts: &Amounts) -> Result<Resources, String> {
+    let mut items = Vec::new();
+    scalars(amounts, None, &mut items)?;
+    Resources::new(items).map_err(|why| why.to_string())
+}
+
+/// The parts of the ranges of `name` that lie between `begin` and `end`.
+fn ranges(
+    resources: &Resources,
+    name: &str,
+    (begin, end): (u64, u64),
+) -> impl Iterator<Item = (u64, u64)> {
     let items = resources.iter().filter(move |item| item.name() == name);
-    items.flat_map(|item| match &item.value {
+    let all = items.flat_map(|item| match &item.value {
         Value::Ranges(ranges) => ranges.as_slice(),
         _ => &[],
-    })
+    });
+    let within = all.map(move |range| (range.begin.max(begin), range.end.min(end)));
+    within.filter(|(begin, end)| begin <= end)
 }
 
 /// How many numbers from `begin` to `end` the ranges of `name` contain.
 fn count(resources: &Resources, name: &str, begin: u64, end: u64) -> u64 {
-    let within = ranges(resources, name).map(|range| (range.begin.max(begin), range.end.min(end)));
-    within
-        .filter(|(begin, end)| begin <= end)
-        .map(|(begin, end)| end - begin + 1)
-        .sum()
+    let within = ranges(resources, name, (begin, end));
+    within.map(|(begin, end)| end - begin + 1).sum()
 }
 
-/// The first `wanted` numbers from `begin` to `end` in the ranges of `name`; `None` if there are
-/// fewer.
-fn first(
-    resources: &Resources,
-    name: &str,
-    (begin, end): (u64, u64),
-    wanted: u64,
-) -> Option<Vec<Range>> {
-    let (mut left, mut found) = (wanted, Vec::new());
-    for range in ranges(resources, name) {
-        let (begin, end) = (range.begin.max(begin), range.end.min(end));
-        if left == 0 || begin > end {
-            continue;
-        }
-        let end = end.min(begin + (left - 1));
-        left -= end - begin + 1;
+/// The first `wanted` numbers of these ranges; `None` if there are fewer.
+fn first(mut ranges: impl Iterator<Item = (u64, u64)>, mut wanted: u64) -> Option<Vec<Range>> {
+    let mut found = Vec::new();
+    while wanted > 0 {
+        let (begin, end) = ranges.next()?;
+        let end = end.min(begin + (wanted - 1));
+        wanted -= end - begin + 1;
         found.push(Range { begin, end });
     }
-    (left == 0).then_some(found)
+    Some(found)
 }
 
 /// The free resources of a machine, from its `resources` in an offer or in the allocator.
@@ -221,12 +220,12 @@ pub fn cut(
     let mut taken = trial.take(amounts)?;
     let ports = u64::try_from(shape.ports).ok()?;
     let all = (0, u64::MAX);
-    let ports = first(trial.left(), "ports", all, ports)?.into_iter();
+    let ports = first(ranges(trial.left(), "ports", all), ports)?.into_iter();
     let mut wanted: Vec<(&str, Range)> = ports.map(|range| ("ports", range)).collect();
     for device in (0..u32::BITS).filter(|device| devices.0 >> device & 1 == 1) {
         let begin = u64::from(device) * GPU;
         let milli = u64::try_from(shape.gpu_milli).ok()?;
-        let slots = first(trial.left(), SLOTS, (begin, begin + GPU - 1), milli)?;
+        let slots = first(ranges(trial.left(), SLOTS, (begin, begin + GPU - 1)), milli)?;
         wanted.extend(slots.into_iter().map(|range| (SLOTS, range)));
     }
     for (name, range) in wanted {

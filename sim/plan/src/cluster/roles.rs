@@ -33,14 +33,6 @@ impl Default for RoleSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles(pub BTreeMap<Arc<str>, RoleSettings>);
 
-impl Roles {
-    /// Whether any role has a limit.
-    #[must_use]
-    pub fn limit_any(&self) -> bool {
-        self.0.values().any(|set| !set.limits.is_empty())
-    }
-}
-
 /// Whether tasks of `role` may use resources reserved for `reserved`: this must be the same role or
 /// one above it.
 #[must_use]

@@ -2,6 +2,7 @@
 
 use super::machine::Machine;
 use super::roles::covers;
+use crate::lists::total;
 use std::sync::Arc;
 use tepui_core::placement::Amounts;
 
@@ -68,11 +69,8 @@ impl Room {
 
     /// The reserved part of [`Room::available`].
     pub(super) fn reserved_left(&self, chain: &[u32]) -> Amounts {
-        let mut sum = Amounts::default();
-        for part in self.parts.iter().filter(|part| chain.contains(&part.role)) {
-            sum += part.left;
-        }
-        sum
+        let own = self.parts.iter().filter(|part| chain.contains(&part.role));
+        total(own.map(|part| part.left))
     }
 
     /// Adds what a task uses. This counts for the nearest role of its `chain` with a reservation on

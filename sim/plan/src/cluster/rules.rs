@@ -17,6 +17,7 @@ use super::machine::Machine;
 use super::roles::{Roles, covers, named};
 use super::room::Room;
 use super::task::Task;
+use crate::lists::total;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -212,6 +213,14 @@ impl Rules {
         self.reserving.is_empty() && self.limits.is_empty() && self.spreads.is_empty()
     }
 
+    /// The part of a demand that counts. Without rules, roles and applications make no difference.
+    pub(crate) fn relevant(&self, demand: Demand) -> Demand {
+        match self.is_plain() {
+            true => Demand::from(demand.shape),
+            false => demand,
+        }
+    }
+
     /// Whether a machine accepts no more tasks.
     #[must_use]
     pub fn is_closed(&self, machine: usize) -> bool {
@@ -264,7 +273,7 @@ impl Rules {
     /// Whether one more task may run on a machine with these free resources.
     #[must_use]
     pub fn allows(&self, machine: usize, free: &Free, tenant: &Tenant) -> bool {
-        self.has_room(machine, free, tenant) && self.forbids(machine, tenant).is_none()
+        self.has_room(machine, free, tenant) && !self.waits(machine, tenant)
     }
 
     /// Whether one more task may run on a machine, without regard to constraints.
@@ -311,7 +320,7 @@ impl Rules {
                 }
             }
         }
-        let forbids = self.forbids(machine, tenant);
+        let forbids = self.spread(tenant).and_then(|all| all.forbids(machine));
         all.extend(forbids.map(|one| Obstacle::Constraint(one.to_string())));
         let beyond = self.beyond(machine, tenant);
         all.extend(beyond.map(|(role, resource)| Obstacle::Limit(role, resource)));
@@ -340,11 +349,13 @@ impl Rules {
     /// another machine can change this.
     #[must_use]
     pub fn waits(&self, machine: usize, tenant: &Tenant) -> bool {
-        self.forbids(machine, tenant).is_some()
+        self.waits_to_move(machine, tenant, None)
     }
 
-    fn forbids(&self, machine: usize, tenant: &Tenant) -> Option<&Constraint> {
-        self.spread(tenant)?.forbids(machine)
+    /// The same for a task that leaves `from` once it runs on the new machine.
+    pub(crate) fn waits_to_move(&self, to: usize, tenant: &Tenant, from: Option<usize>) -> bool {
+        let spread = self.spread(tenant);
+        spread.is_some_and(|spread| spread.forbids_move(to, from).is_some())
     }
 
     /// The limit that one more task on this machine would exceed.
@@ -364,14 +375,6 @@ impl Rules {
             more -= room.reserved_left(&tenant.chain).min(&more);
         }
         more
-    }
-
-    /// Sets the machine that a task of this tenant leaves once the next one runs; see
-    /// [`Spread::replace`].
-    pub fn replace(&mut self, tenant: &Tenant, machine: Option<usize>) {
-        if let Some(spread) = tenant.spread {
-            Arc::make_mut(&mut self.spreads[spread]).replace(machine);
-        }
     }
 
     /// Counts a task that was added to a machine.
@@ -405,13 +408,8 @@ impl Rules {
 
 /// The sum of all machines' reservations for a role and the roles below it.
 fn reserved_for(machines: &[&Machine], role: &str) -> Amounts {
-    let mut sum = Amounts::default();
-    for (reserved, amounts) in machines.iter().flat_map(|machine| &machine.reserved) {
-        if covers(role, reserved) {
-            sum += *amounts;
-        }
-    }
-    sum
+    let all = machines.iter().flat_map(|machine| &machine.reserved);
+    total(all.filter_map(|(reserved, amounts)| covers(role, reserved).then_some(*amounts)))
 }
 
 /// The resources of which too little is free for a shape, without regard to reservations.

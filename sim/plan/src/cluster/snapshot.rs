@@ -28,6 +28,18 @@ pub struct Running {
     pub pinned: bool,
 }
 
+impl Running {
+    /// A task that can be moved.
+    pub(crate) fn new(task: Task, machine: usize, devices: Devices) -> Running {
+        Running {
+            task,
+            machine,
+            devices,
+            pinned: false,
+        }
+    }
+}
+
 /// A cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
@@ -44,6 +56,17 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// The running tasks.
+    pub fn tasks(&self) -> impl Iterator<Item = &Task> + Clone {
+        self.running.iter().map(|running| &running.task)
+    }
+
+    /// The constraints of an application.
+    #[must_use]
+    pub fn constraints_of(&self, application: &str) -> &[Constraint] {
+        self.constraints.get(application).map_or(&[], Vec::as_slice)
+    }
+
     /// Whether any machine has GPUs.
     #[must_use]
     pub fn has_gpus(&self) -> bool {
@@ -72,10 +95,9 @@ impl Snapshot {
     /// of the `n`th entry of [`Snapshot::running`].
     #[must_use]
     pub fn workload(&self) -> Workload {
-        let tasks = self.running.iter().map(|running| running.task.clone());
         Workload::ruled(
             self.machines.clone(),
-            tasks.collect(),
+            self.tasks().cloned().collect(),
             self.models.clone(),
             self.roles.clone(),
             self.constraints.clone(),

@@ -1,8 +1,8 @@
 //! Finds constraints on attributes that no machine has: their names may be misspelt.
 
 use super::constraints::Constraint;
-use super::machine::Machine;
-use std::collections::{BTreeMap, BTreeSet};
+use super::machine::{Machine, attribute_names};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The most names in a sentence.
@@ -24,8 +24,7 @@ pub fn unmatched(
         }
     }
     applications.retain(|field, _| machines.iter().all(|one| one.value(field).is_none()));
-    let known = machines.iter().flat_map(|one| one.attributes.keys());
-    let known: BTreeSet<&str> = known.map(String::as_str).collect();
+    let known = attribute_names(machines);
     let known: Vec<&str> = ["hostname"].into_iter().chain(known).collect();
     let sentence = |(field, applications): (&str, Vec<&str>)| {
         format!(

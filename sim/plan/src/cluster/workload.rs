@@ -4,9 +4,10 @@ use super::constraints::Constraint;
 use super::daemons::Daemons;
 use super::machine::Machine;
 use super::roles::Roles;
-use super::rules::{Demand, Rules, Tenant};
+use super::rules::Demand;
 use super::task::Task;
 use crate::PlanError;
+use crate::lists::numbered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::placement::{Class, Free, Measure, Models, Shape, typical};
@@ -57,7 +58,8 @@ impl Workload {
             true => Arc::clone(text),
             false => Arc::default(),
         };
-        let roles_decide = roles.limit_any() || machines.iter().any(|m| !m.reserved.is_empty());
+        let is_limited = roles.0.values().any(|set| !set.limits.is_empty());
+        let roles_decide = is_limited || machines.iter().any(|m| !m.reserved.is_empty());
         let demand = |task: &Task| Demand {
             shape: task.shape,
             role: only(&task.role, roles_decide),
@@ -66,17 +68,7 @@ impl Workload {
                 constraints.contains_key(&task.application),
             ),
         };
-        let mut numbers: BTreeMap<Demand, usize> = BTreeMap::new();
-        let mut demands: Vec<Demand> = Vec::new();
-        let mut shape_of = Vec::with_capacity(tasks.len());
-        for task in &tasks {
-            let demand = demand(task);
-            let number = *numbers.entry(demand).or_insert_with_key(|demand| {
-                demands.push(demand.clone());
-                demands.len() - 1
-            });
-            shape_of.push(number);
-        }
+        let (demands, shape_of) = numbered(tasks.iter().map(demand));
         Workload {
             machines,
             tasks,
@@ -87,22 +79,6 @@ impl Workload {
             roles,
             constraints,
         }
-    }
-
-    /// The rules for some of the machines, and the tenant of each shape. `None` if every task may
-    /// use every machine.
-    #[must_use]
-    pub fn rules(&self, machines: &[usize]) -> Option<(Rules, Vec<Tenant>)> {
-        let ruled = |machine: &Machine| machine.closed || !machine.reserved.is_empty();
-        let any = self.roles.limit_any() || !self.constraints.is_empty();
-        if !any && !self.machines.iter().any(ruled) {
-            return None;
-        }
-        let machines = machines.iter().map(|place| &self.machines[*place]);
-        let rules = Rules::new(machines, &self.roles, &self.constraints);
-        let tenants = self.demands.iter().map(|demand| rules.tenant(demand));
-        let tenants = tenants.collect();
-        Some((rules, tenants))
     }
 
     /// The names of GPU models as the input lists them, `A|B`; empty for any model.
@@ -212,15 +188,6 @@ impl Order {
             workload.machines.len()
         )))
     }
-}
-
-/// The shapes of the first arrivals, until all tasks together request `load` percent of all GPUs.
-pub fn up_to_load<'a>(
-    workload: &'a Workload,
-    order: &'a Order,
-    load: u32,
-) -> impl Iterator<Item = usize> + 'a {
-    arrivals_up_to_load(workload, order, 0, load).map(|task| workload.shape_of[task])
 }
 
 /// The first arrivals, as indices into the list of tasks, until all tasks together request `load`

@@ -135,12 +135,8 @@ impl<'a> Board<'a> {
     /// Moves a task without checking the rules.
     pub(super) fn go(&mut self, task: usize, at: Placement) {
         self.used.push(self.at[task].devices);
-        self.moves.push(Move {
-            task,
-            from: self.at[task].place,
-            to: at.place,
-            devices: at.devices,
-        });
+        let step = Move::new(task, self.at[task].place, at);
+        self.moves.push(step);
         self.lift(task);
         self.put(task, at);
     }
@@ -162,29 +158,24 @@ impl<'a> Board<'a> {
         Placement { place, devices }
     }
 
-    /// Calls `look` while constraints count a task as about to leave its machine.
-    pub(super) fn moving<T>(&mut self, task: usize, look: impl FnOnce(&Board<'a>) -> T) -> T {
-        let (kind, from) = (self.kind_of[task], self.at[task].place);
-        let from = self.stays_even.then_some(from);
-        self.rules.replace(&self.tenants[kind], from);
-        let seen = look(self);
-        self.rules.replace(&self.tenants[kind], None);
-        seen
+    /// Whether a task may go to a machine now.
+    pub(super) fn allows(&self, task: usize, machine: usize) -> bool {
+        self.would_allow(task, machine, &self.free[machine])
     }
 
-    /// Whether a task may go to a machine now. Ask within [`Board::moving`].
-    pub(super) fn allows(&self, task: usize, machine: usize) -> bool {
+    /// The same if the machine had these free resources.
+    pub(super) fn would_allow(&self, task: usize, machine: usize, free: &Free) -> bool {
+        let (tenant, from) = (self.tenant(task), self.at[task].place);
         self.open[machine]
-            && (self.rules).allows(machine, &self.free[machine], self.tenant(task))
-            && self.at[task].place != machine
+            && self.rules.has_room(machine, free, tenant)
+            && !(self.rules).waits_to_move(machine, tenant, self.stays_even.then_some(from))
+            && from != machine
     }
 
     /// The first machine to which a task may go.
     pub(super) fn first(&mut self, task: usize) -> Option<Placement> {
-        let rank = self.moving(task, |board| {
-            let (shape, mut all) = (board.shape(task), board.order.iter());
-            all.position(|one| board.free[*one].fits(shape) && board.allows(task, *one))
-        });
+        let (shape, mut all) = (self.shape(task), self.order.iter());
+        let rank = all.position(|one| self.free[*one].fits(shape) && self.allows(task, *one));
         self.steps += 5 + rank.unwrap_or(self.order.len()) as u64 / 2;
         Some(self.usual(task, self.order[rank?]))
     }
@@ -210,11 +201,9 @@ impl<'a> Board<'a> {
         });
         (self.marks, self.changes) = ((marks, mark + 1), changes);
         let mut steps = 30;
-        let rank = self.moving(task, |board| {
-            tree.winner_among(|rank| {
-                steps += 2;
-                board.allows(task, board.order[rank])
-            })
+        let rank = tree.winner_among(|rank| {
+            steps += 2;
+            self.allows(task, self.order[rank])
         });
         self.steps += steps;
         if self.trees.len() < TREES_MAX {

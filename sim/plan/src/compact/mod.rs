@@ -10,7 +10,9 @@ pub mod room;
 pub mod spread;
 
 use crate::budget::Budget;
-use crate::cluster::{Daemons, Machine, Order, Running, Snapshot, Workload, per_host, up_to_load};
+use crate::cluster::{Daemons, Machine, Order, Running, Snapshot, Workload};
+use crate::cluster::{arrivals_up_to_load, per_host};
+use crate::lists::tally;
 use crate::parallel::in_parallel;
 use crate::place::bounds::{Bound, by_shape, least_machines};
 use crate::place::{Placement, Placer};
@@ -43,10 +45,7 @@ pub enum Soft {
 /// per-host daemons are kept, because they need no machine that other tasks do not need.
 #[must_use]
 pub fn soften(workload: &Workload, soft: Soft, daemons: &Daemons) -> (Workload, Vec<Arc<str>>) {
-    let mut instances: BTreeMap<&str, usize> = BTreeMap::new();
-    for task in &workload.tasks {
-        *instances.entry(&task.application).or_insert(0) += 1;
-    }
+    let instances = tally(workload.tasks.iter().map(|task| &*task.application));
     let half = workload.machines.len() / 2;
     let stays = |application: &str| {
         let count = instances.get(application).copied().unwrap_or(0);
@@ -90,11 +89,12 @@ impl<'a> Compaction<'a> {
         policy: Policy,
         load: u32,
     ) -> Compaction<'a> {
+        let arrivals = arrivals_up_to_load(workload, order, 0, load);
         Compaction {
             workload,
             measure,
             policy,
-            shapes: up_to_load(workload, order, load).collect(),
+            shapes: arrivals.map(|task| workload.shape_of[task]).collect(),
             present: Vec::new(),
         }
     }
@@ -140,11 +140,8 @@ impl<'a> Compaction<'a> {
 
     /// How many hosts the application needs that may have only so many instances on each.
     fn hosts(&self) -> usize {
-        let mut instances: BTreeMap<&str, usize> = BTreeMap::new();
-        for shape in &self.shapes {
-            let application = &self.workload.demands[*shape].application;
-            *instances.entry(application).or_insert(0) += 1;
-        }
+        let demands = &self.workload.demands;
+        let instances = tally(self.shapes.iter().map(|one| &*demands[*one].application));
         let hosts = instances.into_iter().filter_map(|(application, count)| {
             let constraints = self.workload.constraints.get(application)?.iter();
             let each = constraints.filter_map(|one| per_host(one, &self.workload.machines));

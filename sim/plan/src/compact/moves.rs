@@ -2,7 +2,9 @@
 //! carried out in order.
 
 use crate::PlanError;
-use crate::cluster::{Demand, Snapshot, roles};
+use crate::cluster::{Demand, Running, Snapshot, Task, roles};
+use crate::fit::Occupied;
+use crate::place::Placement;
 use std::collections::BTreeSet;
 use tepui_core::placement::Devices;
 use thiserror::Error;
@@ -20,6 +22,38 @@ pub struct Move {
     pub devices: Devices,
 }
 
+impl Move {
+    pub(crate) fn new(task: usize, from: usize, at: Placement) -> Move {
+        Move {
+            task,
+            from,
+            to: at.place,
+            devices: at.devices,
+        }
+    }
+
+    /// Moves a task if all rules allow it on the new machine while it still runs on the old one.
+    /// Returns whether they do.
+    pub(crate) fn make(&self, running: &Running, Occupied { free, rules }: &mut Occupied) -> bool {
+        let Some(there) = free.get_mut(self.to).filter(|_| self.to != self.from) else {
+            return false;
+        };
+        let tenant = rules.tenant(&Demand::of(&running.task));
+        let shape = tenant.shape();
+        let enough = |device: usize| there.devices().get(device) >= Some(&shape.gpu_milli);
+        let mut named = (0..u32::BITS as usize).filter(|bit| self.devices.0 >> bit & 1 == 1);
+        let asked = self.devices.0.count_ones() == shape.gpus;
+        if !asked || !rules.allows(self.to, there, &tenant) || !named.all(enough) {
+            return false;
+        }
+        there.take(shape, self.devices);
+        rules.add(self.to, &tenant);
+        free[self.from].give_back(shape, running.devices);
+        rules.remove(self.from, &tenant);
+        true
+    }
+}
+
 /// Why a list of moves cannot be carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Blocked {
@@ -31,42 +65,20 @@ pub enum Blocked {
     NoRoom(usize),
 }
 
-impl Blocked {
-    /// The index in the list of the move that cannot be carried out, counted from 0.
-    #[must_use]
-    pub fn number(self) -> usize {
-        match self {
-            Blocked::NotThere(number) | Blocked::NoRoom(number) => number,
-        }
-    }
-}
-
 /// Carries out moves in order. Each task starts on its new machine before it ends on the old one,
 /// so that there are never fewer instances than before.
 ///
 /// # Errors
 /// The first move that cannot be carried out.
 pub fn carry_out(snapshot: &Snapshot, moves: &[Move]) -> Result<Snapshot, Blocked> {
-    let mut after = snapshot.clone();
-    let (mut free, mut rules) = (snapshot.free(), snapshot.rules());
+    let (mut after, mut occupied) = (snapshot.clone(), Occupied::of(snapshot));
     for (number, step) in moves.iter().enumerate() {
         let running = after.running.get_mut(step.task);
         let running = running.filter(|running| running.machine == step.from);
         let running = running.ok_or(Blocked::NotThere(number))?;
-        let shape = &running.task.shape;
-        let there = free.get_mut(step.to).filter(|_| step.to != step.from);
-        let there = there.ok_or(Blocked::NoRoom(number))?;
-        let tenant = rules.tenant(&Demand::of(&running.task));
-        let enough = |device: usize| there.devices().get(device) >= Some(&shape.gpu_milli);
-        let mut named = (0..u32::BITS as usize).filter(|bit| step.devices.0 >> bit & 1 == 1);
-        let asked = step.devices.0.count_ones() == shape.gpus;
-        if !asked || !rules.allows(step.to, there, &tenant) || !named.all(enough) {
+        if !step.make(running, &mut occupied) {
             return Err(Blocked::NoRoom(number));
         }
-        there.take(shape, step.devices);
-        rules.add(step.to, &tenant);
-        free[step.from].give_back(shape, running.devices);
-        rules.remove(step.from, &tenant);
         running.machine = step.to;
         running.devices = step.devices;
     }
@@ -119,7 +131,6 @@ impl Terms {
     /// # Errors
     /// If an exempt application, role or machine does not exist: its name may be misspelt.
     pub fn new(snapshot: &Snapshot, exempt: &Exempt, by: CostBy) -> Result<Terms, PlanError> {
-        let tasks = || snapshot.running.iter().map(|running| &running.task);
         let known = |what: &str, wanted: &[String], there: BTreeSet<&str>| match wanted
             .iter()
             .find(|name| !there.contains(name.as_str()))
@@ -136,9 +147,9 @@ impl Terms {
                 some_of(&there)
             ))),
         };
-        let applications = tasks().map(|task| &*task.application);
+        let applications = snapshot.tasks().map(|task| &*task.application);
         known("application", &exempt.applications, applications.collect())?;
-        let named = tasks().map(|task| roles::named(&task.role));
+        let named = snapshot.tasks().map(|task| roles::named(&task.role));
         known("role", &exempt.roles, named.collect())?;
         let machines = snapshot
             .machines
@@ -157,16 +168,15 @@ impl Terms {
                 && !holds(&exempt.applications, &running.task.application)
                 && !holds(&exempt.roles, roles::named(&running.task.role))
         });
-        let cost = tasks().map(|task| match by {
+        let cost = snapshot.tasks().map(|task| match by {
             CostBy::Tasks => 1,
             CostBy::Memory => task.shape.memory_mib.max(1),
             CostBy::Given => task.cost.max(1),
         });
         let daemons = snapshot.daemons();
+        let ends = |task: &Task| daemons.contains(&task.application);
         Ok(Terms {
-            ends: tasks()
-                .map(|task| daemons.contains(&task.application))
-                .collect(),
+            ends: snapshot.tasks().map(ends).collect(),
             movable: movable.collect(),
             cost: cost.collect(),
             open: takes.collect(),
@@ -186,10 +196,8 @@ fn some_of(names: &BTreeSet<&str>) -> String {
     const SHOWN: usize = 5;
     let shown = names.iter().filter(|name| !name.is_empty()).take(SHOWN);
     let mut text = shown.copied().collect::<Vec<&str>>().join(", ");
-    match names.len() {
-        0 => text += "none",
-        many if many > SHOWN => text += &format!(" and {} more", many - SHOWN),
-        _ => {}
+    if names.len() > SHOWN {
+        text += &format!(" and {} more", names.len() - SHOWN);
     }
     text
 }

@@ -5,7 +5,8 @@
 
 use super::moves::{Move, Terms};
 use crate::budget::Budget;
-use crate::cluster::{Demand, Machine, Rules, Snapshot, Task, per_host};
+use crate::cluster::{Demand, Rules, Snapshot, Task, can_run, per_host};
+use crate::lists::numbered;
 use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
 use tepui_core::placement::Amounts;
@@ -52,13 +53,10 @@ pub fn make_room(
     mover.crowd.largest_first(&mut order);
     // A daemon has no choice of hosts, so others must not take its room.
     order.sort_by_cached_key(|one| !is_alone(snapshot, &task(*one).application));
-    let mut kinds: Vec<(Demand, Vec<usize>)> = Vec::new();
-    for one in order.iter().copied() {
-        let demand = Demand::of(task(one));
-        match kinds.iter_mut().rfind(|(known, _)| *known == demand) {
-            Some((_, tasks)) => tasks.push(one),
-            None => kinds.push((demand, vec![one])),
-        }
+    let (demands, numbers) = numbered(order.iter().map(|one| Demand::of(task(*one))));
+    let mut kinds: Vec<_> = demands.into_iter().map(|one| (one, Vec::new())).collect();
+    for (one, number) in order.iter().zip(numbers) {
+        kinds[number].1.push(*one);
     }
     let first = mover.crowd.clone();
     let at_once = waiting.len() - mover.crowd.settle_each(&order, 0, budget).len();
@@ -107,21 +105,15 @@ pub fn make_room(
 
 /// Whether an application may have only one instance on each host.
 fn is_alone(snapshot: &Snapshot, application: &str) -> bool {
-    let mut all = snapshot.constraints.get(application).into_iter().flatten();
+    let mut all = snapshot.constraints_of(application).iter();
     all.any(|one| per_host(one, &snapshot.machines) == Some(1))
 }
 
 /// The machines that would accept a task if they were empty.
 fn able<'a>(snapshot: &'a Snapshot, demand: &'a Demand) -> impl Iterator<Item = usize> + 'a {
-    let constraints = snapshot.constraints.get(&demand.application);
-    let accepts = move |machine: &Machine| {
-        let admits = constraints
-            .into_iter()
-            .flatten()
-            .all(|one| one.admits(machine));
-        !machine.closed && machine.free().fits(&demand.shape) && admits
-    };
-    (0..snapshot.machines.len()).filter(move |one| accepts(&snapshot.machines[*one]))
+    let constraints = snapshot.constraints_of(&demand.application);
+    let open = (0..snapshot.machines.len()).filter(|one| !snapshot.machines[*one].closed);
+    open.filter(move |one| can_run(&snapshot.machines[*one], &demand.shape, constraints))
 }
 
 /// How many hosts could run an instance and have none. `None` if a host may have several.
@@ -222,13 +214,8 @@ impl<'a> Mover<'a> {
 
     pub(super) fn moves(&self) -> Vec<Move> {
         let moves = self.crowd.steps().iter().filter_map(|step| {
-            let (task, from, (to, devices)) = (step.task, step.from?.0, step.to?);
-            Some(Move {
-                task,
-                from,
-                to,
-                devices,
-            })
+            let (from, (place, devices)) = (step.from?.0, step.to?);
+            Some(Move::new(step.task, from, Placement { place, devices }))
         });
         moves.collect()
     }

@@ -6,6 +6,7 @@ use super::moves::{Move, Terms};
 use super::room::{DEPTHS, Mover};
 use crate::budget::Budget;
 use crate::cluster::{Condition, Constraint, Demand, Machine, Snapshot};
+use crate::lists::tally;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -55,11 +56,8 @@ pub fn least_moves(violations: &[Violation]) -> usize {
 fn violations_on(snapshot: &Snapshot, application: &Arc<str>, on: &[usize]) -> Vec<Violation> {
     let all = &snapshot.constraints[application];
     let found = all.iter().filter(|one| !one.is_fixed()).filter_map(|one| {
-        let mut by_value: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        for machine in on {
-            let value = snapshot.machines[*machine].value(&one.field);
-            *by_value.entry(value).or_default() += 1;
-        }
+        let value = |machine: &usize| snapshot.machines[*machine].value(&one.field);
+        let by_value = tally(on.iter().map(value));
         let mut counts: Vec<usize> = by_value.values().copied().collect();
         counts.sort_unstable_by(|left, right| right.cmp(left));
         let misplaced = match one.condition {

@@ -163,7 +163,7 @@ fn explained(found: &Found) -> Vec<String> {
             format!("agents that are away, drained or without disk space: {machines}")
         }
         Obstacle::Short(resource) => match why.shortfalls.get(resource) {
-            None => format!("{resource}: too little is free"),
+            None => obstacle_in_words(obstacle),
             Some(short) => {
                 let wanted = Amounts::of_shape(&found.wanted.shape)[*resource];
                 let [wanted, most] =
@@ -208,8 +208,6 @@ fn reason(obstacle: &Obstacle, machines: usize, why: &WhyNot) -> String {
                 form("is", "are")
             )
         }
-        Obstacle::Limit(role, resource) => {
-            format!("the limit of role {role} on {resource} is reached, for {machines}")
-        }
+        Obstacle::Limit(..) => format!("{}, for {machines}", obstacle_in_words(obstacle)),
     }
 }

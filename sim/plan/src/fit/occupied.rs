@@ -2,6 +2,7 @@
 
 use super::counted::allowed;
 use crate::cluster::{Demand, Obstacle, Rules, Snapshot, Spread, Tenant};
+use crate::lists::{tally, total};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Dimension, Free, Lacks, Shape, on_machine, times};
 
@@ -30,8 +31,8 @@ pub(super) fn on_full_machine(free: &Free, shape: &Shape) -> (i64, Lacks) {
 /// The free resources of a cluster, and the rules that restrict their use.
 #[derive(Clone, Debug)]
 pub struct Occupied {
-    pub(super) free: Vec<Free>,
-    pub(super) rules: Rules,
+    pub(crate) free: Vec<Free>,
+    pub(crate) rules: Rules,
 }
 
 /// How much of a resource is missing for one more task, on the machines that have too little of it.
@@ -79,36 +80,17 @@ impl Occupied {
         self.rules.tenant(demand)
     }
 
-    /// The free resources of each machine.
-    #[must_use]
-    pub fn free(&self) -> &[Free] {
-        &self.free
-    }
-
-    /// Whether a machine accepts no more tasks.
-    #[must_use]
-    pub fn is_closed(&self, machine: usize) -> bool {
-        self.rules.is_closed(machine)
-    }
-
     /// Whether one more task of a tenant fits on a machine and may run there.
     #[must_use]
     pub fn allows(&self, machine: usize, tenant: &Tenant) -> bool {
         self.rules.allows(machine, &self.free[machine], tenant)
     }
 
-    /// The free resources of each machine that a tenant may use, without regard to constraints and
-    /// limits.
-    pub fn views<'a>(&'a self, tenant: &'a Tenant) -> impl Iterator<Item = Free> + 'a {
-        let free = self.free.iter().enumerate();
-        free.map(|(machine, free)| self.rules.view(machine, free, tenant))
-    }
-
     /// How many more tasks fit on a machine, without regard to constraints and limits.
     pub(super) fn fits_on(&self, machine: usize, tenant: &Tenant) -> Fits {
         let (free, shape) = (&self.free[machine], tenant.shape());
         // This is called for each kind on each machine, and a view is a copy.
-        let (fit, lacks) = match self.rules.is_reserved(machine) || self.is_closed(machine) {
+        let (fit, lacks) = match self.rules.is_reserved(machine) || self.rules.is_closed(machine) {
             true => on_machine(&self.rules.view(machine, free, tenant), shape),
             false => on_full_machine(free, shape),
         };
@@ -130,7 +112,9 @@ impl Occupied {
     /// How many more tasks would fit if all free resources were on one machine.
     #[must_use]
     pub fn by_totals(&self, tenant: &Tenant) -> i64 {
-        times_in_all(self.views(tenant), tenant.shape())
+        let free = self.free.iter().enumerate();
+        let views = free.map(|(machine, free)| self.rules.view(machine, free, tenant));
+        times_in_all(views, tenant.shape())
     }
 
     /// What prevents more tasks of a tenant after as many as fit were added, and on how many
@@ -144,13 +128,8 @@ impl Occupied {
 
     /// How many machines that accept tasks have each cause.
     pub(super) fn counted(&self, fits: &[Fits]) -> BTreeMap<Cause, usize> {
-        let mut causes = BTreeMap::new();
-        for (machine, (_, cause)) in fits.iter().enumerate() {
-            if !self.is_closed(machine) {
-                *causes.entry(*cause).or_insert(0) += 1;
-            }
-        }
-        causes
+        let open = (0..fits.len()).filter(|machine| !self.rules.is_closed(*machine));
+        tally(open.map(|machine| fits[machine].1))
     }
 
     /// Places up to `most` tasks, and returns how many were placed.
@@ -358,8 +337,8 @@ pub fn by_totals(free: &[Free], shape: &Shape) -> i64 {
 }
 
 fn times_in_all(free: impl Iterator<Item = Free>, shape: &Shape) -> i64 {
-    let (mut sum, asked) = (Amounts::default(), Amounts::of_shape(shape));
-    free.for_each(|free| sum += Amounts::of_free(&free));
+    let sum = total(free.map(|free| Amounts::of_free(&free)));
+    let asked = Amounts::of_shape(shape);
     let bounds = sum.iter().map(|(one, sum)| times(sum, asked[one]));
     bounds.min().unwrap_or(0)
 }

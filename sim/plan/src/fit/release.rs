@@ -4,6 +4,7 @@ use super::occupied::{Cause, Occupied, WhyNot};
 use crate::budget::Budget;
 use crate::cluster::{Demand, ModelNames, Snapshot, Tenant};
 use crate::input::Wanted;
+use crate::lists::total;
 use crate::place::failed_first;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,17 +93,10 @@ pub fn place_all(
     let demands = demands(snapshot, wanted, role, models)?;
     let empty = Occupied::of(snapshot);
     let tenants: Vec<Tenant> = demands.iter().map(|demand| empty.tenant(demand)).collect();
-    let mut free = Amounts::default();
-    let open = (0..empty.free.len()).filter(|machine| !empty.is_closed(*machine));
-    open.for_each(|machine| free += Amounts::of_free(&empty.free[machine]));
-    let (
-        Placed {
-            counts,
-            full,
-            missing,
-        },
-        tried,
-    ) = place_counted((&empty, &free), &tenants, wanted, budget);
+    let open = (0..empty.free.len()).filter(|machine| !empty.rules.is_closed(*machine));
+    let free = total(open.map(|machine| Amounts::of_free(&empty.free[machine])));
+    let (best, tried) = place_counted((&empty, &free), &tenants, wanted, budget);
+    let (counts, full, missing) = (best.counts, best.full, best.missing);
     let orders = (missing > 0 && !is_too_much((&empty, free), &tenants, wanted)).then_some(tried);
     let found = wanted.iter().zip(&demands).zip(tenants).zip(counts);
     let found = found.map(|(((wanted, demand), tenant), placed)| {

@@ -12,6 +12,7 @@
 use super::asks_for_nothing;
 use super::occupied::{Cause, Fits, Occupied, on_full_machine};
 use crate::cluster::{Demand, Rules, Snapshot, Tenant, Workload};
+use crate::lists::{evenly, numbered, tally};
 use crate::parallel::in_parallel;
 use crate::place::{Item, fill};
 use std::cmp::Reverse;
@@ -47,7 +48,7 @@ fn asked(shape: &Shape) -> [i64; COUNT] {
 }
 
 /// The stranded resources of one machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stranded {
     /// The stranded amount of each resource.
     pub amounts: [i64; COUNT],
@@ -132,10 +133,7 @@ fn kinds(workload: &Workload) -> Vec<(&Demand, Kind)> {
 impl<'a> Mixed<'a> {
     /// Also counts the machines with room for each kind.
     fn new(occupied: &'a Occupied, kinds: &mut [(&Demand, Kind)]) -> Mixed<'a> {
-        let mut shapes: BTreeMap<&str, usize> = BTreeMap::new();
-        for (demand, _) in kinds.iter() {
-            *shapes.entry(&demand.application).or_default() += 1;
-        }
+        let shapes = tally(kinds.iter().map(|one| &*one.0.application));
         let (mut items, mut numbers, mut stocks) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         let (mut allowed, mut last) = (vec![0_u64; occupied.free.len()], (None, Vec::new()));
         for (number, (demand, kind)) in kinds.iter_mut().enumerate() {
@@ -196,10 +194,7 @@ impl<'a> Mixed<'a> {
             fits.push((fit, lacks));
             alone.push(most);
         }
-        let mut stranded = Stranded {
-            amounts: [0; COUNT],
-            because: [None; COUNT],
-        };
+        let mut stranded = Stranded::default();
         for resource in (0..COUNT).filter(|resource| idle[*resource] > 0) {
             let useful = self.useful[resource].iter().copied();
             let useful: Vec<_> = useful.filter(|(item, _)| alone[*item] > 0).collect();
@@ -208,16 +203,15 @@ impl<'a> Mixed<'a> {
             if most >= Some(idle[resource]) {
                 continue;
             }
-            let mut useful: Vec<_> = some_of(&useful).collect();
+            let mut useful: Vec<_> = evenly(useful, MIXED_MAX).collect();
             useful.sort_by_key(|(item, worth)| Reverse((*worth, alone[*item])));
             let items = useful.into_iter().map(|(item, worth)| Item {
-                shape: self.items[item].tenant.shape(),
-                tenant: Some(&self.items[item].tenant),
+                tenant: &self.items[item].tenant,
                 worth,
                 stock: self.items[item].stock,
             });
             let items: Vec<Item<'_>> = items.collect();
-            let filled = fill(Some(rules), (machine, free), &items, &stocks, steps);
+            let filled = fill(rules, (machine, free), &items, &stocks, steps);
             let left = idle[resource] - filled.worth.max(most.unwrap_or(0)).min(idle[resource]);
             stranded.amounts[resource] = left;
             if left > 0 {
@@ -265,14 +259,6 @@ impl Alike {
     }
 }
 
-/// At most [`MIXED_MAX`] of these kinds, evenly spread over the list, including the first and the
-/// last.
-fn some_of<T: Copy>(kinds: &[T]) -> impl Iterator<Item = T> {
-    let count = kinds.len().min(MIXED_MAX);
-    let last = kinds.len().saturating_sub(1);
-    (0..count).map(move |index| kinds[index * last / (count - 1).max(1)])
-}
-
 /// Computes the stranded resources of each machine of a cluster. The tasks of `workload` are the
 /// ones that could use idle resources.
 #[must_use]
@@ -283,25 +269,18 @@ pub fn of_cluster(snapshot: &Snapshot, workload: &Workload) -> OfCluster {
     kinds.sort_by_key(|(_, kind)| Reverse(kind.tasks));
     // Machines with the same free resources and the same rules have the same result, so it is
     // computed once for all of them.
-    let mut numbers = BTreeMap::new();
-    let mut first = Vec::new();
-    let mut group_of = Vec::new();
-    for (machine, (free, allowed)) in occupied.free.iter().zip(&mixed.allowed).enumerate() {
+    let alike = occupied.free.iter().zip(&mixed.allowed).enumerate();
+    let (groups, group_of) = numbered(alike.map(|(machine, (free, allowed))| {
         let mut devices = free.devices().to_vec();
         devices.sort_unstable();
         let reserved = occupied.rules.is_reserved(machine).then_some(machine);
-        let rules = (allowed, reserved, occupied.is_closed(machine));
-        let alike = (
-            Amounts::of_free(free).to_array(),
-            devices,
-            free.model,
-            rules,
-        );
-        let group = *numbers.entry(alike).or_insert_with(|| {
-            first.push(machine);
-            first.len() - 1
-        });
-        group_of.push(group);
+        let rules = (allowed, reserved, occupied.rules.is_closed(machine));
+        let amounts = Amounts::of_free(free).to_array();
+        (amounts, devices, free.model, rules)
+    }));
+    let mut first = vec![0; groups.len()];
+    for (machine, group) in group_of.iter().enumerate().rev() {
+        first[*group] = machine;
     }
     let steps = (STEPS / first.len().max(1)).clamp(STEPS_EACH.0, STEPS_EACH.1);
     let parts: Vec<&[usize]> = first.chunks(FILLED_TOGETHER).collect();

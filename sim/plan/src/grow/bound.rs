@@ -12,10 +12,11 @@
 
 use super::linear::maximise;
 use crate::budget::Budget;
+use crate::lists::common_divisor;
 use crate::place::bounds::Scale;
 use std::collections::BTreeMap;
 use std::fmt;
-use tepui_core::placement::Dimension;
+use tepui_core::placement::{Dimension, Free, Shape};
 
 /// The most linear programs to solve.
 const PROGRAMS_MAX: usize = 120;
@@ -33,6 +34,21 @@ pub(super) struct Condition {
 }
 
 impl Condition {
+    /// The machines that are `there` and those of a mix of `types` must weigh as much as the tasks.
+    pub(super) fn of_scale(
+        scale: Scale,
+        tasks: &BTreeMap<Shape, usize>,
+        (types, there): (&[Free], &[Free]),
+    ) -> Condition {
+        let weight = |(shape, count): (&Shape, &usize)| scale.of_task(shape) * *count as i64;
+        let room = |free: &Free| scale.of_room(free);
+        Condition {
+            each: types.iter().map(room).collect(),
+            least: tasks.iter().map(weight).sum::<i64>() - there.iter().map(room).sum::<i64>(),
+            because: Because::Tasks(scale),
+        }
+    }
+
     /// The most that one machine adds, but at least 1.
     fn largest(&self) -> i128 {
         i128::from(self.each.iter().copied().fold(1, i64::max))
@@ -213,14 +229,6 @@ fn least_price(conditions: &[Condition], offers: &[Offer], budget: &Budget) -> O
         because: best.map(|condition| condition.because),
         mix: least.fractions,
     })
-}
-
-fn common_divisor(left: i64, right: i64) -> i64 {
-    if right == 0 {
-        left
-    } else {
-        common_divisor(right, left % right)
-    }
 }
 
 /// The type whose number of machines is farthest from a whole number. `None` if all numbers are

@@ -23,7 +23,7 @@ const NEW: &str = "(new)";
 /// cluster with all tasks that have a place.
 pub(super) fn explain(full: &Snapshot, types: &[MachineType], left_out: &mut [LeftOut]) {
     for one in left_out.iter_mut().take(KINDS_MAX) {
-        let constraints = full.constraints.get(&one.of.1).into_iter().flatten();
+        let constraints = full.constraints_of(&one.of.1).iter();
         let fields = constraints.map(|constraint| Arc::clone(&constraint.field));
         let fields: BTreeSet<Arc<str>> = fields.filter(|field| !is_host(field)).collect();
         let demand = Demand {

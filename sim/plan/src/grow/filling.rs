@@ -81,7 +81,7 @@ impl Trial<'_> {
             while has_spare && let Some(number) = wanted.next() {
                 let demand = self.coming[number];
                 at[number] = placer.place(demand).or_else(|| {
-                    let shape = &self.workload.shapes[demand];
+                    let shape = &self.demands[demand].shape;
                     let allows = |place: &usize| {
                         placer.free()[*place].fits(shape)
                             && placer.obstacles(demand, *place).is_empty()

@@ -7,8 +7,9 @@
 //! resource, from the linear program in which a task can be divided.
 
 use super::linear::maximise;
+use crate::place::bounds::Scale;
 use std::array::from_fn;
-use tepui_core::placement::{Free, Shape, WHOLE_GPU_MILLI};
+use tepui_core::placement::{Free, Shape};
 
 /// The search ends after this many steps.
 const STEPS_MAX: usize = 1_500;
@@ -23,29 +24,7 @@ pub(super) type Sizes = [i64; 6];
 
 /// What a task uses.
 pub(super) fn of_task(shape: &Shape) -> Sizes {
-    let shared = 2 * shape.gpu_milli <= WHOLE_GPU_MILLI;
-    [
-        shape.cpu_milli,
-        shape.memory_mib,
-        shape.disk_mib,
-        shape.ports,
-        if shared { 0 } else { i64::from(shape.gpus) },
-        shape.gpu_milli_total(),
-    ]
-}
-
-/// What a machine has free.
-fn of_room(free: &Free) -> Sizes {
-    let devices = free.devices().iter();
-    let mostly_free = devices.clone().filter(|free| 2 * **free > WHOLE_GPU_MILLI);
-    [
-        free.cpu_milli,
-        free.memory_mib,
-        free.disk_mib,
-        free.ports,
-        mostly_free.count() as i64,
-        devices.map(|free| i64::from(*free)).sum(),
-    ]
+    Scale::plain().map(|scale| scale.of_task(shape))
 }
 
 /// The free resources of a machine, and how many tasks it may run.
@@ -59,7 +38,7 @@ pub(super) struct Room {
 impl Room {
     pub(super) fn new(free: &Free, most: Vec<i64>) -> Room {
         Room {
-            sizes: of_room(free),
+            sizes: Scale::plain().map(|scale| scale.of_room(free)),
             most,
         }
     }

@@ -5,7 +5,7 @@ use super::bound::{Because, Condition, Offer, lower_bound};
 use crate::budget::Budget;
 use crate::place::bounds::{least_machines, scales};
 use std::collections::BTreeMap;
-use tepui_core::placement::{Capacity, Free, Shape};
+use tepui_core::placement::{Amounts, Capacity, Free, Shape};
 
 /// The most types of machines. If there are more, amounts are rounded up, which can make the bound
 /// weaker, but not wrong.
@@ -42,19 +42,10 @@ pub(crate) fn kept(
     let alike = groups(machines, held);
     let types: Vec<Free> = alike.iter().map(|(one, _)| Free::all_of(one)).collect();
     let all_held = rooms.iter().zip(held).filter(|(_, held)| **held);
-    let all_held: Vec<&Free> = all_held.map(|(free, _)| free).collect();
+    let all_held: Vec<Free> = all_held.map(|(free, _)| *free).collect();
     let weighed: Vec<Free> = rooms.iter().chain(&types).copied().collect();
-    let conditions = scales(tasks, &weighed).into_iter().map(|scale| {
-        let weights = tasks.iter();
-        let weights = weights.map(|(shape, count)| scale.of_task(shape) * *count as i64);
-        let there = all_held.iter().map(|free| scale.of_room(free));
-        Condition {
-            each: types.iter().map(|free| scale.of_room(free)).collect(),
-            least: weights.sum::<i64>() - there.sum::<i64>(),
-            because: Because::Tasks(scale),
-        }
-    });
-    let mut conditions: Vec<Condition> = conditions.collect();
+    let condition = |scale| Condition::of_scale(scale, tasks, (&types, &all_held));
+    let mut conditions = Vec::from_iter(scales(tasks, &weighed).into_iter().map(condition));
     let part = |one: &Condition| {
         let each = one.each.iter().zip(&alike);
         let all = each.map(|(each, (_, machines))| *each as f64 * machines.len() as f64);
@@ -78,17 +69,11 @@ pub(crate) fn kept(
     let (others, mix) = least.map_or((0, Vec::new()), |least| {
         ((least.price_milli + 999) / 1000, least.mix)
     });
-    let counts = mix
-        .into_iter()
-        .map(|count| (count - 1e-6).ceil().max(0.0) as usize);
-    let counts = counts.chain(std::iter::repeat(0));
+    let count = |kind: usize| mix.get(kind).map_or(0, |all| (all - 1e-6).ceil() as usize);
+    let groups = alike.into_iter().enumerate();
     Kept {
         machines: by_sizes.max(all_held.len() + others as usize),
-        of_type: alike
-            .into_iter()
-            .map(|(_, machines)| machines)
-            .zip(counts)
-            .collect(),
+        of_type: groups.map(|(kind, (_, all))| (all, count(kind))).collect(),
     }
 }
 
@@ -107,7 +92,7 @@ fn types(machines: &[Capacity], held: &[bool], digits: u32) -> Vec<(Capacity, Ve
         let dropped = (i64::BITS - amount.leading_zeros()).saturating_sub(digits);
         (amount + (1 << dropped) - 1) >> dropped << dropped
     };
-    let mut alike: BTreeMap<[i64; 6], (Capacity, Vec<usize>)> = BTreeMap::new();
+    let mut alike: BTreeMap<_, (Capacity, Vec<usize>)> = BTreeMap::new();
     for (number, machine) in machines
         .iter()
         .enumerate()
@@ -120,14 +105,7 @@ fn types(machines: &[Capacity], held: &[bool], digits: u32) -> Vec<(Capacity, Ve
             ports: up(machine.ports),
             ..*machine
         };
-        let key = [
-            rounded.cpu_milli,
-            rounded.memory_mib,
-            rounded.disk_mib,
-            rounded.ports,
-            rounded.gpus as i64,
-            rounded.model.0 as i64,
-        ];
+        let key = (Amounts::of_capacity(&rounded).to_array(), rounded.model);
         let own = alike.entry(key).or_insert_with(|| (rounded, Vec::new()));
         own.1.push(number);
     }

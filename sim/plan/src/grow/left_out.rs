@@ -1,6 +1,7 @@
 //! Tasks that have no place whatever is bought, and the reasons.
 
 use crate::cluster::{Obstacle, Task, amount_alone, amount_in_words};
+use crate::fit::explain::obstacle_in_words;
 use crate::place::Placer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ pub(super) fn add_because(all: &mut Vec<LeftOut>, task: &Task, why: String) {
 /// Explains why one more task has no place: which rules forbid the machines with enough room, or
 /// what is too little on all machines.
 pub(super) fn why_not(placer: &Placer<'_>, number: usize, models: &[String]) -> String {
-    let (free, shape) = (placer.free(), &placer.shapes()[number]);
+    let (free, shape) = (placer.free(), placer.shape(number));
     let roomy = (0..free.len()).filter(|place| free[*place].fits(shape));
     let obstacles = roomy.flat_map(|place| placer.obstacles(number, place));
     let reasons: BTreeSet<String> = obstacles.map(|obstacle| reason(&obstacle)).collect();
@@ -75,9 +76,7 @@ fn reason(obstacle: &Obstacle) -> String {
             format!("what is free of {resource} is reserved for other roles")
         }
         Obstacle::Constraint(constraint) => format!("the constraint {constraint} forbids them"),
-        Obstacle::Limit(role, resource) => {
-            format!("the limit of role {role} on {resource} is reached")
-        }
+        Obstacle::Limit(..) => obstacle_in_words(obstacle),
         Obstacle::Short(resource) => format!("they have too little {resource}"),
         Obstacle::Model => "they have another GPU model".to_owned(),
     }

@@ -8,6 +8,7 @@ use super::moving::AfterMoves;
 use super::question::MachineType;
 use super::tries::Best;
 use crate::cluster::{Machine, Snapshot, Task, is_host};
+use crate::lists::tally;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Amounts;
 
@@ -19,7 +20,7 @@ const TYPES_MAX: usize = 16;
 
 /// The types of machines that can be bought, with one variant for each place into which they can be
 /// put.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Located {
     /// The types that the user listed, or variants of them.
     pub types: Vec<MachineType>,
@@ -37,17 +38,16 @@ impl Located {
     /// machines have.
     #[must_use]
     pub fn new(snapshot: &Snapshot, pending: &[Task], types: &[MachineType]) -> Located {
-        let running = snapshot.running.iter().map(|running| &running.task);
-        let applications = running.chain(pending).map(|task| &task.application);
+        let applications = snapshot
+            .tasks()
+            .chain(pending)
+            .map(|task| &task.application);
         let applications: BTreeSet<_> = applications.collect();
         let constraints = applications.into_iter();
-        let constraints = constraints.filter_map(|one| snapshot.constraints.get(one));
-        let fields = constraints.flatten().map(|one| &*one.field);
+        let constraints = constraints.flat_map(|one| snapshot.constraints_of(one));
+        let fields = constraints.map(|one| &*one.field);
         let fields: BTreeSet<&str> = fields.filter(|field| !is_host(field)).collect();
-        let mut located = Located {
-            types: Vec::new(),
-            of: Vec::new(),
-        };
+        let mut located = Located::default();
         let mut known: BTreeMap<Vec<&str>, Vec<Place>> = BTreeMap::new();
         for (number, kind) in types.iter().enumerate() {
             if types.len() > TYPES_MAX && is_beaten(types, number, &fields) {
@@ -154,17 +154,14 @@ fn is_beaten(types: &[MachineType], number: usize, fields: &BTreeSet<&str>) -> b
 /// All combinations of values that existing machines have for these attributes, those with the
 /// fewest machines first, but at most [`PLACES_MAX`].
 fn places(machines: &[Machine], fields: &[&str]) -> Vec<Place> {
-    let mut counts: BTreeMap<Place, usize> = BTreeMap::new();
-    for machine in machines {
+    let all = machines.iter().map(|machine| {
         let values = fields.iter().filter_map(|field| {
             let value = machine.value(field)?;
             Some(((*field).to_owned(), value.to_owned()))
         });
-        let place: Place = values.collect();
-        if !place.is_empty() {
-            *counts.entry(place).or_insert(0) += 1;
-        }
-    }
+        values.collect::<Place>()
+    });
+    let counts = tally(all.filter(|place| !place.is_empty()));
     let mut places: Vec<(Place, usize)> = counts.into_iter().collect();
     places.sort_by_key(|(_, count)| *count);
     places.truncate(PLACES_MAX);

@@ -11,9 +11,10 @@ use super::trial::{How, QUICK, Trial};
 use super::tries::Arrange;
 use crate::cluster::{Demand, Running, Snapshot, Task, is_host};
 use crate::compact::moves::Move;
+use crate::fit::Occupied;
 use crate::place::{Crowd, Placement};
 use std::collections::BTreeSet;
-use tepui_core::placement::Policy;
+use tepui_core::placement::{Devices, Policy};
 
 /// How many moves are allowed, one number after another. Few moves are worth more than the last
 /// saving.
@@ -108,11 +109,8 @@ pub fn room_for_daemons(
         let hosts = (0..snapshot.machines.len()).filter(|machine| !rules.waits(*machine, &tenant));
         let mut hosts = hosts.filter(|machine| tried.insert((*machine, &task.application)));
         let found = hosts.find(|machine| clear(&mut crowd, (first + number, *machine), may_leave));
-        after.running.extend(found.map(|machine| Running {
-            task: task.clone(),
-            machine,
-            ..Running::default()
-        }));
+        let start = |machine| Running::new(task.clone(), machine, Devices::default());
+        after.running.extend(found.map(start));
     }
     let leave: Vec<usize> = (0..first)
         .filter(|one| crowd.machine_of(*one).is_none())
@@ -237,7 +235,7 @@ pub(super) fn least_with_moves(
 pub(super) fn movable(snapshot: &Snapshot) -> Vec<usize> {
     let daemons = snapshot.daemons();
     let stays = |application: &str| {
-        let mut all = snapshot.constraints.get(application).into_iter().flatten();
+        let mut all = snapshot.constraints_of(application).iter();
         daemons.contains(application) || all.any(|one| !one.is_fixed() && !is_host(&one.field))
     };
     let all = snapshot.running.iter().enumerate();
@@ -251,36 +249,14 @@ pub(super) fn in_order(
     snapshot: &Snapshot,
     moves: impl Iterator<Item = (usize, Placement)>,
 ) -> (Vec<Move>, Vec<Move>) {
-    let moves = moves.map(|(task, at)| Move {
-        task,
-        from: snapshot.running[task].machine,
-        to: at.place,
-        devices: at.devices,
-    });
+    let moves = moves.map(|(task, at)| Move::new(task, snapshot.running[task].machine, at));
     // A task that was taken from a machine may get its place back.
     let mut waiting: Vec<Move> = moves.filter(|step| step.from != step.to).collect();
     let (mut done, mut state, mut before) = (Vec::new(), None, usize::MAX);
     while (1..before).contains(&waiting.len()) {
         before = waiting.len();
-        let (free, rules) = state.get_or_insert_with(|| (snapshot.free(), snapshot.rules()));
-        done.extend(waiting.extract_if(.., |step| {
-            let (running, there) = (&snapshot.running[step.task], &mut free[step.to]);
-            let (shape, tenant) = (
-                &running.task.shape,
-                rules.tenant(&Demand::of(&running.task)),
-            );
-            let mut gpus = there.devices().iter().enumerate();
-            let has_gpus =
-                gpus.all(|(bit, left)| step.devices.0 >> bit & 1 == 0 || *left >= shape.gpu_milli);
-            let is_possible = has_gpus && rules.allows(step.to, there, &tenant);
-            if is_possible {
-                there.take(shape, step.devices);
-                rules.add(step.to, &tenant);
-                free[step.from].give_back(shape, running.devices);
-                rules.remove(step.from, &tenant);
-            }
-            is_possible
-        }));
+        let state = state.get_or_insert_with(|| Occupied::of(snapshot));
+        done.extend(waiting.extract_if(.., |step| step.make(&snapshot.running[step.task], state)));
     }
     (done, waiting)
 }

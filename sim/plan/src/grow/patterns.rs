@@ -14,8 +14,9 @@ use super::apart::{Counts, limits};
 use super::bound::{Because, Condition, LowerBound, Offer, lower_bound};
 use super::heaviest::{Load, Room, Sizes, heaviest, of_task};
 use super::linear::maximise;
-use super::question::Question;
+use super::question::{MachineType, Question};
 use crate::budget::Budget;
+use crate::lists::numbered;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Free, Shape, on_machine};
@@ -122,20 +123,14 @@ impl Patterns {
         there.retain(|room, _| !room.is_full());
         let dearest = question.types.iter().map(|kind| kind.price_milli).max();
         let dearest = dearest.unwrap_or(0).max(1) as f64;
-        let mut offered: Vec<(Room, f64)> = Vec::new();
-        let of_type = question.types.iter().map(|kind| {
-            let room = room(&Free::all_of(&kind.capacity), None);
-            let price = kind.price_milli as f64 / dearest;
-            let known = offered.iter().position(|(other, _)| *other == room);
-            let at = known.unwrap_or(offered.len());
-            match offered.get_mut(at) {
-                Some((_, lowest)) => *lowest = lowest.min(price),
-                None => offered.push((room, price)),
-            }
-            at
-        });
+        let empty = |kind: &MachineType| room(&Free::all_of(&kind.capacity), None);
+        let (rooms, of_type) = numbered(question.types.iter().map(empty));
+        let mut offered: Vec<_> = rooms.into_iter().map(|room| (room, f64::MAX)).collect();
+        for (kind, at) in question.types.iter().zip(&of_type) {
+            offered[*at].1 = offered[*at].1.min(kind.price_milli as f64 / dearest);
+        }
         Patterns {
-            of_type: of_type.collect(),
+            of_type,
             kinds: counts
                 .iter()
                 .map(|((shape, _), _)| of_task(shape))

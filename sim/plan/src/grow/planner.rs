@@ -13,6 +13,7 @@ use super::tries::Best;
 use super::{NotEnough, Plan, Point, elsewhere};
 use crate::budget::Budget;
 use crate::cluster::{Daemons, Running, Snapshot, Task};
+use crate::lists::total;
 use crate::place::Crowd;
 use crate::place::bounds::scales;
 use std::borrow::Cow;
@@ -62,8 +63,7 @@ impl<'a> Prepared<'a> {
             capacity: daemons.beside(kind.machine()).capacity,
             ..kind.clone()
         });
-        let running = question.snapshot.running.iter().map(|one| &one.task);
-        let all = running.chain(question.pending);
+        let all = question.snapshot.tasks().chain(question.pending);
         Prepared {
             question: *question,
             growing: all.filter(|task| !is_daemon(task)).collect(),
@@ -289,7 +289,7 @@ impl<'a> Planner<'a> {
             }
         }
         hopeless.pop_first().map_or(Ok(()), |(number, why)| {
-            let shape = trial.workload.shapes[trial.coming[number]];
+            let shape = trial.demands[trial.coming[number]].shape;
             Err(NotEnough::TooLarge { shape, why })
         })
     }
@@ -312,15 +312,7 @@ pub(super) fn least(question: &Question<'_>, tasks: &[&Task]) -> Option<Least> {
     let mut conditions = share_left(question, tasks);
     conditions.extend(apart::conditions(question, &wanted));
     for scale in scales(&counts, &[&types[..], &there].concat()) {
-        let need = counts
-            .iter()
-            .map(|(shape, count)| scale.of_task(shape) * *count as i64);
-        let room = there.iter().map(|free| scale.of_room(free));
-        conditions.push(Condition {
-            each: types.iter().map(|free| scale.of_room(free)).collect(),
-            least: need.sum::<i64>() - room.sum::<i64>(),
-            because: Because::Tasks(scale),
-        });
+        conditions.push(Condition::of_scale(scale, &counts, (&types, &there)));
     }
     let mut conditions = strongest(&conditions);
     let bound = sharpened(question, &wanted, &mut conditions)?;
@@ -329,13 +321,11 @@ pub(super) fn least(question: &Question<'_>, tasks: &[&Task]) -> Option<Least> {
 
 /// The conditions that follow from the headroom in percent. They are also enough for it.
 fn share_left(question: &Question<'_>, tasks: &[&Task]) -> Vec<Condition> {
-    let (percent, mut need) = (question.headroom.percent, Amounts::default());
+    let percent = question.headroom.percent;
     if percent == 0 {
         return Vec::new();
     }
-    for task in tasks {
-        need += Amounts::of_shape(&task.shape);
-    }
+    let need = total(tasks.iter().map(|task| Amounts::of_shape(&task.shape)));
     let (capacity, free) = sums(question.snapshot);
     let (capacity, free) = (capacity.amounts, free.amounts);
     let condition = |dimension: Dimension| {

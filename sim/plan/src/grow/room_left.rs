@@ -1,13 +1,16 @@
 //! Finds places for tasks on the existing machines, without moves.
 
 use super::kinds::Growth;
+use super::site::open;
 use super::tries::Arrange;
 use crate::budget::Budget;
 use crate::cluster::{Demand, Rules, Snapshot, Task};
+use crate::lists::numbered;
 use crate::place::bounds::{by_shape, least_machines};
 use crate::place::{Piece, Placement, Placer, failed_first, place_all};
-use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::placement::{Free, Measure, Policy, Shape};
+use std::collections::BTreeSet;
+use std::iter::repeat_n;
+use tepui_core::placement::{Measure, Policy};
 
 /// The largest growth to try, in percent.
 const PERCENT_MAX: i64 = 10_000;
@@ -46,10 +49,8 @@ fn methods(policies: &[Policy], together: bool) -> impl Iterator<Item = Method> 
 
 /// If this is false, no placement has room for all of these tasks.
 fn may_fit(snapshot: &Snapshot, tasks: &[&Task]) -> bool {
-    let all = snapshot.free().into_iter().zip(&snapshot.machines);
-    let open = all.filter_map(|(free, machine)| (!machine.closed).then_some(free));
     let tasks = by_shape(tasks.iter().map(|task| &task.shape));
-    least_machines(&tasks, &open.collect::<Vec<Free>>(), 0).is_some()
+    least_machines(&tasks, &open(snapshot), 0).is_some()
 }
 
 /// Places for all `tasks` on a snapshot with these rules.
@@ -59,21 +60,13 @@ fn place(
     ((policy, order, together), (measure, seed)): (Method, (&Measure, u64)),
     budget: &Budget,
 ) -> Option<Vec<Placement>> {
-    let (mut known, mut tenants, mut kinds) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for copies in tasks.chunk_by(|left, right| std::ptr::eq(*left, *right)) {
-        let demand = match rules.is_plain() {
-            true => Demand::from(copies[0].shape),
-            false => Demand::of(copies[0]),
-        };
-        let kind = known.entry(demand).or_insert_with_key(|demand| {
-            tenants.push(rules.tenant(demand));
-            tenants.len() - 1
-        });
-        kinds.extend(copies.iter().map(|_| *kind));
-    }
-    let shapes: Vec<Shape> = tenants.iter().map(|one| *one.shape()).collect();
-    let start = Placer::new(policy, snapshot.free(), &shapes, measure, seed);
-    let start = start.ruled(rules.clone(), tenants);
+    let copies = tasks.chunk_by(|left, right| std::ptr::eq(*left, *right));
+    let (demands, kinds) = numbered(copies.clone().map(|all| rules.relevant(Demand::of(all[0]))));
+    let kinds = copies
+        .zip(kinds)
+        .flat_map(|(all, kind)| repeat_n(kind, all.len()));
+    let (kinds, cluster) = (Vec::from_iter(kinds), (snapshot.free(), rules.clone()));
+    let start = Placer::ruled(cluster, &demands, (measure, policy, seed));
     let (order, mut found) = (order.order(tasks, &snapshot.constraints), None);
     let tries = if together { 1 } else { ORDERS_MAX };
     let kind = |task: usize| kinds[task];
@@ -141,10 +134,8 @@ pub fn mix_left(
     budget: &Budget,
 ) -> Option<MixLeft> {
     let (daemons, rules) = (snapshot.daemons(), snapshot.rules());
-    let running = snapshot.running.iter().map(|running| &running.task);
-    let usual: Vec<&Task> = running
-        .filter(|task| !daemons.contains(&task.application))
-        .collect();
+    let is_usual = |task: &&Task| !daemons.contains(&task.application);
+    let usual: Vec<&Task> = snapshot.tasks().filter(is_usual).collect();
     usual.first()?;
     let more = |percent: i64| Growth::new(usual.iter().copied()).up_to(1000 + 10 * percent);
     let may_fit = |percent| may_fit(snapshot, &more(percent));

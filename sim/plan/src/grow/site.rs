@@ -51,13 +51,9 @@ impl Site {
     pub(super) fn snapshot(&self, question: &Question<'_>, tasks: &[&Task]) -> Snapshot {
         let mut all = question.snapshot.clone();
         all.machines.extend(self.machines(question));
-        let placed = tasks.iter().zip(&self.placed);
-        all.running.extend(placed.map(|(task, at)| Running {
-            task: (*task).clone(),
-            machine: at.place,
-            devices: at.devices,
-            pinned: false,
-        }));
+        let placed = self.placed.iter().zip(tasks);
+        let placed = placed.map(|(at, task)| Running::new((*task).clone(), at.place, at.devices));
+        all.running.extend(placed);
         all
     }
 }

@@ -11,10 +11,12 @@ use super::moving::{in_order, movable};
 use super::question::Question;
 use super::site::Site;
 use super::tries::Arrange;
-use crate::cluster::{Demand, Snapshot, Task, Workload};
+use crate::cluster::{Demand, Snapshot, Task};
+use crate::lists::numbered;
 use crate::place::{Piece, Placement, Placer, failed_first, place_all};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::iter::repeat_n;
 use tepui_core::placement::Policy;
 
 /// If tasks have no place, their kinds are moved to the front of the order, at most this many times
@@ -35,8 +37,8 @@ pub(super) struct Trial<'a> {
     pub(super) how: How<'a>,
     /// The cluster before the new tasks are placed. Each try replaces its bought machines.
     cluster: RefCell<Snapshot>,
-    /// Has only the demands of the tasks.
-    pub(super) workload: Workload,
+    /// The different demands of the tasks.
+    pub(super) demands: Vec<Demand>,
     /// The demand of each new task, and then of each task that must fit as headroom.
     pub(super) coming: Vec<usize>,
     /// How many of `coming` are new tasks.
@@ -108,26 +110,15 @@ impl<'a> Trial<'a> {
         how: How<'a>,
     ) -> Trial<'a> {
         let (cluster, new) = (site.snapshot(&question, tasks), &tasks[site.placed.len()..]);
-        let is_plain = cluster.rules().is_plain();
-        let mut workload = Workload::new(Vec::new(), Vec::new(), Vec::new());
-        let mut numbers: BTreeMap<Demand, usize> = BTreeMap::new();
-        let mut number = |demand: Demand| {
-            // Without rules, roles and applications make no difference.
-            let plain = is_plain.then(|| Demand::from(demand.shape));
-            let known = numbers.entry(plain.unwrap_or(demand));
-            *known.or_insert_with_key(|demand| {
-                workload.shapes.push(demand.shape);
-                workload.demands.push(demand.clone());
-                workload.demands.len() - 1
-            })
-        };
-        let mut coming: Vec<usize> = new.iter().map(|task| number(Demand::of(task))).collect();
-        for (demand, count) in &question.headroom.shapes {
-            coming.extend(std::iter::repeat_n(number(demand.clone()), *count));
-        }
         let movable = (how.moves > 0).then(|| movable(question.snapshot));
-        let movable = movable.into_iter().flatten();
-        let movable = movable.map(|one| (one, number(Demand::of(&cluster.running[one].task))));
+        let (movable, rules) = (movable.unwrap_or_default(), cluster.rules());
+        let headroom = question.headroom.shapes.iter();
+        let headroom = headroom.flat_map(|(demand, count)| repeat_n(demand.clone(), *count));
+        let all = new.iter().copied().map(Demand::of).chain(headroom);
+        let running = movable.iter().map(|one| &cluster.running[*one].task);
+        let all = all.chain(running.map(Demand::of));
+        let (demands, mut coming) = numbered(all.map(|one| rules.relevant(one)));
+        let running = coming.split_off(coming.len() - movable.len());
         let mut orders = Vec::new();
         for arrange in how.orders {
             let order = arrange.order(new, &cluster.constraints);
@@ -140,7 +131,7 @@ impl<'a> Trial<'a> {
         // The first answer needs a trial also if the budget has ended.
         let _ = (question.budget).spend(80 * (cluster.running.len() + new.len()) as u64);
         Trial {
-            movable: movable.collect(),
+            movable: movable.into_iter().zip(running).collect(),
             most: left.collect(),
             new: new.len(),
             cluster: RefCell::new(cluster),
@@ -148,7 +139,7 @@ impl<'a> Trial<'a> {
             question,
             site,
             how,
-            workload,
+            demands,
             coming,
             orders,
         }
@@ -166,17 +157,8 @@ impl<'a> Trial<'a> {
         let (question, mut cluster) = (&self.question, self.cluster.borrow_mut());
         cluster.machines.truncate(question.snapshot.machines.len());
         cluster.machines.extend(site.machines(question));
-        let (rules, shapes) = (cluster.rules(), &self.workload.shapes);
-        let tenants = self.workload.demands.iter().map(|one| rules.tenant(one));
-        let (tenants, free) = (tenants.collect(), cluster.free());
-        Placer::new(
-            self.how.policy,
-            free,
-            shapes,
-            question.measure,
-            question.seed,
-        )
-        .ruled(rules, tenants)
+        let by = (question.measure, self.how.policy, question.seed);
+        Placer::ruled((cluster.free(), cluster.rules()), &self.demands, by)
     }
 
     /// Counts the work of a placer. Its result is used also if the budget ends with that.

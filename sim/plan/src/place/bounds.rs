@@ -9,6 +9,7 @@
 //! for bin packing problems", 2001, for the general form). And a machine holds only a whole number
 //! of tasks above a given size.
 
+use crate::lists::{evenly, tally};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tepui_core::placement::{Free, Models, Shape, WHOLE_GPU_MILLI};
@@ -93,9 +94,7 @@ impl Rounding {
 
     fn of_room(self, size: i64) -> i64 {
         match self {
-            Rounding::Large { small, full } if size > full - small => full,
-            Rounding::Large { small, .. } if size >= small => size,
-            Rounding::Large { .. } => 0,
+            Rounding::Large { .. } => self.of_item(size),
             Rounding::Count(least) => size / least,
         }
     }
@@ -130,6 +129,18 @@ impl Quantity {
 }
 
 impl Scale {
+    /// The scale that rounds nothing, for each quantity.
+    pub(crate) fn plain() -> [Scale; 6] {
+        QUANTITIES.map(|quantity| Scale {
+            among: Among::All,
+            quantity,
+            rounding: Rounding::Large {
+                small: 0,
+                full: i64::MAX,
+            },
+        })
+    }
+
     /// The weight of a task.
     #[must_use]
     pub fn of_task(&self, shape: &Shape) -> i64 {
@@ -245,21 +256,15 @@ fn roundings(sizes: &BTreeSet<i64>, full: i64) -> impl Iterator<Item = Rounding>
         .chain(as_large)
         .filter(|small| *small > 0 && 2 * small <= full)
         .collect();
-    let small = [0].into_iter().chain(some_of(&small));
+    let small = evenly(Vec::from_iter(small), THRESHOLDS_MAX);
+    let small = [0].into_iter().chain(small);
     let large = small.map(move |small| Rounding::Large { small, full });
-    large.chain(some_of(sizes).map(Rounding::Count))
-}
-
-/// At most [`THRESHOLDS_MAX`] of the sizes, including the smallest and the largest.
-fn some_of(sizes: &BTreeSet<i64>) -> impl Iterator<Item = i64> + use<> {
-    let sizes: Vec<i64> = sizes.iter().copied().collect();
-    let count = sizes.len().min(THRESHOLDS_MAX);
-    let last = sizes.len().saturating_sub(1);
-    (0..count).map(move |index| sizes[index * last / (count - 1).max(1)])
+    let sizes = sizes.iter().copied().collect();
+    large.chain(evenly(sizes, THRESHOLDS_MAX).map(Rounding::Count))
 }
 
 /// A lower bound for the number of machines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bound {
     /// At least this many machines are needed.
     pub machines: usize,
@@ -276,10 +281,7 @@ pub fn least_machines(
     rooms: &[Free],
     pending: usize,
 ) -> Option<Bound> {
-    let mut best = Bound {
-        machines: 0,
-        by: None,
-    };
+    let mut best = Bound::default();
     let mut by_model: BTreeMap<Models, usize> = BTreeMap::new();
     for scale in scales(tasks, rooms) {
         let machines = least_by(&scale, tasks, rooms, pending)?;
@@ -339,9 +341,5 @@ fn least_by(
 
 /// How many tasks of each shape there are.
 pub fn by_shape<'a>(shapes: impl IntoIterator<Item = &'a Shape>) -> BTreeMap<Shape, usize> {
-    let mut counts = BTreeMap::new();
-    for shape in shapes {
-        *counts.entry(*shape).or_insert(0) += 1;
-    }
-    counts
+    tally(shapes.into_iter().copied())
 }

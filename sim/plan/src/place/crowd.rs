@@ -13,6 +13,7 @@ pub use aside::{Piece, place_all};
 use super::failed_first;
 use crate::budget::Budget;
 use crate::cluster::{Demand, Rules, Snapshot, Task, Tenant};
+use crate::lists::{numbered, total};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::{Amounts, Devices, Free, Shape};
@@ -79,24 +80,14 @@ impl Crowd {
     /// The running tasks of a snapshot, followed by the waiting ones. No task may be pushed aside.
     #[must_use]
     pub fn new(snapshot: &Snapshot, waiting: &[Task]) -> Crowd {
-        let mut total = Amounts::default();
-        for machine in &snapshot.machines {
-            total += Amounts::of_capacity(&machine.capacity);
-        }
-        let rules = snapshot.rules();
-        let running = snapshot.running.iter();
-        let running = running.map(|one| (&one.task, Some((one.machine, one.devices))));
-        let (mut tenants, mut known) = (Vec::new(), BTreeMap::new());
-        let tasks = running.chain(waiting.iter().map(|task| (task, None)));
-        let tasks = tasks.map(|(task, at)| {
-            let kind = known.entry(Demand::of(task)).or_insert_with_key(|demand| {
-                tenants.push(rules.tenant(demand));
-                tenants.len() - 1
-            });
-            (*kind, at)
-        });
-        let tasks = tasks.unzip();
-        Crowd::of(snapshot.free(), (rules, tenants), tasks, &total)
+        let machines = snapshot.machines.iter();
+        let total = total(machines.map(|one| Amounts::of_capacity(&one.capacity)));
+        let (running, rules) = (snapshot.running.iter(), snapshot.rules());
+        let (demands, kind_of) = numbered(snapshot.tasks().chain(waiting).map(Demand::of));
+        let tenants = demands.iter().map(|one| rules.tenant(one)).collect();
+        let at = running.map(|one| Some((one.machine, one.devices)));
+        let at = at.chain(waiting.iter().map(|_| None)).collect();
+        Crowd::of(snapshot.free(), (rules, tenants), (kind_of, at), &total)
     }
 
     /// `free` and `rules` must count the tasks that have a place. Sizes are parts of `total`.
@@ -210,7 +201,7 @@ impl Crowd {
         let (_, devices) = home.unwrap_or((machine, free.usual_devices(shape)));
         let mut gpus = free.devices().iter().enumerate();
         let goes = gpus.all(|(gpu, free)| devices.0 >> gpu & 1 == 0 || *free >= shape.gpu_milli)
-            && self.moving(task, |crowd| crowd.allows(task, machine));
+            && self.allows(task, machine);
         if goes {
             self.change(task, Some((machine, devices)));
         }
@@ -227,18 +218,15 @@ impl Crowd {
         &self.kinds[self.kind_of[task]]
     }
 
-    /// Calls `look` while constraints count a task as about to leave its machine.
-    fn moving<T>(&mut self, task: usize, look: impl FnOnce(&Crowd) -> T) -> T {
-        let (kind, from) = (self.kind_of[task], self.machine_of(task));
-        self.rules.replace(&self.kinds[kind].tenant, from);
-        let seen = look(self);
-        self.rules.replace(&self.kinds[kind].tenant, None);
-        seen
+    /// Whether a constraint keeps a task, which is about to leave its machine, off another one.
+    fn waits(&self, task: usize, machine: usize) -> bool {
+        (self.rules).waits_to_move(machine, &self.kind(task).tenant, self.machine_of(task))
     }
 
     fn allows(&self, task: usize, machine: usize) -> bool {
         self.open[machine]
-            && (self.rules).allows(machine, &self.free[machine], &self.kind(task).tenant)
+            && (self.rules).has_room(machine, &self.free[machine], &self.kind(task).tenant)
+            && !self.waits(task, machine)
             && self.machine_of(task) != Some(machine)
     }
 
@@ -262,7 +250,7 @@ impl Crowd {
             return true;
         }
         let may_push = budget.spend(20 + self.room.len() as u64 / 3);
-        if let Some(machine) = self.moving(task, |crowd| crowd.tightest(task)) {
+        if let Some(machine) = self.tightest(task) {
             return self.try_go(task, machine);
         }
         if depth == 0 || self.effort == 0 || !may_push {
@@ -352,11 +340,9 @@ impl Crowd {
         }
         let options = kinds.into_iter().map(|(kind, task)| {
             let least = first.get(&kind).copied().unwrap_or(0);
-            let options: Vec<usize> = self.moving(task, |crowd| {
-                let all = least..crowd.room.len();
-                let all = all.filter(|one| crowd.room[*one] >= crowd.kinds[kind].size);
-                all.filter(|one| crowd.allows(task, *one)).collect()
-            });
+            let all =
+                (least..self.room.len()).filter(|one| self.room[*one] >= self.kinds[kind].size);
+            let options: Vec<usize> = all.filter(|one| self.allows(task, *one)).collect();
             (options, kind, task)
         });
         let hardest = options.min_by_key(|(options, ..)| options.len());

@@ -51,12 +51,10 @@ impl Snapshot {
             let task = arrivals.tasks[arrival].clone();
             match placer.place(arrivals.shape_of[arrival]) {
                 None => pending.push(task),
-                Some(placement) => self.running.push(Running {
-                    task,
-                    machine: order.machines[placement.place],
-                    devices: placement.devices,
-                    pinned: false,
-                }),
+                Some(at) => {
+                    let machine = order.machines[at.place];
+                    self.running.push(Running::new(task, machine, at.devices));
+                }
             }
         }
         let running = &mut self.running;

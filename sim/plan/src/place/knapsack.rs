@@ -9,7 +9,8 @@
 //! `grow::heaviest`, is separate: it works with sums of resources only.
 
 use crate::cluster::{Rules, Tenant};
-use tepui_core::placement::{Amounts, Devices, Free, GPUS_MAX, Shape};
+use crate::lists::common_divisor;
+use tepui_core::placement::{Amounts, Devices, Free, GPUS_MAX};
 
 /// The most entries in the table of free amounts that the search has seen.
 const SEEN_MAX: usize = 1 << 14;
@@ -17,10 +18,8 @@ const SEEN_MAX: usize = 1 << 14;
 /// Tasks of one kind that may be added to the machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Item<'a> {
-    /// What each task requests.
-    pub shape: &'a Shape,
-    /// The role and the application of the tasks, if there are any rules.
-    pub tenant: Option<&'a Tenant>,
+    /// What each task requests, with its role and its application.
+    pub tenant: &'a Tenant,
     /// The value of each task. It must depend only on the resources that the task requests.
     pub worth: i64,
     /// The index in `stocks` of the number of tasks that are left. Several items may share one
@@ -31,8 +30,6 @@ pub struct Item<'a> {
 /// The best mix of tasks that was found.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filled {
-    /// How many tasks of each item the mix has.
-    pub counts: Vec<i64>,
     /// The value of all tasks of the mix.
     pub worth: i64,
     /// The free resources of the machine after adding the mix.
@@ -59,7 +56,6 @@ struct Search<'a> {
     items: &'a [Item<'a>],
     rests: Vec<Rest>,
     stocks: Vec<i64>,
-    counts: Vec<i64>,
     worth: i64,
     best: Filled,
     /// No mix is worth more than this, so a mix with this value ends the search.
@@ -78,13 +74,13 @@ struct Search<'a> {
 /// the search ends before because it has taken `steps` steps.
 #[must_use]
 pub fn fill(
-    rules: Option<&mut Rules>,
+    rules: &mut Rules,
     (machine, free): (usize, &Free),
     items: &[Item<'_>],
     stocks: &[i64],
     steps: usize,
 ) -> Filled {
-    let rules = rules.filter(|rules| rules.is_restricted(machine));
+    let rules = rules.is_restricted(machine).then_some(rules);
     let rests = rests(items, stocks);
     let mut shared = vec![0; stocks.len()];
     items.iter().for_each(|item| shared[item.stock] += 1);
@@ -100,10 +96,8 @@ pub fn fill(
         free: *free,
         items,
         stocks: stocks.to_vec(),
-        counts: vec![0; items.len()],
         worth: 0,
         best: Filled {
-            counts: vec![0; items.len()],
             worth: 0,
             left: *free,
         },
@@ -121,25 +115,17 @@ fn rests(items: &[Item<'_>], stocks: &[i64]) -> Vec<Rest> {
     let mut rests = vec![Rest::default(); items.len() + 1];
     for (index, item) in items.iter().enumerate().rev() {
         let mut rest = rests[index + 1];
-        let asked = Amounts::of_shape(item.shape).to_array();
+        let asked = Amounts::of_shape(item.tenant.shape()).to_array();
         for (per_unit, asked) in rest.per_unit.iter_mut().zip(asked) {
             *per_unit = per_unit.max(item.worth as f64 / asked as f64);
         }
         let all = item.worth.saturating_mul(stocks[item.stock].max(0));
         rest.all = rest.all.saturating_add(all);
         rest.step = common_divisor(rest.step, item.worth);
-        rest.uses_gpus |= item.shape.gpus > 0;
+        rest.uses_gpus |= item.tenant.shape().gpus > 0;
         rests[index] = rest;
     }
     rests
-}
-
-fn common_divisor(left: i64, right: i64) -> i64 {
-    if right == 0 {
-        left
-    } else {
-        common_divisor(right, left % right)
-    }
 }
 
 impl Rest {
@@ -166,7 +152,6 @@ impl Search<'_> {
         }
         self.steps -= 1;
         if self.worth > self.best.worth {
-            self.best.counts.clone_from(&self.counts);
             (self.best.worth, self.best.left) = (self.worth, self.free);
         }
         let Some(index) = (from..self.items.len()).find(|index| self.fits(*index)) else {
@@ -193,33 +178,31 @@ impl Search<'_> {
         if self.stocks[item.stock] <= 0 {
             return false;
         }
-        match (&self.rules, item.tenant) {
-            (Some(rules), Some(tenant)) => rules.has_room(self.machine, &self.free, tenant),
-            _ => self.free.fits(item.shape),
+        match &self.rules {
+            Some(rules) => rules.has_room(self.machine, &self.free, item.tenant),
+            None => self.free.fits(item.tenant.shape()),
         }
     }
 
     fn take(&mut self, index: usize) -> Devices {
         let item = &self.items[index];
-        let devices = self.free.usual_devices(item.shape);
-        self.free.take(item.shape, devices);
-        if let (Some(rules), Some(tenant)) = (&mut self.rules, item.tenant) {
-            rules.add(self.machine, tenant);
+        let devices = self.free.usual_devices(item.tenant.shape());
+        self.free.take(item.tenant.shape(), devices);
+        if let Some(rules) = &mut self.rules {
+            rules.add(self.machine, item.tenant);
         }
         self.stocks[item.stock] -= 1;
-        self.counts[index] += 1;
         self.worth += item.worth;
         devices
     }
 
     fn give_back(&mut self, index: usize, devices: Devices) {
         let item = &self.items[index];
-        self.free.give_back(item.shape, devices);
-        if let (Some(rules), Some(tenant)) = (&mut self.rules, item.tenant) {
-            rules.remove(self.machine, tenant);
+        self.free.give_back(item.tenant.shape(), devices);
+        if let Some(rules) = &mut self.rules {
+            rules.remove(self.machine, item.tenant);
         }
         self.stocks[item.stock] += 1;
-        self.counts[index] -= 1;
         self.worth -= item.worth;
     }
 

@@ -1,7 +1,8 @@
 //! Places tasks on machines, one after another, by a policy.
 
 use super::tournament::{NOWHERE, Tournament};
-use crate::cluster::{Demand, Obstacle, Rules, Task, Tenant, Workload};
+use crate::cluster::roles::Roles;
+use crate::cluster::{Demand, Machine, Obstacle, Rules, Task, Tenant, Workload};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Devices, Free, Measure, Policy, Shape};
 use tepui_core::rng::SplitMix64;
@@ -27,9 +28,9 @@ pub struct Placement {
 pub struct Placer<'a> {
     policy: Policy,
     measure: &'a Measure,
-    shapes: &'a [Shape],
-    /// The rules, and the tenant of each shape. `None` if every task may use every machine.
-    pub(super) rules: Option<(Rules, Vec<Tenant>)>,
+    pub(super) rules: Rules,
+    /// The tenant of each shape.
+    pub(super) tenants: Vec<Tenant>,
     /// The free resources of each machine. Among machines with equal scores, the first one in this
     /// order gets the task.
     free: Vec<Free>,
@@ -55,16 +56,28 @@ impl<'a> Placer<'a> {
     pub fn new(
         policy: Policy,
         free: Vec<Free>,
-        shapes: &'a [Shape],
+        shapes: &[Shape],
         measure: &'a Measure,
         seed: u64,
+    ) -> Placer<'a> {
+        let (any, roles) = (Machine::default(), Roles::default());
+        let rules = Rules::new(free.iter().map(|_| &any), &roles, &BTreeMap::new());
+        let demands: Vec<Demand> = shapes.iter().copied().map(Demand::from).collect();
+        Placer::ruled((free, rules), &demands, (measure, policy, seed))
+    }
+
+    /// The same with rules that count the tasks that run already, and the demand of each shape.
+    pub(crate) fn ruled(
+        (free, rules): (Vec<Free>, Rules),
+        demands: &[Demand],
+        (measure, policy, seed): (&'a Measure, Policy, u64),
     ) -> Placer<'a> {
         let fragments: Vec<i64> = free.iter().map(|free| measure.of(free)).collect();
         Placer {
             policy,
             measure,
-            shapes,
-            rules: None,
+            tenants: demands.iter().map(|one| rules.tenant(one)).collect(),
+            rules,
             fragment: fragments.iter().sum(),
             fragments,
             trees: BTreeMap::new(),
@@ -82,23 +95,16 @@ impl<'a> Placer<'a> {
     /// Some of a workload's machines, without tasks but with all rules of the workload. Among
     /// machines with equal scores, the first one in `machines` gets the task.
     pub fn of(
-        workload: &'a Workload,
+        workload: &Workload,
         machines: &[usize],
         measure: &'a Measure,
         policy: Policy,
         seed: u64,
     ) -> Placer<'a> {
+        let some = machines.iter().map(|place| &workload.machines[*place]);
+        let rules = Rules::new(some, &workload.roles, &workload.constraints);
         let free = workload.free(machines);
-        let mut placer = Placer::new(policy, free, &workload.shapes, measure, seed);
-        placer.rules = workload.rules(machines);
-        placer
-    }
-
-    /// Adds rules that count the tasks that run already, and the tenant of each shape.
-    #[must_use]
-    pub fn ruled(mut self, rules: Rules, tenants: Vec<Tenant>) -> Placer<'a> {
-        self.rules = Some((rules, tenants));
-        self
+        Placer::ruled((free, rules), &workload.demands, (measure, policy, seed))
     }
 
     /// The free resources of each machine, in order.
@@ -107,19 +113,17 @@ impl<'a> Placer<'a> {
         &self.free
     }
 
-    /// All shapes.
+    /// What a task of one of the shapes requests.
     #[must_use]
-    pub fn shapes(&self) -> &'a [Shape] {
-        self.shapes
+    pub fn shape(&self, shape: usize) -> &Shape {
+        self.tenants[shape].shape()
     }
 
     /// Whether something other than used resources keeps tasks of a shape off a machine now.
     #[must_use]
     pub fn is_forbidden(&self, shape: usize, place: usize) -> bool {
-        let (asked, model) = (&self.shapes[shape], self.free[place].model);
-        let by_rules = self.rules.as_ref().is_some_and(|(rules, tenants)| {
-            rules.is_closed(place) || rules.waits(place, &tenants[shape])
-        });
+        let (asked, model) = (self.shape(shape), self.free[place].model);
+        let by_rules = self.rules.is_closed(place) || self.rules.waits(place, &self.tenants[shape]);
         self.closed[place] || by_rules || asked.gpus > 0 && !asked.models.allow(model)
     }
 
@@ -157,21 +161,11 @@ impl<'a> Placer<'a> {
         Some(found)
     }
 
-    /// Whether constraints decide where tasks of a shape may run.
-    #[must_use]
-    pub fn is_constrained(&self, shape: usize) -> bool {
-        let tenants = self.rules.as_ref().map(|(_, tenants)| tenants);
-        tenants.is_some_and(|tenants| tenants[shape].is_constrained())
-    }
-
     /// Why one more task of a shape may not run on a machine. Whether the machine was closed by
     /// [`Placer::close`] does not count.
     #[must_use]
     pub fn obstacles(&self, shape: usize, place: usize) -> Vec<Obstacle> {
-        match &self.rules {
-            None => Vec::new(),
-            Some((rules, tenants)) => rules.obstacles(place, &self.free[place], &tenants[shape]),
-        }
+        (self.rules).obstacles(place, &self.free[place], &self.tenants[shape])
     }
 
     /// Closes a machine for new tasks, or opens it again.
@@ -196,10 +190,9 @@ impl<'a> Placer<'a> {
     /// # Panics
     /// If the machine has too little free for it.
     pub fn put(&mut self, shape: usize, at: Placement) {
-        self.free[at.place].take(&self.shapes[shape], at.devices);
-        if let Some((rules, tenants)) = &mut self.rules {
-            rules.add(at.place, &tenants[shape]);
-        }
+        let tenant = &self.tenants[shape];
+        self.free[at.place].take(tenant.shape(), at.devices);
+        self.rules.add(at.place, tenant);
         self.changed(at.place);
     }
 
@@ -209,19 +202,15 @@ impl<'a> Placer<'a> {
     /// If the machine has too little free for it.
     pub fn put_other(&mut self, task: &Task, place: usize, devices: Devices) {
         self.free[place].take(&task.shape, devices);
-        if let Some((rules, _)) = &mut self.rules {
-            let tenant = rules.tenant(&Demand::of(task));
-            rules.add(place, &tenant);
-        }
+        self.rules.add(place, &self.rules.tenant(&Demand::of(task)));
         self.changed(place);
     }
 
     /// Removes a task.
     pub fn remove(&mut self, shape: usize, from: Placement) {
-        self.free[from.place].give_back(&self.shapes[shape], from.devices);
-        if let Some((rules, tenants)) = &mut self.rules {
-            rules.remove(from.place, &tenants[shape]);
-        }
+        let tenant = &self.tenants[shape];
+        self.free[from.place].give_back(tenant.shape(), from.devices);
+        self.rules.remove(from.place, tenant);
         self.changed(from.place);
     }
 
@@ -235,27 +224,18 @@ impl<'a> Placer<'a> {
     /// Whether a task may run on a machine. This is called for every score.
     #[inline]
     fn allows(&self, place: usize, shape: usize) -> bool {
-        if self.closed[place] {
-            return false;
-        }
-        let free = &self.free[place];
-        match &self.rules {
-            None => free.fits(&self.shapes[shape]),
-            Some((rules, tenants)) => rules.allows(place, free, &tenants[shape]),
-        }
+        !self.closed[place] && (self.rules).allows(place, &self.free[place], &self.tenants[shape])
     }
 
     #[inline]
     fn score(&self, place: usize, shape: usize) -> (i64, Devices) {
         let (free, before) = (&self.free[place], self.fragments[place]);
-        let asked = &self.shapes[shape];
-        self.policy.score(free, asked, self.measure, before)
+        (self.policy).score(free, self.shape(shape), self.measure, before)
     }
 
     fn best(&mut self, shape: usize) -> Option<Placement> {
-        let rules = self.rules.as_ref().map(|(rules, all)| (rules, &all[shape]));
-        let chain = rules.map(|(_, tenant)| tenant.chain().to_vec());
-        let key = (self.shapes[shape], chain.unwrap_or_default());
+        let tenant = &self.tenants[shape];
+        let key = (*tenant.shape(), tenant.chain().to_vec());
         let (machines, mut scored, mut checked) = (self.free.len(), 0, 0);
         let mut trees = std::mem::take(&mut self.trees);
         let place = if trees.len() * machines < LEAVES_MAX || trees.contains_key(&key) {
@@ -265,12 +245,7 @@ impl<'a> Placer<'a> {
             let mut marks = std::mem::take(&mut self.marks);
             tree.update(&self.changes, (&mut marks, self.mark), |place| {
                 scored += 1;
-                let free = &self.free[place];
-                let fits = match rules {
-                    None => free.fits(&self.shapes[shape]),
-                    Some((rules, tenant)) => rules.has_free(place, free, tenant),
-                };
-                match fits && !self.closed[place] {
+                match self.rules.has_free(place, &self.free[place], tenant) && !self.closed[place] {
                     true => self.score(place, shape).0,
                     false => NOWHERE,
                 }
@@ -297,9 +272,8 @@ impl<'a> Placer<'a> {
     }
 
     fn draw(&mut self, shape: usize) -> Option<Placement> {
-        let asked = &self.shapes[shape];
         let place = self.draw_machine(shape)?;
-        let free = &self.free[place];
+        let (free, asked) = (&self.free[place], self.shape(shape));
         if !asked.is_share() {
             let devices = free.usual_devices(asked);
             return Some(Placement { place, devices });

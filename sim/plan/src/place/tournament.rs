@@ -79,7 +79,14 @@ impl Tournament {
     /// The first machine with the highest score.
     #[must_use]
     pub fn winner(&self) -> Option<usize> {
-        self.winner_below(1)
+        if self.best[1] == NOWHERE {
+            return None;
+        }
+        let mut node = 1;
+        while node < self.leaves {
+            node = 2 * node + usize::from(self.best[2 * node] != self.best[node]);
+        }
+        Some(node - self.leaves)
     }
 
     /// The first machine with the highest score among those that `allows` accepts.
@@ -101,20 +108,6 @@ impl Tournament {
             node += 1;
         }
         found
-    }
-
-    fn winner_below(&self, mut node: usize) -> Option<usize> {
-        if self.best[node] == NOWHERE {
-            return None;
-        }
-        while node < self.leaves {
-            node = if self.best[2 * node] == self.best[node] {
-                2 * node
-            } else {
-                2 * node + 1
-            };
-        }
-        Some(node - self.leaves)
     }
 }
 

@@ -58,7 +58,7 @@ impl FromStr for ReplayPolicy {
 }
 
 /// The state of the cluster at one load, averaged over all tasks that arrive at this load.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct AtLoad {
     /// The allocated part of all GPUs, in percent.
     pub alloc_pct: f64,
@@ -86,17 +86,6 @@ pub struct Replayed {
     pub loads: BTreeMap<u32, AtLoad>,
 }
 
-/// The sums from which the averages of one load are computed.
-#[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
-    count: u32,
-    /// A sum of percentages, each rounded to two decimals like the published results.
-    allocated: f64,
-    /// A sum of percentages.
-    fragment: f64,
-    fragment_of_idle: f64,
-}
-
 /// How many percent `part` is of `whole`, rounded to the nearest integer, and halves to the even
 /// one.
 fn percent(part: i64, whole: i64) -> u32 {
@@ -111,25 +100,25 @@ fn hundredths(value: f64) -> f64 {
 }
 
 /// The statistics collected during a replay.
-struct Tally<'a> {
-    measure: &'a Measure,
+#[derive(Default)]
+struct Tally {
+    /// See [`Measure::count`].
+    count: f64,
     /// The GPUs of the whole cluster, in thousandths.
     capacity: i64,
     arrived: i64,
     allocated: i64,
     failed: usize,
-    buckets: BTreeMap<u32, Bucket>,
+    /// For each load: how many tasks arrived, and the sums for the averages.
+    buckets: BTreeMap<u32, (u32, AtLoad)>,
 }
 
-impl<'a> Tally<'a> {
-    fn new(workload: &Workload, measure: &'a Measure) -> Tally<'a> {
+impl Tally {
+    fn new(workload: &Workload, measure: &Measure) -> Tally {
         Tally {
-            measure,
+            count: measure.count as f64,
             capacity: workload.gpu_milli(),
-            arrived: 0,
-            allocated: 0,
-            failed: 0,
-            buckets: BTreeMap::new(),
+            ..Tally::default()
         }
     }
 
@@ -142,35 +131,34 @@ impl<'a> Tally<'a> {
         }
         let (allocated, capacity) = (self.allocated, self.capacity);
         let bucket = percent(self.arrived, capacity);
-        let bucket = self.buckets.entry(bucket).or_default();
-        bucket.count += 1;
-        bucket.allocated += hundredths(100.0 * allocated as f64 / capacity as f64);
-        bucket.fragment += 100.0 * (fragment as f64 / self.measure.count as f64) / capacity as f64;
+        let (tasks, sums) = self.buckets.entry(bucket).or_default();
+        *tasks += 1;
+        // Each percentage is rounded to two decimals, like the published results.
+        sums.alloc_pct += hundredths(100.0 * allocated as f64 / capacity as f64);
+        sums.frag_pct += 100.0 * (fragment as f64 / self.count) / capacity as f64;
         if allocated < capacity {
-            let idle = (capacity - allocated) as f64 * self.measure.count as f64;
-            bucket.fragment_of_idle += fragment as f64 / idle;
+            let idle = (capacity - allocated) as f64 * self.count;
+            sums.frag_idle_pct += fragment as f64 / idle;
         }
     }
 
     fn replayed(self, policy: ReplayPolicy, order: &Order, fragment: i64) -> Replayed {
-        let at_load = |bucket: Bucket| {
-            let mean = |sum: f64| sum / f64::from(bucket.count);
-            AtLoad {
-                alloc_pct: mean(bucket.allocated),
-                frag_pct: mean(bucket.fragment),
-                frag_idle_pct: 100.0 * mean(bucket.fragment_of_idle),
-            }
+        let at_load = |(load, (tasks, sums)): (u32, (u32, AtLoad))| {
+            let mean = |sum: f64| sum / f64::from(tasks);
+            let means = AtLoad {
+                alloc_pct: mean(sums.alloc_pct),
+                frag_pct: mean(sums.frag_pct),
+                frag_idle_pct: 100.0 * mean(sums.frag_idle_pct),
+            };
+            (load, means)
         };
-        let buckets = self.buckets.into_iter();
         Replayed {
             policy,
             arrivals: order.arrivals.len(),
             failed: self.failed,
             allocated_gpu_milli: self.allocated,
             f_count: fragment,
-            loads: buckets
-                .map(|(load, bucket)| (load, at_load(bucket)))
-                .collect(),
+            loads: self.buckets.into_iter().map(at_load).collect(),
         }
     }
 }

@@ -12,16 +12,14 @@
 
 use crate::PlanError;
 use crate::cluster::offered::{self, Reserved};
-use std::collections::{BTreeMap, VecDeque};
+use crate::frameworks::Frameworks;
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tepui_core::allocator::{
-    AgentIndex, Allocation, Allocator, AllocatorError, FrameworkIndex, Options,
-};
+use tepui_core::allocator::{Allocation, Allocator, Options};
 use tepui_core::frameworks::Room;
-use tepui_core::ids::{AgentId, FrameworkId};
-use tepui_core::placement::{Devices, Free, Shape};
+use tepui_core::ids::AgentId;
+use tepui_core::placement::{Free, Shape};
 use tepui_core::resources::{Resources, Role};
-use tepui_core::rng::Rng;
 use tepui_core::rng::SplitMix64;
 use tepui_core::time::Time;
 
@@ -47,16 +45,6 @@ pub struct Launch {
     pub shape: usize,
     /// The index of the machine on which the task runs.
     pub place: usize,
-    /// The GPUs that the task uses on this machine.
-    pub devices: Devices,
-}
-
-#[derive(Debug)]
-struct Framework {
-    role: Role,
-    /// The shapes of the tasks that the framework has not launched yet, in order of arrival.
-    waiting: VecDeque<usize>,
-    suppressed: bool,
 }
 
 /// An offer that a framework received.
@@ -70,18 +58,14 @@ struct Offer {
 /// A cluster in which frameworks receive offers and launch their tasks on them.
 #[derive(Debug)]
 pub struct Offers<'a> {
-    allocator: Allocator,
     appetite: Appetite,
     shapes: &'a [Shape],
     asked: Vec<Resources>,
     free: Vec<Free>,
-    frameworks: Vec<Framework>,
+    /// A waiting task is the index of its shape.
+    frameworks: Frameworks<usize>,
     random: SplitMix64,
     now: Time,
-}
-
-fn refused(why: &AllocatorError) -> PlanError {
-    PlanError::Mismatch(format!("the allocator refuses: {why}"))
 }
 
 impl<'a> Offers<'a> {
@@ -98,75 +82,53 @@ impl<'a> Offers<'a> {
         seed: u64,
     ) -> Result<Offers<'a>, PlanError> {
         let asked = shapes.iter().map(offered::task);
-        let rng = Rng::from_seed(seed, "allocator");
-        let mut offers = Offers {
-            allocator: Allocator::new(Options::default(), rng),
+        let agents = machines
+            .iter()
+            .enumerate()
+            .map(|(place, (free, reserved))| {
+                let name = format!("{place:07}");
+                let id = AgentId::new(&name).expect("digits are an id");
+                Ok((id, offered::amounts_of(&name, free, reserved)?))
+            });
+        let ids = (0..).map(|number| format!("{number:07}"));
+        let roles = ids.zip(roles.iter().cloned());
+        Ok(Offers {
             appetite,
             shapes,
             asked: asked.collect::<Result<_, _>>()?,
-            frameworks: Vec::new(),
+            frameworks: Frameworks::new((Options::default(), seed), agents, roles)?,
             random: SplitMix64::new(seed),
             now: Time::ZERO,
-            free: machines.iter().map(|(free, _)| *free).collect(),
-        };
-        for (place, (free, reserved)) in machines.into_iter().enumerate() {
-            let name = format!("{place:07}");
-            let total = offered::amounts_of(&name, &free, reserved)?;
-            let id = AgentId::new(&name).expect("digits are an id");
-            let agent = AgentIndex::nth(place);
-            let added = offers.allocator.add_agent(agent, id, total, &[]);
-            added.map_err(|why| refused(&why))?;
-        }
-        for (number, role) in roles.iter().enumerate() {
-            let id = FrameworkId::new(&format!("{number:07}")).expect("digits are an id");
-            let all = std::slice::from_ref(role);
-            let index = FrameworkIndex::nth(number);
-            let added = offers.allocator.add_framework(index, id, all, all);
-            added.map_err(|why| refused(&why))?;
-            let activated = offers.allocator.activate_framework(index);
-            activated.expect("it was just added");
-            offers.frameworks.push(Framework {
-                role: role.clone(),
-                waiting: VecDeque::new(),
-                suppressed: true,
-            });
-        }
-        Ok(offers)
+            free: machines.into_iter().map(|(free, _)| free).collect(),
+        })
     }
 
     /// The allocator, for example to set weights and quota.
     pub fn allocator(&mut self) -> &mut Allocator {
-        &mut self.allocator
-    }
-
-    /// The free resources of each machine.
-    #[must_use]
-    pub fn free(&self) -> &[Free] {
-        &self.free
+        &mut self.frameworks.allocator
     }
 
     /// Adds a waiting task to a framework.
     pub fn arrive(&mut self, framework: usize, shape: usize) {
         assert!(shape < self.shapes.len(), "one of the shapes");
-        self.frameworks[framework].waiting.push_back(shape);
+        self.frameworks.all[framework].waiting.push(shape);
     }
 
     /// Runs allocation cycles until there are no more offers. Tasks that still wait then fit
     /// nowhere: they are removed, and their number is returned.
     pub fn settle(&mut self, mut launched: impl FnMut(Launch, &Free)) -> usize {
-        for (number, framework) in self.frameworks.iter_mut().enumerate() {
-            if !framework.waiting.is_empty() {
-                let revived = self.allocator.revive(FrameworkIndex::nth(number), &[]);
-                revived.expect("it is never removed");
-                framework.suppressed = false;
-            }
-        }
+        (0..self.frameworks.all.len()).for_each(|one| self.frameworks.update(one));
         let mut cycle = Vec::new();
         // This loop ends, because in every cycle a task is launched, or a framework declines a
         // machine permanently.
-        while self.frameworks.iter().any(|one| !one.waiting.is_empty()) {
+        while self
+            .frameworks
+            .all
+            .iter()
+            .any(|one| !one.waiting.is_empty())
+        {
             self.now = self.now + Options::default().allocation_interval;
-            self.allocator.allocate(self.now, &mut cycle);
+            self.frameworks.allocator.allocate(self.now, &mut cycle);
             if cycle.is_empty() {
                 break;
             }
@@ -175,10 +137,9 @@ impl<'a> Offers<'a> {
             }
         }
         let mut given_up = 0;
-        for number in 0..self.frameworks.len() {
-            given_up += self.frameworks[number].waiting.len();
-            self.frameworks[number].waiting.clear();
-            self.suppress(number);
+        for number in 0..self.frameworks.all.len() {
+            given_up += std::mem::take(&mut self.frameworks.all[number].waiting).len();
+            self.frameworks.update(number);
         }
         given_up
     }
@@ -208,14 +169,14 @@ impl<'a> Offers<'a> {
         mut offers: Vec<Offer>,
         launched: &mut impl FnMut(Launch, &Free),
     ) {
-        let mut waiting = std::mem::take(&mut self.frameworks[number].waiting);
+        let mut waiting = std::mem::take(&mut self.frameworks.all[number].waiting);
         // Skip shapes that already failed to fit.
         let mut hopeless = Vec::new();
         waiting.retain(|shape| {
             if hopeless.contains(shape) {
                 return true;
             }
-            let Some((place, devices)) = self.launch(*shape, &mut offers) else {
+            let Some(place) = self.launch(*shape, &mut offers) else {
                 hopeless.push(*shape);
                 return true;
             };
@@ -223,20 +184,17 @@ impl<'a> Offers<'a> {
                 framework: number,
                 shape: *shape,
                 place,
-                devices,
             };
             launched(launch, &self.free[place]);
             false
         });
-        self.frameworks[number].waiting = waiting;
+        self.frameworks.all[number].waiting = waiting;
         self.give_back(number, offers);
-        if self.frameworks[number].waiting.is_empty() {
-            self.suppress(number);
-        }
+        self.frameworks.update(number);
     }
 
     /// Launches a task on the first offer on which it fits.
-    fn launch(&mut self, shape: usize, offers: &mut [Offer]) -> Option<(usize, Devices)> {
+    fn launch(&mut self, shape: usize, offers: &mut [Offer]) -> Option<usize> {
         let asked = &self.shapes[shape];
         for offer in offers {
             let free = &mut self.free[offer.place];
@@ -244,10 +202,9 @@ impl<'a> Offers<'a> {
             if sated || !free.fits(asked) || offer.room.take(&self.asked[shape]).is_none() {
                 continue;
             }
-            let devices = free.usual_devices(asked);
-            free.take(asked, devices);
+            free.take(asked, free.usual_devices(asked));
             offer.used = true;
-            return Some((offer.place, devices));
+            return Some(offer.place);
         }
         None
     }
@@ -255,7 +212,6 @@ impl<'a> Offers<'a> {
     /// Returns unused resources to the allocator. They are declined permanently, unless the
     /// framework launches only one task on each offer and may use the rest later.
     fn give_back(&mut self, number: usize, offers: Vec<Offer>) {
-        let (framework, role) = (FrameworkIndex::nth(number), &self.frameworks[number].role);
         for offer in offers {
             let left = offer.room.left().clone();
             if left.is_empty() {
@@ -263,20 +219,8 @@ impl<'a> Offers<'a> {
             }
             let again = offer.used && self.appetite == Appetite::OneTask;
             let refuse = (!again).then_some(FOR_GOOD);
-            let agent = AgentIndex::nth(offer.place);
-            let recovered = self
-                .allocator
-                .recover_resources(self.now, framework, role, agent, left, refuse);
-            recovered.expect("it holds what it was offered");
-        }
-    }
-
-    fn suppress(&mut self, number: usize) {
-        let framework = &mut self.frameworks[number];
-        if !framework.suppressed {
-            framework.suppressed = true;
-            let suppressed = self.allocator.suppress(FrameworkIndex::nth(number), &[]);
-            suppressed.expect("it is never removed");
+            self.frameworks
+                .give_back((self.now, number, offer.place), left, refuse);
         }
     }
 }

@@ -166,8 +166,7 @@ impl Simulator<'_> {
 
 /// How many tasks have each shape, and the empty machines.
 fn sizes(after: &Snapshot, waiting: &[Task]) -> (BTreeMap<Shape, usize>, Vec<Free>) {
-    let running = after.running.iter().map(|running| &running.task);
-    let tasks = by_shape(running.chain(waiting).map(|task| &task.shape));
+    let tasks = by_shape(after.tasks().chain(waiting).map(|task| &task.shape));
     (tasks, after.machines.iter().map(Machine::free).collect())
 }
 
@@ -242,8 +241,7 @@ fn surely_waiting(found: &Settled, daemons: &Daemons, budget: &Budget) -> usize 
 fn too_few(after: &Snapshot, applications: &BTreeSet<&Arc<str>>) -> Vec<TooFew> {
     let mut found: BTreeMap<(String, u32, usize), BTreeSet<Arc<str>>> = BTreeMap::new();
     for application in applications {
-        let constraints = after.constraints.get(*application).into_iter().flatten();
-        for constraint in constraints {
+        for constraint in after.constraints_of(application) {
             let (field, Condition::Spread(needs)) = (&constraint.field, &constraint.condition)
             else {
                 continue;

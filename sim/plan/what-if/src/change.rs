@@ -6,8 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tepui_core::placement::{Dimension, GPUS_MAX};
 use tepui_plan::PlanError;
-use tepui_plan::cluster::roles::RoleSettings;
-use tepui_plan::cluster::{Machine, is_host, same_name};
+use tepui_plan::cluster::{Machine, attribute_names, is_host, same_name};
 
 /// The most machines or instances that one change can add.
 const COUNT_MAX: usize = 100_000;
@@ -113,17 +112,12 @@ impl Changes {
         Ok(lost)
     }
 
-    /// Whether there are changes other than losses.
-    #[must_use]
-    pub fn change_more_than_losses(&self) -> bool {
-        let Changes {
-            lose: _,
-            add,
-            grow,
-            quotas,
-            weights,
-        } = self;
-        !(add.is_empty() && grow.is_empty() && quotas.is_empty() && weights.is_empty())
+    /// The changes other than losses.
+    pub(super) fn without_losses(&self) -> Changes {
+        Changes {
+            lose: Vec::new(),
+            ..self.clone()
+        }
     }
 }
 
@@ -155,10 +149,7 @@ impl fmt::Display for Loss {
 pub fn values(machines: &[Machine], field: &str) -> Result<Vec<String>, PlanError> {
     let all: BTreeSet<&str> = machines.iter().filter_map(|m| m.value(field)).collect();
     if all.is_empty() {
-        let names = machines
-            .iter()
-            .flat_map(|machine| machine.attributes.keys());
-        let names: BTreeSet<&str> = names.map(String::as_str).collect();
+        let names = attribute_names(machines);
         let known: Vec<&str> = ["host"].into_iter().chain(names).take(12).collect();
         return Err(PlanError::Mismatch(format!(
             "no machine has an attribute '{field}': there are {}",
@@ -383,18 +374,6 @@ impl fmt::Display for QuotaChange {
         let mut parts = shown(&self.guarantees, "");
         parts.extend(shown(&self.limits, "max."));
         write!(f, "{}:{}", self.role, parts.join(","))
-    }
-}
-
-impl QuotaChange {
-    /// The quota in a role's settings.
-    #[must_use]
-    pub fn of(role: &str, settings: &RoleSettings) -> QuotaChange {
-        QuotaChange {
-            role: role.to_owned(),
-            guarantees: settings.guarantees.clone(),
-            limits: settings.limits.clone(),
-        }
     }
 }
 

@@ -3,9 +3,9 @@
 //! Running tasks only count as used resources, so the work depends on the tasks that need a place.
 //! A clone continues from the same state, so that many losses share what happened before them.
 
+use super::Settings;
 use super::change::{QuotaChange, WeightChange};
 use super::plan::Plan;
-use super::{Settings, state::SHARED};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_core::allocator::{AgentIndex, Allocator, FrameworkIndex, Options};
@@ -215,7 +215,7 @@ impl Cluster {
         let others = others.filter(|(name, _)| ***name != change.role);
         let guarantees = others.map(|(_, settings)| &settings.guarantees);
         let guarantees: Vec<&BTreeMap<_, _>> = guarantees.chain([&change.guarantees]).collect();
-        for resource in SHARED {
+        for resource in offered::SCALARS {
             let used = amount(&consumed, resource);
             if change.limits.get(&resource).is_some_and(|max| used > *max) {
                 let used = resource.shown(used);

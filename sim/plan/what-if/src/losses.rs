@@ -7,6 +7,7 @@ use tepui_core::placement::{Amounts, Dimension};
 use tepui_core::rng::SplitMix64;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::Snapshot;
+use tepui_plan::lists::total;
 
 /// If there are at most this many possible losses, all of them are simulated.
 pub const ALL_MAX: usize = 64;
@@ -106,20 +107,15 @@ fn combinations(count: usize, times: usize) -> Option<Vec<Vec<usize>>> {
 /// the most. This is measured by the largest part that these tasks request of any resource of the
 /// cluster.
 fn heaviest(snapshot: &Snapshot, field: &str, values: &[String], times: usize) -> Vec<usize> {
-    let mut totals = Amounts::default();
-    for machine in &snapshot.machines {
-        totals += Amounts::of_capacity(&machine.capacity);
-    }
+    let machines = snapshot.machines.iter();
+    let totals = total(machines.map(|one| Amounts::of_capacity(&one.capacity)));
     let mut used = vec![Amounts::default(); snapshot.machines.len()];
     for running in &snapshot.running {
         used[running.machine] += Amounts::of_shape(&running.task.shape);
     }
     let machines = by_value(&snapshot.machines, field);
     let weight = |value: &String| {
-        let mut lost = Amounts::default();
-        for machine in &machines[value.as_str()] {
-            lost += used[*machine];
-        }
+        let lost = total(machines[value.as_str()].iter().map(|one| used[*one]));
         let parts = Dimension::ALL.map(|name| match totals[name] {
             0 => 0,
             total => (i128::from(lost[name]) << 40) / i128::from(total),

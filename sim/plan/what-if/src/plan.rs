@@ -19,7 +19,7 @@ const TASKS_MAX: usize = 200_000;
 const FRAMEWORKS_MAX: usize = 200;
 
 /// A task.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Unit {
     pub(super) name: Arc<str>,
     /// The index of its entry in [`Plan::requests`].
@@ -230,11 +230,8 @@ impl Plan {
             self.units.push(Unit {
                 name: format!("{}+{}", growth.application, number + 1).into(),
                 request,
-                home: None,
-                fits_home: false,
                 to_come: true,
-                ends: false,
-                pinned: false,
+                ..Unit::default()
             });
         }
         Ok(())

@@ -11,7 +11,7 @@ use super::plan::Plan;
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::{Capacity, Policy};
 use tepui_plan::PlanError;
-use tepui_plan::cluster::{Demand, Machine, Snapshot, Task, is_host, same_name};
+use tepui_plan::cluster::{Demand, Machine, Snapshot, Task, attribute_names, is_host, same_name};
 use tepui_plan::fit::Occupied;
 use tepui_plan::grow::{Arrange, Headroom, LeftOut, MachineType, Moment, Question, best};
 
@@ -92,14 +92,9 @@ fn addition(kind: &MachineType, count: usize) -> Addition {
 /// The names of the attributes that these fields mean, spelt as on the machines.
 fn attributes<'a>(plan: &Plan, fields: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     let fields: BTreeSet<&str> = fields.filter(|field| !is_host(field)).collect();
-    let names = plan
-        .empty
-        .machines
-        .iter()
-        .flat_map(|one| one.attributes.keys());
-    let names = names.collect::<BTreeSet<_>>().into_iter();
+    let names = attribute_names(&plan.empty.machines).into_iter();
     let names = names.filter(|name| fields.iter().any(|field| same_name(name, field)));
-    names.cloned().collect()
+    names.map(str::to_owned).collect()
 }
 
 /// The machines that can be added, those of the most frequent kind first. Of each kind, there are
@@ -114,8 +109,8 @@ fn candidates(
 ) -> Vec<MachineType> {
     let applications: BTreeSet<&str> = waiting.iter().map(|task| &*task.application).collect();
     let constraints = applications.into_iter();
-    let constraints = constraints.filter_map(|one| plan.empty.constraints.get(one));
-    let constrained = constraints.flatten().map(|constraint| &*constraint.field);
+    let constraints = constraints.flat_map(|one| plan.empty.constraints_of(one));
+    let constrained = constraints.map(|constraint| &*constraint.field);
     let lost = attributes(plan, changes.lose.iter().map(|loss| loss.field.as_str()));
     let mut all_that_matter = attributes(plan, constrained);
     all_that_matter.extend(lost.iter().cloned());

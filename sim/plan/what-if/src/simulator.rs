@@ -64,8 +64,7 @@ impl<'a> Simulator<'a> {
     }
 
     pub(super) fn plan(&self, changes: &Changes) -> Result<Arc<Plan>, PlanError> {
-        let mut changes = changes.clone();
-        changes.lose.clear();
+        let changes = changes.without_losses();
         let mut last = self.last.borrow_mut();
         if let Some((_, plan)) = last.as_ref().filter(|(known, _)| *known == changes) {
             return Ok(plan.clone());
@@ -154,7 +153,7 @@ impl<'a> Simulator<'a> {
         let mut cluster = Cluster::start(plan, settings)?;
         let mut refused = configure(&mut cluster, &present_settings(plan), true);
         let mut stages = vec![at_rest(&mut cluster, "now", settings)?];
-        if changes.change_more_than_losses() {
+        if changes.without_losses() != Changes::default() {
             (plan.present..plan.totals.len()).try_for_each(|one| cluster.add_agent(one))?;
             if !changes.add.is_empty() {
                 // New machines are offered as soon as they register, before anything else changes.
@@ -201,7 +200,11 @@ fn present_settings(plan: &Plan) -> Changes {
             });
         }
         if !settings.guarantees.is_empty() || !settings.limits.is_empty() {
-            present.quotas.push(QuotaChange::of(role, settings));
+            present.quotas.push(QuotaChange {
+                role: role.to_string(),
+                guarantees: settings.guarantees.clone(),
+                limits: settings.limits.clone(),
+            });
         }
     }
     present

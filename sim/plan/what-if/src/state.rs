@@ -7,16 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::allocator::FrameworkIndex;
 use tepui_core::placement::{Dimension, Shape, on_machine};
 use tepui_core::resources::{Quantities, Role};
+use tepui_plan::cluster::offered::SCALARS;
 use tepui_plan::cluster::roles::covers;
 use tepui_plan::cluster::shape_in_words;
-
-/// The resources for which roles have shares and quota.
-pub(super) const SHARED: [Dimension; 4] = [
-    Dimension::Cpu,
-    Dimension::Memory,
-    Dimension::Disk,
-    Dimension::Gpu,
-];
 
 /// An application of a role.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -96,7 +89,7 @@ impl State {
     pub(super) fn of(cluster: &Cluster, shapes: &[Shape]) -> State {
         let (applications, empty) = (applications(cluster), &cluster.plan.empty);
         // The constraints of the application without a name apply to all new tasks.
-        let usual = empty.constraints.get("").map_or(&[][..], Vec::as_slice);
+        let usual = empty.constraints_of("");
         let room = |shape: &Shape| {
             let mut all = free_for(cluster, &Role::any());
             all.retain(|one| {
@@ -189,7 +182,7 @@ fn role(cluster: &Cluster, role: &Role, applications: &[ApplicationState]) -> Ro
         );
         (own > 0).then(|| (100.0 * own as f64 / total as f64, resource.name()))
     };
-    let dominant = SHARED.into_iter().filter_map(share);
+    let dominant = SCALARS.into_iter().filter_map(share);
     let dominant = dominant.max_by(|left, right| left.0.total_cmp(&right.0));
     let settings = cluster.roles.0.get(name).cloned().unwrap_or_default();
     let consumed = |resource: &Dimension| amount(&allocator.consumed(role), *resource);

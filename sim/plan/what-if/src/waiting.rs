@@ -6,13 +6,14 @@
 
 use super::cluster::{Cluster, amount};
 use super::offers::Offer;
-use super::state::SHARED;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use tepui_core::allocator::AgentIndex;
-use tepui_core::placement::{Amounts, Lacks, Shape, on_machine};
+use tepui_core::placement::{Amounts, Lacks, on_machine};
 use tepui_core::resources::Role;
-use tepui_plan::cluster::{Constraint, shape_in_words};
+use tepui_core::words::{by_number, counted};
+use tepui_plan::cluster::{Constraint, offered, shape_in_words};
+use tepui_plan::lists::{tally, total};
 
 /// Waiting tasks of one kind, and why they wait.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -25,9 +26,6 @@ pub struct Waiting {
     pub tasks: usize,
     /// The resources that each task requests, as text.
     pub shape: String,
-    /// The resources that each task requests.
-    #[serde(skip)]
-    pub asks: Shape,
     /// For each resource, on how many machines too little of it is free.
     pub short_on: BTreeMap<&'static str, usize>,
     /// For each constraint, how many machines it forbids.
@@ -66,13 +64,11 @@ fn lack_name(lacks: Lacks) -> &'static str {
 /// The waiting tasks, grouped by role, application and shape.
 pub(super) fn waiting(cluster: &Cluster) -> Vec<Waiting> {
     let (plan, mut all) = (&cluster.plan, Vec::new());
-    let mut counts = BTreeMap::new();
-    for unit in cluster.waiting.iter().flatten() {
+    let counts = tally(cluster.waiting.iter().flatten().map(|unit| {
         let number = plan.units[*unit].request;
         let request = &plan.requests[number];
-        let key = (request.application, request.demand.shape, number);
-        *counts.entry(key).or_insert(0) += 1;
-    }
+        (request.application, request.demand.shape, number)
+    }));
     // Applications are sorted by role, so only the offers of one role are needed at a time.
     let (mut last, mut offers, mut unreserved) = (None, Vec::new(), None);
     for ((_, shape, number), tasks) in counts {
@@ -99,7 +95,6 @@ pub(super) fn waiting(cluster: &Cluster) -> Vec<Waiting> {
             application: request.demand.application.to_string(),
             tasks,
             shape: shape_in_words(&shape),
-            asks: shape,
             short_on: short
                 .iter()
                 .map(|(one, on)| (lack_name(*one), *on))
@@ -125,18 +120,15 @@ fn count<T: PartialEq>(counts: &mut Vec<(T, usize)>, reason: T) {
 }
 
 fn unreserved_free(cluster: &Cluster) -> Amounts {
-    let mut sum = Amounts::default();
-    for offer in free_for(cluster, &Role::any()) {
-        sum += Amounts::of_free(&offer.free);
-    }
-    sum
+    let offers = free_for(cluster, &Role::any());
+    total(offers.iter().map(|one| Amounts::of_free(&one.free)))
 }
 
 /// Why the master does not offer free resources to a top-level role: a limit of this role, or
 /// guarantees of other roles.
 fn kept_because(cluster: &Cluster, top: &Role, asked: &Amounts, free: &Amounts) -> Option<String> {
     let roles = &cluster.roles.0;
-    for resource in SHARED {
+    for resource in offered::SCALARS {
         let consumed = |role: &Role| amount(&cluster.allocator.consumed(role), resource);
         let limit = roles
             .get(top.as_str())
@@ -163,10 +155,7 @@ fn kept_because(cluster: &Cluster, top: &Role, asked: &Amounts, free: &Amounts) 
 }
 
 fn machines(count: usize) -> String {
-    match count {
-        1 => "1 machine".to_owned(),
-        count => format!("{count} machines"),
-    }
+    counted(&count, "machine")
 }
 
 impl Waiting {
@@ -183,10 +172,8 @@ impl Waiting {
     /// machines`.
     #[must_use]
     pub fn words(&self) -> String {
-        let (tasks, verb) = match self.tasks {
-            1 => ("1 task".to_owned(), "waits"),
-            tasks => (format!("{tasks} tasks"), "wait"),
-        };
+        let tasks = counted(&self.tasks, "task");
+        let verb = by_number(&self.tasks, "waits", "wait");
         let of = match self.application.as_str() {
             "" => format!("of role {}", self.role),
             name => format!("of '{name}' in role {}", self.role),

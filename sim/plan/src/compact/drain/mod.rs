@@ -14,6 +14,7 @@ use super::moves::{Move, Terms, carry_out};
 use crate::budget::Budget;
 use crate::cluster::{Snapshot, Sums, per_host};
 use crate::grow::{Kept, kept};
+use crate::lists::total;
 use crate::place::bounds::by_shape;
 use pack::Packing;
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ const PATIENCE: (usize, usize) = (100, 30);
 const FAILURES_MAX: usize = 8;
 
 /// Whether one machine could be drained.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Drainable {
     /// How many of its tasks must be moved. Those of per-host daemons end with the machine.
     pub tasks: usize,
@@ -135,12 +136,8 @@ pub fn drain_within(
 
 fn candidates(snapshot: &Snapshot, terms: &Terms) -> Vec<Drainable> {
     let all = terms.exempt.iter().map(|exempt| Drainable {
-        tasks: 0,
-        cost: 0,
-        alone: false,
-        together: false,
         held: *exempt,
-        blocked_by: None,
+        ..Drainable::default()
     });
     let mut all: Vec<Drainable> = all.collect();
     for (task, running) in snapshot.running.iter().enumerate() {
@@ -330,9 +327,9 @@ impl<'a> Search<'a> {
 
     /// A placement on as few machines as the budget allows. A policy has emptied `known` machines.
     fn pack(&self, rooms: &[Free], by: (&[usize], &[bool]), known: usize) -> Board<'a> {
-        let (mut order, stays, mut there) = (by.0.to_vec(), by.1, Amounts::default());
+        let (mut order, stays) = (by.0.to_vec(), by.1);
         let staying = rooms.iter().zip(stays).filter(|(_, stays)| **stays);
-        staying.for_each(|(room, _)| there += Amounts::of_free(room));
+        let there = total(staying.map(|(room, _)| Amounts::of_free(room)));
         let mut packing = Packing::new(self.start.clone(), rooms, &there, self.by.2);
         // If not all of these machines can go, the small ones are the most.
         let size = |one: usize| packing.size(&Amounts::of_free(&rooms[one])).to_bits();

@@ -10,6 +10,7 @@
 use crate::budget::Budget;
 use crate::cluster::Rules;
 use crate::compact::board::Board;
+use crate::lists::total;
 use crate::place::Placement;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Free};
@@ -64,17 +65,13 @@ struct Exchange {
 
 impl<'a> Packing<'a> {
     /// `there` is the sum of what the machines have that are expected to stay on.
-    pub(super) fn new(mut board: Board<'a>, rooms: &[Free], there: &Amounts, seed: u64) -> Self {
+    pub(super) fn new(board: Board<'a>, rooms: &[Free], there: &Amounts, seed: u64) -> Self {
         let (mut used, mut loose) = (Amounts::default(), vec![false; board.at.len()]);
         for task in board.on.concat() {
             used += Amounts::of_shape(board.shape(task));
             // A task that no other machine would accept even if it were empty has to stay.
-            let has_place = |board: &Board<'_>| {
-                let (tenant, home) = (board.tenant(task), board.at[task].place);
-                let mut others = (0..rooms.len()).filter(|one| *one != home && board.open[*one]);
-                others.any(|one| board.rules.allows(one, &rooms[one], tenant))
-            };
-            loose[task] = board.terms.movable[task] && board.moving(task, has_place);
+            let has_place = |one: usize| board.would_allow(task, one, &rooms[one]);
+            loose[task] = board.terms.movable[task] && (0..rooms.len()).any(has_place);
         }
         let worth = std::array::from_fn(|index| {
             let there = there.to_array()[index].max(1) as f64;
@@ -110,13 +107,11 @@ impl<'a> Packing<'a> {
 
     /// Whether the tasks of a machine may leave it, and the others have enough free in total.
     pub(super) fn may_empty(&mut self, machine: usize) -> bool {
-        let (mut free, mut asked) = (Amounts::default(), Amounts::default());
-        for other in self.stay.iter().filter(|other| **other != machine) {
-            free += Amounts::of_free(&self.board.free[*other]);
-        }
+        let others = self.stay.iter().filter(|other| **other != machine);
+        let free = total(others.map(|other| Amounts::of_free(&self.board.free[*other])));
         self.board.steps += self.stay.len() as u64 / 2;
-        let tasks = &self.board.on[machine];
-        (tasks.iter()).for_each(|task| asked += Amounts::of_shape(self.board.shape(*task)));
+        let (board, tasks) = (&self.board, &self.board.on[machine]);
+        let asked = total(tasks.iter().map(|one| Amounts::of_shape(board.shape(*one))));
         tasks.iter().all(|task| self.loose[*task]) && free.contains(&asked)
     }
 
@@ -166,15 +161,13 @@ impl<'a> Packing<'a> {
     fn turn(&mut self) {
         let index = self.random.below(self.left.len());
         let (task, start) = (self.left[index], self.random.below(self.stay.len().max(1)));
-        let (kind, from) = (self.board.kind_of[task], self.board.at[task].place);
+        let kind = self.board.kind_of[task];
         let mut exchange = Exchange {
             task,
             weight: self.weights[kind],
             ..Exchange::default()
         };
-        self.counted.replace(&self.board.tenants[kind], Some(from));
         let found = self.choose(&mut exchange, start);
-        self.counted.replace(&self.board.tenants[kind], None);
         self.board.steps += exchange.steps + self.left.len() as u64;
         let Some(machine) = found else {
             self.weights[kind] += self.size_of(task);
@@ -193,8 +186,9 @@ impl<'a> Packing<'a> {
     fn choose(&self, exchange: &mut Exchange, start: usize) -> Option<usize> {
         let (board, task) = (&self.board, exchange.task);
         let (tenant, shape) = (board.tenant(task), board.shape(task));
+        let (from, counted) = (board.at[task].place, &self.counted);
         let is_allowed =
-            |one: &usize| *one == board.at[task].place || !self.counted.waits(*one, tenant);
+            |one: &usize| *one == from || !counted.waits_to_move(*one, tenant, Some(from));
         let (last, first) = self.stay.split_at(start);
         let ring = || first.iter().chain(last).copied();
         let mut seen = ring().take(TRIED.0).inspect(|_| exchange.steps += 1);

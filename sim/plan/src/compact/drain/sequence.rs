@@ -25,8 +25,7 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
                 return true;
             }
             let found = tasks.iter().enumerate().filter(|(_, task)| {
-                (takes_all || stays(board.at[**task].place))
-                    && board.moving(**task, |board| board.allows(**task, to.place))
+                (takes_all || stays(board.at[**task].place)) && board.allows(**task, to.place)
             });
             let found = found.map(|(index, _)| index).next();
             found.inspect(|index| board.go(tasks.remove(*index), *to));
@@ -44,10 +43,8 @@ pub(super) fn reach(board: &mut Board<'_>, goal: &Board<'_>) {
                 false => (board.on[to.place].iter().copied().filter(holds_room)).collect(),
             };
             let mut tasks = tasks.into_iter().filter(|task| !has_stopped[*task]);
-            tasks.find_map(|task| {
-                let stop = |board: &Board<'_>| stops.iter().find(|one| board.allows(task, **one));
-                Some((task, *board.moving(task, stop)?))
-            })
+            tasks
+                .find_map(|task| Some((task, *stops.iter().find(|one| board.allows(task, **one))?)))
         });
         let Some((task, machine)) = stop else { return };
         has_stopped[task] = true;

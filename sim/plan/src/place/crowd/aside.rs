@@ -2,10 +2,9 @@
 
 use super::{Crowd, size};
 use crate::budget::Budget;
-use crate::cluster::{Demand, Machine, Rules, roles::Roles};
+use crate::lists::total;
 use crate::place::{Placement, Placer};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Free, Shape};
 
 /// The most tasks that look for a place in [`place_all`]. With more, it rarely succeeds.
@@ -58,19 +57,14 @@ pub fn place_all(
     if without.is_empty() || without.len() > WITHOUT_MAX || !budget.spend(steps) {
         return without.is_empty();
     }
-    let rules = placer.rules.clone().unwrap_or_else(|| {
-        let (any, roles) = (Machine::default(), Roles::default());
-        let rules = Rules::new(free.iter().map(|_| &any), &roles, &BTreeMap::new());
-        let tenant = |shape: &Shape| rules.tenant(&Demand::from(*shape));
-        let tenants = placer.shapes().iter().map(tenant).collect();
-        (rules, tenants)
-    });
+    let rules = (placer.rules.clone(), placer.tenants.clone());
     // What other tasks use does not count: it cannot become free.
-    let mut total = Amounts::default();
-    free.iter().for_each(|one| total += Amounts::of_free(one));
-    for piece in pieces.iter() {
-        total += Amounts::of_shape(&placer.shapes()[piece.shape]);
-    }
+    let asked = |piece: &Piece| Amounts::of_shape(placer.shape(piece.shape));
+    let total = total(
+        free.iter()
+            .map(Amounts::of_free)
+            .chain(pieces.iter().map(asked)),
+    );
     let place = |at: Option<Placement>| at.map(|at| (at.place, at.devices));
     let tasks = pieces.iter().map(|one| (one.shape, place(one.at)));
     let mut crowd = Crowd::of(free, rules, tasks.unzip(), &total);
@@ -152,28 +146,25 @@ impl Crowd {
     /// Machines on which a task would fit if others left, and these others, the cheapest first.
     /// `most` is as in [`Ways::most`]. There are none after the budget has ended.
     pub(super) fn ways(
-        &mut self,
+        &self,
         task: usize,
         most: (usize, usize),
         budget: &Budget,
     ) -> Vec<(usize, Vec<usize>)> {
-        let (found, steps) = self.moving(task, |crowd| {
-            let mut ways = Ways {
-                crowd,
-                shape: crowd.shape(task),
-                most,
-                found: Vec::new(),
-                aside: Vec::new(),
-                extended: 0,
-                steps: 0,
-            };
-            let mut loose = Vec::new();
-            let open = (0..crowd.free.len()).filter(|one| crowd.open[*one]);
-            open.for_each(|machine| ways.on(machine, task, &mut loose));
-            (ways.found, ways.steps)
-        });
-        let is_granted = budget.spend(steps);
-        let found = found.into_iter().filter(|_| is_granted);
+        let mut ways = Ways {
+            crowd: self,
+            shape: self.shape(task),
+            most,
+            found: Vec::new(),
+            aside: Vec::new(),
+            extended: 0,
+            steps: 0,
+        };
+        let mut loose = Vec::new();
+        let open = (0..self.free.len()).filter(|one| self.open[*one]);
+        open.for_each(|machine| ways.on(machine, task, &mut loose));
+        let is_granted = budget.spend(ways.steps);
+        let found = ways.found.into_iter().filter(|_| is_granted);
         found.map(|(_, machine, aside)| (machine, aside)).collect()
     }
 }
@@ -187,7 +178,7 @@ impl Ways<'_> {
             || self.shape.gpus as usize > free.devices().len()
             || self.shape.gpus > 0 && !self.shape.models.allow(free.model)
             || crowd.machine_of(task) == Some(machine)
-            || crowd.rules.waits(machine, &crowd.kind(task).tenant)
+            || crowd.waits(task, machine)
         {
             return;
         }

@@ -1,0 +1,46 @@
+//! Small computations on lists that several searches need.
+
+use std::collections::BTreeMap;
+use tepui_core::placement::Amounts;
+
+/// The sum of amounts.
+pub fn total(all: impl IntoIterator<Item = Amounts>) -> Amounts {
+    let mut sum = Amounts::default();
+    all.into_iter().for_each(|one| sum += one);
+    sum
+}
+
+/// How often each value occurs.
+pub fn tally<T: Ord>(values: impl IntoIterator<Item = T>) -> BTreeMap<T, usize> {
+    let mut counts = BTreeMap::new();
+    for value in values {
+        *counts.entry(value).or_insert(0) += 1;
+    }
+    counts
+}
+
+/// The different values in the order of their first appearance, and the index of each among them.
+pub(crate) fn numbered<T: Clone + Ord>(values: impl Iterator<Item = T>) -> (Vec<T>, Vec<usize>) {
+    let (mut known, mut different) = (BTreeMap::new(), Vec::new());
+    let numbers = values.map(|value| {
+        *known.entry(value).or_insert_with_key(|value| {
+            different.push(value.clone());
+            different.len() - 1
+        })
+    });
+    let numbers = numbers.collect();
+    (different, numbers)
+}
+
+/// At most `most` values, evenly spread over the list, including the first and the last.
+pub(crate) fn evenly<T: Copy>(all: Vec<T>, most: usize) -> impl Iterator<Item = T> {
+    let (count, last) = (all.len().min(most), all.len().saturating_sub(1));
+    (0..count).map(move |index| all[index * last / (count - 1).max(1)])
+}
+
+pub(crate) fn common_divisor(left: i64, right: i64) -> i64 {
+    match right {
+        0 => left,
+        _ => common_divisor(right, left % right),
+    }
+}
