@@ -1,7 +1,7 @@
 //! Collects the machines and tasks that readers find, and puts the tasks on their machines.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tepui_core::placement::{Amounts, Dimension, GPUS_MAX, WHOLE_GPU_MILLI};
+use tepui_core::placement::{Amounts, Dimension, GPUS_MAX, Models, WHOLE_GPU_MILLI};
 use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{Machine, ModelNames, Snapshot, Task, some_of};
@@ -17,6 +17,8 @@ pub(crate) struct Inventory {
     pub(crate) models: ModelNames,
     /// Tasks with the name of their machine, and whether they are pinned to it.
     bound: Vec<(Task, String, bool)>,
+    /// The machines with GPUs of several models.
+    mixed: Vec<String>,
 }
 
 impl Inventory {
@@ -24,8 +26,20 @@ impl Inventory {
         Inventory {
             models: ModelNames(given.snapshot.models.clone()),
             given,
-            bound: Vec::new(),
+            ..Inventory::default()
         }
+    }
+
+    /// The model of a machine's GPUs. A machine has only one, so several count as none.
+    pub(crate) fn model(&mut self, host: &str, names: &[String]) -> Result<Models, String> {
+        match names {
+            [] => {}
+            [first, rest @ ..] if rest.iter().all(|one| one == first) => {
+                return self.models.bit(first);
+            }
+            _ => self.mixed.push(host.to_owned()),
+        }
+        Ok(Models::default())
     }
 
     /// Adds a task that runs on `host`, or that waits if `host` is empty.
@@ -43,6 +57,12 @@ impl Inventory {
         check_count(count, "machines and tasks").map_err(PlanError::Mismatch)?;
         if !self.models.0.is_empty() {
             given.snapshot.models = self.models.0;
+        }
+        if !self.mixed.is_empty() {
+            given.doubts.push(format!(
+                "GPUs of several models are in {}. They count only for tasks that name no model.",
+                some_of(&Vec::from_iter(self.mixed.iter().map(String::as_str)))
+            ));
         }
         sort_machines(&mut given.snapshot)?;
         let places = places(&given.snapshot.machines);

@@ -21,6 +21,7 @@ pub use marathon::read_release;
 pub use prices::read_prices;
 
 use inventory::Inventory;
+use serde::de::IgnoredAny;
 use std::path::{Path, PathBuf};
 use tepui_plan::PlanError;
 use tepui_plan::input::{self, Ask, Given, Mapping, Pages, Platform};
@@ -91,6 +92,9 @@ impl Inputs<'_> {
                 {
                     Some(reader) => foreign[reader].push(document),
                     None if is_page(&document) => own[3].push(document),
+                    // Nomad's answer if nothing runs.
+                    None if flag == 1 && document.text().trim() == "[]" => {}
+                    None if flag < 2 => own[flag].push(unless_json(document)?),
                     None => own[flag].push(document),
                 }
             }
@@ -131,6 +135,16 @@ impl Inputs<'_> {
             return Err(PlanError::Mismatch(text.to_owned()));
         }
         Ok(given)
+    }
+}
+
+/// Refuses JSON that no reader has recognised, because a list's error would only name columns.
+fn unless_json(document: Document) -> Result<Document, PlanError> {
+    let text = "this JSON is no output of a master, kubectl, Nomad or Marathon with machines or \
+                tasks. Save a list of your own as CSV";
+    match document.is_json() && document.json::<IgnoredAny>().is_ok() {
+        true => Err(document.wrong(text)),
+        false => Ok(document),
     }
 }
 

@@ -41,6 +41,9 @@ pub fn read_release(
     document: &Document,
     given: &mut Given,
 ) -> Result<Option<Vec<Wanted>>, PlanError> {
+    if crate::nomad::recognises(document) {
+        return Err(document.wrong("a job of Nomad is no --release: add it with --tasks"));
+    }
     if !recognises(document) {
         return Ok(None);
     }
@@ -58,13 +61,17 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
     // A master's pages list the tasks of these apps already. Their ids begin with that of the app.
     let prefix = |id: &Arc<str>| (id[1..].replace('/', "_"), Arc::clone(id));
     let prefixes: BTreeMap<String, Arc<str>> = apps.keys().map(prefix).collect();
-    let mut known: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut known: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for running in &mut inventory.given.snapshot.running {
         let name = &running.task.name;
         let mut ends = name.rmatch_indices('.');
-        if let Some(id) = ends.find_map(|(end, _)| prefixes.get(&name[..end])) {
+        if let Some((id, end)) = ends.find_map(|(end, _)| Some((prefixes.get(&name[..end])?, end)))
+        {
+            // Each container of a pod is a task, with the id of the instance before its name.
+            let instance = name[end + 1..].split('.').next().unwrap_or_default();
+            known.entry(id).or_default().insert(instance.to_owned());
             running.task.application = Arc::clone(id);
-            *known.entry(id).or_default() += 1;
+            running.pinned |= apps[id].has_volume;
         }
     }
     for (id, app) in &apps {
@@ -72,7 +79,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
         let demand = app.wanted.demand(&mut inventory.models, "");
         let demand = demand.map_err(wrong)?;
         let listed = app.tasks.iter().filter(|_| !known.contains_key(&**id));
-        let running = known.get(&**id).copied().unwrap_or(app.tasks.len());
+        let running = known.get(&**id).map_or(app.tasks.len(), BTreeSet::len);
         let waiting = running..app.wanted.count.unwrap_or(0) as usize;
         check_count(inventory.given.arrivals.len() + waiting.len(), "tasks").map_err(wrong)?;
         let waiting = waiting.map(|number| (format!("{id}-{:05}", number + 1), String::new()));
@@ -193,6 +200,8 @@ impl App {
         for volume in volumes.chain(items(&json["volumes"])) {
             sums[2] += number(&volume["persistent"], "size", 0.0)?;
             app.has_volume |= volume["persistent"].is_object();
+            let kind = volume["persistent"]["type"].as_str();
+            app.name_if(matches!(kind, Some("mount" | "path")), "separate disks");
             app.name_if(volume["external"].is_object(), "external volumes");
         }
         let ports = host_ports(json);

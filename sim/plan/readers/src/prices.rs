@@ -78,13 +78,17 @@ pub fn read_prices(
     }
     let columns = [NAME, CPUS, MEMORY, PRICE, GPUS, MODEL, REGION].map(column);
     let (mut types, mut skipped) = (BTreeMap::new(), BTreeSet::new());
-    let mut first_region = None;
+    let (mut first_region, mut has_loose_gpus) = (None, false);
+    let rows = grid.rows.iter();
+    let mut prices = rows.filter_map(|row| row.cells.get(columns[3]?));
+    let has_commas = prices.any(has_decimal_comma);
     for row in &grid.rows {
         let cells = columns.map(|at| at.and_then(|at| row.cells.get(at)).unwrap_or_default());
         let (name, region) = (cells[0], cells[6]);
         let wrong = |why: String| document.wrong_at(row.line, why);
-        let Some(new) = machine_type(cells, models).map_err(wrong)? else {
+        let Some(new) = machine_type(cells, has_commas, models).map_err(wrong)? else {
             skipped.extend((!name.is_empty()).then_some(name));
+            has_loose_gpus |= name.is_empty() && !cells[5].is_empty();
             continue;
         };
         let first = *first_region.get_or_insert(region);
@@ -106,15 +110,27 @@ pub fn read_prices(
         chosen.join(", ")
     );
     let skipped = Vec::from_iter(skipped.into_iter().filter(|one| !types.contains_key(one)));
+    note += &left_out(&skipped, has_loose_gpus);
+    if types.is_empty() {
+        return Err(PlanError::Mismatch(note));
+    }
+    let types = types.into_values().map(|(_, one)| one).collect();
+    Ok(Some((types, note)))
+}
+
+/// The sentences on lines that gave no type.
+fn left_out(skipped: &[&str], has_loose_gpus: bool) -> String {
+    let mut note = String::new();
     if !skipped.is_empty() {
-        let names = some_of(&skipped);
+        let names = some_of(skipped);
         note +=
             &format!(" Left out, without a price, a size or 0 to {GPUS_MAX} whole GPUs: {names}.");
     }
-    Ok(Some((
-        types.into_values().map(|(_, one)| one).collect(),
-        note,
-    )))
+    if has_loose_gpus {
+        note += " GPUs on lines without a type are left out, so a type that comes with them has \
+                 neither them nor their price.";
+    }
+    note
 }
 
 fn refuse_clouds_json(document: &Document) -> Result<(), PlanError> {
@@ -128,16 +144,28 @@ fn refuse_clouds_json(document: &Document) -> Result<(), PlanError> {
     Ok(())
 }
 
-/// The type of a line; `None` if it cannot be bought or planned with.
-fn machine_type(cells: [&str; 7], models: &mut ModelNames) -> Result<Option<MachineType>, String> {
+/// Whether a comma in a number cannot be one that separates thousands.
+fn has_decimal_comma(text: &str) -> bool {
+    let digits = split_unit(text).1;
+    let whole = digits.split('.').next().unwrap_or_default();
+    digits.starts_with("0,") || whole.split(',').skip(1).any(|group| group.len() != 3)
+}
+
+/// The type of a line; `None` if it cannot be bought or planned with. `has_commas` is set if the
+/// list's prices have decimal commas.
+fn machine_type(
+    cells: [&str; 7],
+    has_commas: bool,
+    models: &mut ModelNames,
+) -> Result<Option<MachineType>, String> {
     let [name, cpus, memory, price, gpus, model, _] = cells;
     let number = |text: &str| {
-        let digits = split_unit(text).1;
-        // A comma separates thousands. A decimal comma is not guessed at.
-        let mut groups = digits.split('.').next()?.split(',').skip(1);
-        let is_plain = !digits.starts_with("0,") && groups.all(|group| group.len() == 3);
-        let number = digits.replace(',', "").parse::<f64>().ok();
-        let number = number.filter(|_| is_plain);
+        // A spreadsheet rewrites numbers, but not a text such as `1,952 GiB`.
+        let (_, digits, unit) = split_unit(text);
+        let is_decimal =
+            has_decimal_comma(text) || has_commas && (unit.is_empty() || text == price);
+        let number = digits.replace(',', if is_decimal { "." } else { "" });
+        let number = number.parse::<f64>().ok();
         number.filter(|number| *number > 0.0 && *number <= 1e9)
     };
     // All of these lists count in GiB where a cell has no unit.

@@ -80,6 +80,18 @@ JobID           JobName  Partition      State  AllocCPUS    ReqCPUS   ReqMem  No
 }
 
 #[test]
+fn licenses_and_nodes_with_several_models_are_named() {
+    let jobs = "JobID|State|ReqTRES\n1|PENDING|cpu=1,license/cad=2,mem=1G,node=1\n";
+    let given = read(&[
+        "NODELIST CPUS MEMORY GRES\ng 8 9000 gpu:t4:1,gpu:l4:1\n",
+        jobs,
+    ])
+    .unwrap();
+    assert!(given.unmodelled.0.contains_key("the resource license/cad"));
+    assert!(given.doubts.concat().contains("several models are in g."));
+}
+
+#[test]
 fn ranges_of_hosts_and_states_are_read() {
     let given = read(&[
         "NODELIST S:C:T MEMORY STATE\nn[09-10,7]x[1-2],a 2:4:2 900 idle~\n\
@@ -126,11 +138,13 @@ fn nomad_counts_the_largest_phase_of_live_allocations() {
                 "Tasks": {"init": task(1500, 100), "main": task(1000, 512)},
                 "TaskLifecycles": {"init": {"Hook": "prestart"}, "main": null}}})
     };
-    let allocations = json!([
+    let mut allocations = json!([
         allocation("1", "web", "service", "running"),
         allocation("2", "web", "service", "failed"),
         allocation("3", "logs", "system", "running"),
+        allocation("4", "web", "service", "unknown"),
     ]);
+    allocations[3]["NextAllocation"] = json!("1");
     let job = json!({"Job": {"ID": "web", "Datacenters": ["dc*"], "Constraints": [
         {"Operand": "distinct_hosts"},
         {"LTarget": "${meta.rack}", "Operand": "=", "RTarget": "r1"},
@@ -150,6 +164,59 @@ fn nomad_counts_the_largest_phase_of_live_allocations() {
     assert!(named.contains("'semver' on ${attr.kernel.version} (3 tasks"));
     let bare = r#"[{"Datacenter": "dc1", "SchedulingEligibility": "eligible"}]"#;
     assert!(read(&[bare]).unwrap_err().contains("nodes?resources=true"));
+}
+
+#[test]
+fn a_job_of_nomad_needs_what_its_scheduler_would_give_it() {
+    let mut nodes = json!([node("a", "r1", false), node("b", "r2", false)]);
+    let job = |kind, group: &Value| json!({"ID": "j", "Type": kind, "TaskGroups": [group]});
+    let mut group = json!({"Name": "g", "Scaling": {"Min": 3}, "EphemeralDisk": {"Sticky": true},
+        "Constraints": [{"Operand": "distinct_hosts", "RTarget": "0"}],
+        "Services": [{"Connect": {"SidecarService": {}}}, {"Connect": null}],
+        "Tasks": [{"Driver": "exec", "Resources": {"CPU": 500, "MemoryMB": 64, "SecretsMB": 8}}]});
+    let needs = |given: &Given| {
+        let all = given.arrivals.iter().map(|one| one.shape);
+        Vec::from_iter(all.map(|one| (one.cpu_milli, one.memory_mib, one.ports)))
+    };
+    let given = read(&[&nodes.to_string(), &job("service", &group).to_string()]).unwrap();
+    assert_eq!(needs(&given), [(750, 200, 1); 3]);
+    assert!(given.snapshot.constraints.is_empty());
+    assert!(given.unmodelled.0.contains_key("data on sticky disks"));
+
+    // A submitted job has its proxy among its tasks.
+    group["Tasks"][0]["Kind"] = json!("connect-proxy:web");
+    let once = job("sysbatch", &group).to_string();
+    let given = read(&[&nodes.to_string(), &once]).unwrap();
+    assert_eq!(needs(&given), [(500, 72, 0); 2]);
+    assert_eq!(rules(&given, "j.g"), ["hostname:UNIQUE"]);
+
+    nodes[1]["NodePool"] = json!("gpu");
+    let mut given = read(&[&nodes.to_string()]).unwrap();
+    assert!(given.doubts.concat().contains("all node pools"));
+    let error = read_release(&document(&once), &mut given).unwrap_err();
+    assert!(error.to_string().ends_with("add it with --tasks"));
+}
+
+#[test]
+fn a_masters_fault_domains_other_resources_and_pods_are_read() {
+    let task = |id| {
+        json!({"id": id, "name": "c", "slave_id": "s", "state": "TASK_RUNNING",
+            "resources": {"cpus": 1, "fpgas": 1}})
+    };
+    let domain = json!({"fault_domain": {"region": {"name": "eu"}, "zone": {"name": "z"}}});
+    let state = json!({"frameworks": [{"tasks": [task("p.instance-1.a"), task("p.instance-1.b")]}],
+        "slaves": [{"id": "s", "domain": domain, "attributes": {"region": "own"}}]});
+    let given = saved(&[document(&state.to_string())]).unwrap();
+    let values = ["zone", "@zone", "region", "@region"];
+    let values = values.map(|field| given.snapshot.machines[0].value(field));
+    assert_eq!(values, ["z", "z", "own", "eu"].map(Some));
+    assert_eq!(given.unmodelled.0["the resource fpgas"]["/c"], 2);
+    let pod = r#"{"id": "/p", "scaling": {"instances": 2}, "containers": [{}, {}],
+        "volumes": [{"persistent": {"type": "mount"}}]}"#;
+    let given = read_into(given, &[pod]).unwrap();
+    assert_eq!(given.arrivals.len(), 1);
+    assert!(given.snapshot.running.iter().all(|one| one.pinned));
+    assert!(given.unmodelled.0.contains_key("separate disks"));
 }
 
 #[test]
@@ -216,4 +283,9 @@ a,0.5 GiB,2 vCPUs for a 1h 12m burst,0,$0.096 hourly
 b,8 GiB,2 vCPUs,0,unavailable
 c,8 GiB,2 vCPUs,1/6X A10,$1 hourly";
     assert_eq!(types(vantage).unwrap(), [(512, 96)]);
+    let head = "InstanceType;vCPUs;MemoryGiB;AcceleratorName;AcceleratorCount;Price\n";
+    let commas = types(&format!("{head}a;2;0,5;;;0,096\nb;64;256;;;1,536"));
+    assert_eq!(commas.unwrap(), [(512, 96), (256 * 1024, 1536)]);
+    let loose = types(&format!("{head};;;A100;1;2.9")).unwrap_err();
+    assert!(loose.contains("GPUs on lines without a type"), "{loose}");
 }

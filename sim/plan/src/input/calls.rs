@@ -49,6 +49,7 @@ struct Entry<'a> {
     active: bool,
     deactivated: bool,
     attributes: Vec<Value>,
+    domain: Value,
     labels: Labels<'a>,
     resources: Vec<Item<'a>>,
     total_resources: Vec<Item<'a>>,
@@ -93,6 +94,7 @@ impl<'a> Calls<'a> {
                 active: agent.active,
                 deactivated: agent.deactivated,
                 attributes: info.attributes.iter().filter_map(attribute).collect(),
+                domain: info.domain,
                 used_resources: Flat::sum(&agent.allocated_resources),
                 // Each item names its reservation, so they need not be listed by role.
                 unreserved_resources_full: Some(agent.total_resources),

@@ -2,6 +2,7 @@
 //! stored: they are most of a large cluster's `/state`.
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use tepui_core::placement::{Amounts, Dimension};
@@ -106,6 +107,8 @@ pub(super) struct Agent<'a> {
     pub(super) deactivated: bool,
     #[serde(default)]
     pub(super) attributes: BTreeMap<String, serde_json::Value>,
+    #[serde(default)]
+    pub(super) domain: serde_json::Value,
     #[serde(borrow, default)]
     pub(super) resources: Flat<'a>,
     #[serde(borrow, default)]
@@ -121,15 +124,22 @@ pub(super) struct Agent<'a> {
 }
 
 impl Agent<'_> {
-    /// The attributes of the agent as texts.
+    /// The attributes of the agent as texts, with the region and zone of its fault domain.
     pub(super) fn attributes(&self) -> BTreeMap<String, String> {
         let text = |value: &serde_json::Value| match value {
             serde_json::Value::String(text) => text.clone(),
             other => other.to_string(),
         };
         let all = self.attributes.iter();
-        all.map(|(name, value)| (name.clone(), text(value)))
-            .collect()
+        let mut all = BTreeMap::from_iter(all.map(|(name, value)| (name.clone(), text(value))));
+        for part in ["region", "zone"] {
+            if let Some(name) = self.domain["fault_domain"][part]["name"].as_str() {
+                // A constraint on `@zone` finds `zone`, unless there is one with its exact name.
+                let mark = if all.contains_key(part) { "@" } else { "" };
+                all.insert(format!("{mark}{part}"), name.to_owned());
+            }
+        }
+        all
     }
 }
 
@@ -146,6 +156,9 @@ pub(super) struct Flat<'a> {
     gpus: f64,
     #[serde(borrow)]
     ports: Option<Text<'a>>,
+    /// The names of all other resources.
+    #[serde(flatten)]
+    pub(super) others: BTreeMap<String, IgnoredAny>,
 }
 
 impl Flat<'_> {
@@ -162,6 +175,11 @@ impl Flat<'_> {
             gpus: whole(Dimension::Gpu),
             // Only the number of ports is used.
             ports: Some(Text(format!("[1-{}]", whole(Dimension::Ports)).into())),
+            others: items
+                .iter()
+                .filter_map(Item::other_name)
+                .map(|name| (name, IgnoredAny))
+                .collect(),
         }
     }
 
@@ -208,7 +226,7 @@ pub(super) struct Item<'a> {
     #[serde(borrow)]
     allocation_info: Option<Reservation<'a>>,
     disk: Option<Disk>,
-    revocable: Option<serde::de::IgnoredAny>,
+    revocable: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -236,14 +254,21 @@ struct Reservation<'a> {
 
 #[derive(Debug, Deserialize)]
 struct Disk {
-    persistence: Option<serde::de::IgnoredAny>,
-    source: Option<serde::de::IgnoredAny>,
+    persistence: Option<IgnoredAny>,
+    source: Option<IgnoredAny>,
 }
 
 impl<'a> Item<'a> {
     /// The role to which this resource is allocated.
     pub(super) fn allocated_to(&self) -> Option<Text<'a>> {
         self.allocation_info.as_ref()?.role.clone()
+    }
+
+    /// The name that `/state` has for this resource, if the planner does not use it.
+    fn other_name(&self) -> Option<String> {
+        let is_known = Dimension::ALL.iter().any(|one| one.name() == self.name.0);
+        let suffix = self.revocable.map(|_| "_revocable");
+        (!is_known || suffix.is_some()).then(|| format!("{}{}", self.name.0, suffix.unwrap_or("")))
     }
 
     /// The role of the last reservation; empty if there is none.

@@ -31,7 +31,7 @@ pub(super) fn mib_in(unit: &str) -> Option<f64> {
 pub(super) fn milli_in(unit: &str) -> Option<f64> {
     match unit.to_ascii_lowercase().trim_end_matches('s') {
         "cpu" | "vcpu" | "core" | "vcore" | "thread" => Some(1e3),
-        "millicore" | "millicpu" => Some(1.0),
+        "milli" | "millicore" | "millicpu" => Some(1.0),
         _ => (unit == "m").then_some(1.0),
     }
 }

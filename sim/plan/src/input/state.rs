@@ -11,7 +11,7 @@
 //! instances of `web`).
 
 use super::calls::Calls;
-use super::given::Given;
+use super::given::{Given, Unmodelled};
 use super::pages::{Agent, Framework, Item, Page, RolePage, TaskPage};
 use super::texts::{self, AMOUNT_MAX};
 use crate::PlanError;
@@ -104,7 +104,7 @@ impl<'a> Pages<'a> {
         };
         agents.sort_by(|left, right| left.id.cmp(&right.id));
         let mut snapshot = Snapshot::default();
-        let tasks = tasks_by_agent(&frameworks, &agents);
+        let (tasks, unmodelled) = tasks_by_agent(&frameworks, &agents);
         let mut models = ModelNames::default();
         let mut with_unnamed = Vec::new();
         for (place, (agent, tasks)) in agents.iter().zip(tasks).enumerate() {
@@ -131,13 +131,18 @@ impl<'a> Pages<'a> {
             snapshot,
             doubts: doubt.into_iter().collect(),
             lacks_tasks: !has_tasks && !with_unnamed.is_empty(),
+            unmodelled,
             ..Given::default()
         })
     }
 }
 
-/// The tasks that use resources, by the index of their agent.
-fn tasks_by_agent(frameworks: &[Framework<'_>], agents: &[Agent<'_>]) -> Vec<Vec<Task>> {
+/// The tasks that use resources, by the index of their agent, and their other resources.
+fn tasks_by_agent(
+    frameworks: &[Framework<'_>],
+    agents: &[Agent<'_>],
+) -> (Vec<Vec<Task>>, Unmodelled) {
+    let mut others = Unmodelled::default();
     let mut by_agent = vec![Vec::new(); agents.len()];
     let mut texts = Texts::default();
     for framework in frameworks {
@@ -152,9 +157,13 @@ fn tasks_by_agent(frameworks: &[Framework<'_>], agents: &[Agent<'_>]) -> Vec<Vec
                 if let Some(executor) = executors.remove(&(&task.slave_id, &task.executor_id)) {
                     exact += executor.exact();
                 }
+                let application = texts.shared(&application(framework, task));
+                for name in task.resources.others.keys() {
+                    others.add(&format!("the resource {name}"), &application, 1);
+                }
                 by_agent[agent].push(Task {
                     name: task.id.0.clone().into_owned(),
-                    application: texts.shared(&application(framework, task)),
+                    application,
                     role: texts.shared(named(role.map_or("", |role| &role.0))),
                     shape: shape(&exact),
                     cost: label(task, COST_LABEL).map_or(0, |cost| cost.parse().unwrap_or(0)),
@@ -165,7 +174,7 @@ fn tasks_by_agent(frameworks: &[Framework<'_>], agents: &[Agent<'_>]) -> Vec<Vec
     for tasks in &mut by_agent {
         tasks.sort_by(|left, right| left.name.cmp(&right.name));
     }
-    by_agent
+    (by_agent, others)
 }
 
 /// What is in use on an agent beyond its tasks, as one more task.

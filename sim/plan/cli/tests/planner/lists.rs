@@ -174,6 +174,8 @@ fn a_list_gives_the_same_machines_however_it_was_saved() {
         "Asset name  Cores   RAM (GB)   GPUs   Rack\n\
          a           3.5     1.5 GB            r 1\n\
          b           32      256        2",
+        "Host,CPU,RAM,GPUs,Rack\n,(cores),[GB],#,\na,3.5,1536 MB,0,r 1\nb,32,256,2,",
+        "sn,cpu_milli,memory_mib,gpu,rack\n,milli,MiB,count,\na,3500,1536,0,r 1\nb,32000,262144,2,",
         "```csv\nHost,Cores,RAM GB,GPUs,Rack\na,3.5,1.5,0,r 1\nb,32,256,2,\n```",
         "HOST CPUS MEMORY GPUS RACK\n---- ---- ------ ---- ----\n   a  3.5   1536      r 1\n\
          b      32 262144    2",
@@ -216,6 +218,10 @@ fn a_list_that_may_be_misread_is_refused_with_the_cause() {
         (
             "host cpus mem gpus\nn1 32 256",
             "line 2: its cells are not below",
+        ),
+        (
+            "Host,CPU,RAM\n,MHz,GB\na,8000,32",
+            "line 2: the unit 'MHz' of CPU",
         ),
         ("h\0o\0s\0t\0", "no UTF-8"),
         (&formula, "line 2: Rack is (a formula without"),

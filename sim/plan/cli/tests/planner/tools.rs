@@ -36,6 +36,8 @@ fn nomad_has_room_beside_its_allocations() {
     let files = [("n", nodes), ("t", allocations)];
     let command = "fit --nodes n --tasks t --shape cpus=1";
     check("nomad", &files, command, 0, &["5 more tasks", "1000 MHz"]);
+    let files = [("n", nodes), ("t", "[]\n")];
+    check("nomad-idle", &files, command, 0, &["8 more tasks"]);
 }
 
 #[test]

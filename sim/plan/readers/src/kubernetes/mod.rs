@@ -90,6 +90,8 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
                 }
                 "Pod" if pods::has_ended(&object) => {}
                 "Pod" => pods.push(object),
+                // It still names its former claim, and a new claim may have the same name.
+                "PersistentVolume" if matches!(&*object.status.phase, "Released" | "Failed") => {}
                 "PersistentVolume" => volumes.push(object),
                 _ => drop(unread.insert(object.kind)),
             }

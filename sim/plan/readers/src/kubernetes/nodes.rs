@@ -194,6 +194,23 @@ impl Nodes {
         vec![format!("{}:IS:yes", self.marks[&key])]
     }
 
+    /// The constraints for a persistent volume, and whether its data are on one node.
+    pub(super) fn reaching(&mut self, volume: &Object, application: &str) -> (Vec<String>, bool) {
+        let terms = &volume.spec.node_affinity.required.node_selector_terms;
+        let mut all = self.selecting(terms, application);
+        // Older volumes name their zones only in a label.
+        let mut labels = volume.metadata.labels.iter().filter(|_| terms.is_empty());
+        if let Some((label, zones)) = labels.find(|(label, _)| attribute(label) == "zone") {
+            let zones = Vec::from_iter(zones.split("__").map(str::to_owned));
+            all.push(self.among(label, &zones, true));
+        }
+        let mut keys = terms.iter().flat_map(parts).map(|one| &one.key);
+        let is_reached = |place: &usize| terms.iter().any(|term| self.matches(term, *place));
+        let is_local = keys.any(|key| !key.contains("zone") && !key.contains("region"))
+            && (0..self.machines.len()).filter(is_reached).nth(1).is_none();
+        (all, is_local)
+    }
+
     fn matches(&self, term: &Selector, machine: usize) -> bool {
         let accepts = |one: &Expression| {
             let value = self.machines[machine].value(attribute(&one.key));

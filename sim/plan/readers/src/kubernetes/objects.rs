@@ -63,6 +63,7 @@ pub(super) struct Spec {
     // Of a persistent volume.
     pub(super) claim_ref: Option<Box<Reference>>,
     pub(super) node_affinity: Required<NodeSelector>,
+    pub(super) host_path: Option<IgnoredAny>,
     // Of a pod.
     pub(super) node_name: String,
     pub(super) containers: Vec<Container>,

@@ -103,8 +103,8 @@ struct Translator<'a> {
     owners: &'a [Owner<'a>],
     /// The index of each machine, by its name.
     places: BTreeMap<String, usize>,
-    /// The nodes that can reach each persistent volume, by the namespace and name of its claim.
-    volumes: BTreeMap<(&'a str, &'a str), &'a [Selector]>,
+    /// Each persistent volume, by the namespace and name of its claim.
+    volumes: BTreeMap<(&'a str, &'a str), &'a Object>,
     /// How many owners use each port of the hosts.
     host_ports: BTreeMap<u16, usize>,
     /// The owners of pods with a claim whose volume is not in the input.
@@ -120,8 +120,7 @@ pub(super) fn add(
     let owners = owners(pods);
     let volumes = volumes.iter().filter_map(|volume| {
         let claim = volume.spec.claim_ref.as_ref()?;
-        let terms = &volume.spec.node_affinity.required.node_selector_terms;
-        Some(((&*claim.namespace, &*claim.name), &terms[..]))
+        Some(((&*claim.namespace, &*claim.name), volume))
     });
     let mut translator = Translator {
         places: (nodes.machines.iter().map(|one| one.name.clone()).zip(0..)).collect(),
@@ -407,16 +406,20 @@ impl<'a> Translator<'a> {
         let claims = claims.filter_map(|one| one.persistent_volume_claim.as_ref());
         for claim in claims.filter(|_| !owner.is_daemon()) {
             let key = (&*pod.metadata.namespace, &*claim.claim_name);
-            if let Some(terms) = self.volumes.get(&key) {
-                let mut keys = terms.iter().flat_map(|term| &term.match_expressions);
-                is_local |=
-                    keys.any(|one| !one.key.contains("zone") && !one.key.contains("region"));
-                all.extend(self.nodes.selecting(terms, &owner.name));
+            if let Some(&volume) = self.volumes.get(&key) {
+                let (texts, is_on_node) = self.nodes.reaching(volume, &owner.name);
+                is_local |= is_on_node;
+                all.extend(texts);
+                if volume.spec.host_path.is_some() && !is_on_node {
+                    self.unmodelled("data in hostPath volumes", owner);
+                }
             } else if let Some(place) = self.places.get(&pod.spec.node_name) {
                 self.assumed.insert(&owner.name);
                 let zone = self.nodes.machines[*place].attributes.get("zone");
                 let label = "topology.kubernetes.io/zone";
                 all.extend(zone.map(|zone| self.nodes.among(label, from_ref(zone), true)));
+            } else {
+                self.unmodelled("where the volumes of pending pods are", owner);
             }
         }
         let short = |text: &String| match text.split_once(":IS:") {

@@ -65,6 +65,7 @@ fn lacks_resources(document: &Document) -> bool {
     let has = |names: &[&str]| names.iter().all(|name| header.contains(name));
     let is_usual = has(&["NAME", "STATUS", "ROLES", "AGE"]) || has(&["NAME", "READY", "RESTARTS"]);
     is_usual && !header.iter().any(|name| name.contains("CPU"))
+        || has(&["NAME", "CAPACITY", "RECLAIM", "CLAIM"])
         || header == ["apiVersion:", "v1"]
         || has(&["NAME", "CPU(cores)", "MEMORY(bytes)"])
         || header.first() == Some(&"Name:") && document.head().contains("\nAnnotations:")
@@ -92,6 +93,10 @@ pub(super) fn recognises(document: &Document) -> bool {
 pub(super) fn objects(document: &Document) -> Result<Vec<Object>, PlanError> {
     let Some(mut columns) = columns(document) else {
         let problem = "what is allocatable or requested cannot be read from this output of kubectl";
+        if header(document).contains(&"RECLAIM") {
+            let text = "this table does not show where volumes are: save `kubectl get pv -o json`";
+            return Err(document.wrong(text));
+        }
         return Err(document.wrong(format!("{problem}: {COMMANDS}")));
     };
     let names_node = columns.contains(&Column::Node) && columns.contains(&Column::Name);

@@ -131,6 +131,34 @@ fn pods_of_one_owner_stay_apart() {
 }
 
 #[test]
+fn a_pod_stays_where_its_bound_volume_is() {
+    let volume = |name, phase, labels: Value, mut spec: Value| {
+        spec["claimRef"] = json!({ "namespace": "n", "name": "data" });
+        json!({ "kind": "PersistentVolume", "metadata": { "name": name, "labels": labels },
+                "spec": spec, "status": { "phase": phase } })
+    };
+    let mut spec = json!({ "volumes": [{ "persistentVolumeClaim": { "claimName": "data" } }] });
+    let named = |given: Given| given.unmodelled.sentence(given.platform).unwrap();
+    assert!(named(cluster(&[pod("Job", "db", &spec)])).contains("volumes of pending pods"));
+    spec["nodeName"] = json!("a1");
+    let db = pod("StatefulSet", "db", &spec);
+    let bound = |spec| cluster(&[db.clone(), volume("v", "Bound", json!({}), spec)]);
+    assert!(named(bound(json!({ "hostPath": {} }))).contains("hostPath"));
+    for (hosts, is_pinned) in [(json!(["a1"]), true), (json!(["a1", "a2"]), false)] {
+        let part = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": hosts });
+        let terms = json!({ "nodeSelectorTerms": [{ "matchExpressions": [part] }] });
+        let given = bound(json!({ "nodeAffinity": { "required": terms } }));
+        assert_eq!(given.snapshot.running[0].pinned, is_pinned);
+    }
+    let new = volume("new", "Bound", json!({ ZONE: "a" }), json!({}));
+    let old = volume("old", "Released", json!({ ZONE: "b" }), json!({}));
+    let given = cluster(&[db, new, old]);
+    assert_eq!(&*given.snapshot.running[0].task.application, "n/db@a");
+    let table = read_text("NAME CAPACITY ACCESS MODES RECLAIM POLICY STATUS CLAIM\n");
+    assert!(table.unwrap_err().to_string().contains("get pv -o json"));
+}
+
+#[test]
 fn finished_pods_are_left_out_and_other_rules_are_named() {
     let bound = json!({ "nodeName": "a1" });
     let mut done = pod("Job", "done", &bound);

@@ -95,10 +95,12 @@ fn job_name(namespace: &str, id: &str) -> String {
     }
 }
 
-/// Whether an allocation keeps its resources. One that is being stopped has a successor already.
+/// Whether an allocation keeps its resources. One that is being stopped has a successor already,
+/// and one on a disconnected node may have.
 fn is_live(allocation: &Object) -> bool {
     let status = allocation.client_status.as_deref();
     !matches!(status, Some("complete" | "failed" | "lost"))
+        && (status != Some("unknown") || allocation.next_allocation.is_empty())
         && !["stop", "evict"].contains(&allocation.desired_status.as_str())
 }
 
@@ -210,10 +212,8 @@ impl<'a> Reader<'a> {
         let instances = gpus().flat_map(|device| device.instances.iter());
         amounts[Dimension::Gpu] = instances.filter(|one| one.healthy).count() as i64 * GPU;
         let mut capacity = texts::capacity(&amounts)?;
-        // A machine has one model. One with several counts as having none that a job names.
-        if let [only] = gpus().collect::<Vec<_>>()[..] {
-            capacity.model = self.inventory.models.bit(&only.name)?;
-        }
+        let models: Vec<String> = gpus().map(|device| device.name.clone()).collect();
+        capacity.model = self.inventory.model(&node.name, &models)?;
         let meta = node.meta.iter().flatten().map(|(key, value)| {
             let name = meta_name(key).map_or_else(|| format!("meta.{key}"), str::to_owned);
             (name, value.clone())
@@ -279,8 +279,9 @@ impl<'a> Reader<'a> {
             };
             tasks += 1;
         }
-        let is_system = kind == "system";
-        let constraints = self.constraints(&mut needs, is_system);
+        let once = (kind == "sysbatch").then(|| ONE_PER_NODE.to_owned());
+        needs.constraints.extend(once);
+        let constraints = self.constraints(&mut needs, kind == "system");
         let waiting = self.due(group, kind, &constraints).saturating_sub(tasks);
         check_count(self.inventory.given.arrivals.len() + waiting, "allocations")?;
         for number in tasks..tasks + waiting {
@@ -309,7 +310,7 @@ impl<'a> Reader<'a> {
         let Some((_, definition)) = group.definition.filter(|_| group.is_submitted) else {
             return 0;
         };
-        let count = definition.count.unwrap_or(1) as usize;
+        let count = definition.count.or(definition.scaling.min).unwrap_or(1) as usize;
         let is_done = |one: &&&Object| one.client_status.as_deref() == Some("complete");
         match kind {
             "system" | "sysbatch" if group.allocations.is_empty() => {
@@ -382,6 +383,12 @@ impl<'a> Reader<'a> {
         if answers.allocations.is_empty() && answers.jobs.is_empty() {
             let text = format!("Nomad's nodes do not list what runs on them: add {ALLOCATIONS}.");
             given.doubts.push(text);
+        }
+        let pools = answers.nodes.values().map(|one| or_default(&one.node_pool));
+        if pools.collect::<BTreeSet<&str>>().len() > 1 {
+            let text = "a --shape may use all node pools, unlike a job: add \
+                        constraint=pool:IS:default for one of them.";
+            given.doubts.push(text.to_owned());
         }
         let limited = answers.nodes.values().filter(|one| one.node_max_allocs > 0);
         let limited: Vec<&str> = limited.map(|node| node.name.as_str()).collect();

@@ -8,6 +8,9 @@ use tepui_core::placement::{Amounts, Dimension};
 /// Nomad's defaults for a task's MHz, and for MiB of memory and of ephemeral disk.
 const DEFAULTS: (u32, u32, u32) = (100, 300, 300);
 
+/// The MHz and MiB of a proxy of Consul's service mesh, unless its job has others.
+const PROXY: (u32, u32) = (250, 128);
+
 /// The needs of one instance.
 #[derive(Default)]
 pub(super) struct Needs {
@@ -51,7 +54,8 @@ impl Needs {
         let mut needs = Needs::default();
         for task in group.tasks.iter() {
             let (asked, mut amounts) = (&task.resources, Amounts::default());
-            amounts[Dimension::Memory] = asked.memory.unwrap_or(DEFAULTS.1).into();
+            let memory = asked.memory.unwrap_or(DEFAULTS.1);
+            amounts[Dimension::Memory] = i64::from(memory) + i64::from(*asked.secrets);
             for device in asked.devices.iter() {
                 let parts: Vec<&str> = device.name.splitn(3, '/').collect();
                 let count = device.count.unwrap_or(1).into();
@@ -70,9 +74,25 @@ impl Needs {
             let driver = format!("driver.{}:IS:healthy", task.driver);
             needs.constraints.insert(driver);
         }
+        needs.add_proxies(group);
         needs.add_rules(job, group);
         let disk = group.ephemeral_disk.disk.unwrap_or(DEFAULTS.2);
         needs.with_shared(disk, &group.networks)
+    }
+
+    /// Adds the proxies that Nomad adds as tasks when a job is submitted, unless it has done so.
+    fn add_proxies(&mut self, group: &Group) {
+        let mut kinds = group.tasks.iter().map(|task| task.kind.as_str());
+        if kinds.any(|kind| !kind.is_empty() && !kind.starts_with("connect-native")) {
+            return;
+        }
+        let all = group.services.iter().filter_map(|one| one.connect.as_ref());
+        for connect in all.filter(|one| one.sidecar_service.is_some() || one.gateway.is_some()) {
+            let (asked, main) = (&connect.sidecar_task.resources, &mut self.phases[1]);
+            main[Dimension::Cpu] += i64::from(asked.mhz.unwrap_or(PROXY.0));
+            main[Dimension::Memory] += i64::from(asked.memory.unwrap_or(PROXY.1));
+            self.amounts[Dimension::Ports] += i64::from(connect.sidecar_service.is_some());
+        }
     }
 
     fn name_if(&mut self, applies: bool, rule: &str) {
@@ -150,6 +170,7 @@ impl Needs {
             || parts().any(|part| part.affinities.len() + part.spreads.len() > 0);
         self.name_if(prefers, "affinity and spread, which are preferences");
         self.name_if(!group.volumes.is_empty(), "which nodes can mount a volume");
+        self.name_if(*group.ephemeral_disk.sticky, "data on sticky disks");
         let mut volumes = group.volumes.values();
         self.is_pinned = volumes.any(|volume| volume.r#type != "csi" && !volume.read_only);
     }
@@ -159,7 +180,8 @@ impl Needs {
 fn translated(rule: &Rule) -> Option<Vec<String>> {
     let value = rule.r_target.as_str();
     if rule.operand == "distinct_hosts" {
-        let unique = (value != "false").then(|| super::ONE_PER_NODE.to_owned());
+        let is_off = ["0", "f", "F", "false", "False", "FALSE"].contains(&value);
+        let unique = (!is_off).then(|| super::ONE_PER_NODE.to_owned());
         return Some(unique.into_iter().collect());
     }
     let field = match rule.l_target.strip_prefix("${")?.strip_suffix('}')? {

@@ -56,6 +56,7 @@ pub(super) struct Object {
     pub(super) job_type: Text,
     pub(super) task_group: Text,
     pub(super) desired_status: Text,
+    pub(super) next_allocation: Text,
     pub(super) client_status: Option<String>,
     pub(super) allocated_resources: Option<Allocated>,
     /// Also the envelope of a job that is submitted.
@@ -111,8 +112,11 @@ pub(super) struct Sizes {
     pub(super) reserved_cores: List<u16>,
     #[serde(rename = "MemoryMB")]
     pub(super) memory: Option<u32>,
+    #[serde(rename = "SecretsMB")]
+    pub(super) secrets: OrNull<u32>,
     #[serde(rename = "DiskMB", alias = "SizeMB")]
     pub(super) disk: Option<u32>,
+    pub(super) sticky: OrNull<bool>,
     pub(super) devices: List<Device>,
     pub(super) networks: List<Network>,
 }
@@ -166,6 +170,10 @@ pub(super) struct Rule {
 pub(super) struct Group {
     pub(super) name: Text,
     pub(super) count: Option<u32>,
+    pub(super) scaling: OrNull<Scaling>,
+    pub(super) services: List<Service>,
+    /// Of a task. It begins with `connect-proxy` for a proxy of Consul's service mesh.
+    pub(super) kind: Text,
     pub(super) constraints: List<Rule>,
     pub(super) affinities: List<IgnoredAny>,
     pub(super) spreads: List<IgnoredAny>,
@@ -176,6 +184,22 @@ pub(super) struct Group {
     pub(super) driver: String,
     pub(super) lifecycle: OrNull<Lifecycle>,
     pub(super) resources: OrNull<Sizes>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Scaling {
+    pub(super) min: Option<u32>,
+}
+
+/// A service, or its `Connect`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Service {
+    pub(super) connect: Option<Box<Service>>,
+    pub(super) sidecar_service: Option<IgnoredAny>,
+    pub(super) gateway: Option<IgnoredAny>,
+    pub(super) sidecar_task: OrNull<Group>,
 }
 
 #[derive(Default, Deserialize)]

@@ -91,10 +91,7 @@ pub(crate) fn read(documents: &[Document], inventory: &mut Inventory) -> Result<
 
 fn add_machine(name: &str, node: &Node, inventory: &mut Inventory) -> Result<(), String> {
     let mut capacity = capacity(&node.has)?;
-    // A machine has one model. One with several counts as having none that a job names.
-    if let [model] = &node.models[..] {
-        capacity.model = inventory.models.bit(model)?;
-    }
+    capacity.model = inventory.model(name, &node.models)?;
     let partitions = Vec::from_iter(node.partitions.iter().cloned()).join(",");
     let features = node.features.clone().unwrap_or_default();
     let attributes = [("partition", partitions), ("features", features)].into_iter();

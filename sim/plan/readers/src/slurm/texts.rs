@@ -112,7 +112,8 @@ pub(super) fn gres(text: &str) -> Result<Gres, String> {
     let is_tres = tres(text, "cpu").is_some();
     for part in parts(text).filter(|part| !part.is_empty()) {
         let own = part.strip_prefix("gres/").or(part.strip_prefix("gres:"));
-        if is_tres && own.is_none() {
+        // Jobs also wait for licenses and burst buffers.
+        if is_tres && own.is_none() && !part.starts_with("license/") && !part.starts_with("bb/") {
             continue;
         }
         let part = own.unwrap_or(part).replace(":(null)", "");

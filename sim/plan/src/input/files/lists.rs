@@ -215,18 +215,6 @@ fn explained(error: PlanError, given: &Given) -> PlanError {
 /// for any number.
 ///
 /// # Errors
-/// If a file is invalid. The error names the line and the problem.
-pub fn read_types(
-    path: &Path,
-    models: &mut ModelNames,
-) -> Result<Vec<(Machine, Option<usize>)>, PlanError> {
-    let (name, text) = (&path.display().to_string(), &read_text(path)?);
-    parse_types(ListText { name, text }, models)
-}
-
-/// Like [`read_types`].
-///
-/// # Errors
 /// If the list is invalid.
 pub fn parse_types(
     list: ListText<'_>,

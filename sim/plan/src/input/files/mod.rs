@@ -16,7 +16,7 @@ mod totals;
 pub use cells::{price, reservations};
 pub use columns::{ColumnName, Mapping, is_list};
 pub use grid::{Grid, Row};
-pub use lists::{parse_growth, parse_types, read, read_lists, read_texts, read_types};
+pub use lists::{parse_growth, parse_types, read, read_lists, read_texts};
 pub use order::{read_arrivals, read_order};
 pub use running::on_machines;
 pub use table::UNCALCULATED;

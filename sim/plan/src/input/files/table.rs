@@ -97,8 +97,10 @@ impl Table {
             attributes: Vec::new(),
             rows: grid.rows,
         };
+        let units = table.take_units();
         table.skip_totals();
         table.place(&mut header, wanted, mapping)?;
+        units.map_or(Ok(()), |units| table.apply_units(&units))?;
         table.mark(&header, mapping)?;
         table.ask_count(&header, mapping)?;
         table.passed_over = table.unread(&header);

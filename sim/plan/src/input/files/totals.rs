@@ -1,9 +1,10 @@
-//! Finds the lines of a list that are neither machines nor tasks: totals and remarks.
+//! Finds the lines of a list that are neither machines nor tasks: units, totals and remarks.
 
 use super::columns::List;
 use super::grid::Row;
 use super::table::Table;
-use crate::input::size::split_unit;
+use crate::PlanError;
+use crate::input::size::{mib_in, milli_in, split_unit};
 
 const SUMS: [&str; 8] = [
     "total",
@@ -35,7 +36,53 @@ fn filled(row: &Row) -> impl Iterator<Item = &str> {
     row.cells.iter().filter(|cell| !cell.is_empty())
 }
 
+/// A cell of a row of units without its brackets; empty if it names no unit.
+fn unit(cell: &str) -> &str {
+    let unit = cell.trim_matches(['(', ')', '[', ']', ' ']);
+    let is_blank = ["-", "#", "count", "number"].contains(&&*unit.to_lowercase());
+    if is_blank { "" } else { unit }
+}
+
 impl Table {
+    /// Removes the row below the header if it has units. Any machine or task has a digit.
+    pub(super) fn take_units(&mut self) -> Option<Row> {
+        let first = self.rows.first()?;
+        let is_known = |unit| mib_in(unit).or(milli_in(unit)).is_some();
+        let has_digit = first.cells.as_slice().contains(char::is_numeric);
+        let has_units = !has_digit && filled(first).map(unit).any(is_known);
+        has_units.then(|| self.rows.remove(0))
+    }
+
+    /// Gives the bare amounts of cpus, memory and disk the unit below their column's name.
+    pub(super) fn apply_units(&mut self, units: &Row) -> Result<(), PlanError> {
+        for column in 0..self.usual.len() {
+            let (name, unit) = (&self.names[column], unit(self.text(units, column)));
+            let factor = match self.usual[column] {
+                _ if unit.is_empty() => continue,
+                "cpu_milli" => milli_in(unit),
+                "memory_mib" | "disk_mib" => mib_in(unit),
+                _ => continue,
+            };
+            if factor.is_none() {
+                let text = format!("the unit '{unit}' of {name} is unknown: use cores, MB or GB");
+                return Err(self.wrong(units, text));
+            }
+            let (place, unit) = (self.places[column], unit.to_owned());
+            let cell = |(at, cell): (usize, &str)| {
+                let is_bare = Some(at) == place && cell.ends_with(char::is_numeric);
+                if is_bare {
+                    format!("{cell} {unit}")
+                } else {
+                    cell.to_owned()
+                }
+            };
+            for row in &mut self.rows {
+                row.cells = row.cells.iter().enumerate().map(cell).collect();
+            }
+        }
+        Ok(())
+    }
+
     /// Removes remarks, and lines called totals that have the sum of a column or no numbers.
     pub(super) fn skip_totals(&mut self) {
         // Further up, a single cell is a line that lacks its amounts, or a heading with a meaning.
