@@ -1,16 +1,16 @@
 //! `tepui plan agent-order`
 
-use super::answer::Done;
 use super::outputs::Outputs;
-use super::session::{Answer, Session};
-use super::source::{Read, Source};
+use super::session::{Answer, Done, Session};
+use super::source::Source;
+use super::steps;
+use crate::report::Headline;
 use crate::report::agent_order::Compared;
-use crate::report::{Headline, Step};
 use clap::Args;
 use serde_json::{Value, json};
 use std::ops::RangeInclusive;
 use tepui_core::allocator::AgentOrder;
-use tepui_plan::churn::{Options, Outcome, Point, run_all};
+use tepui_plan::churn::{Options, Point, Run, run_all};
 use tepui_scenario::units::parse_seeds;
 use tepui_show::say_part;
 
@@ -59,12 +59,8 @@ pub(super) struct AgentOrders {
 }
 
 pub(super) fn run(arguments: &AgentOrders, session: &Session<'_>) -> Done {
-    let Read {
-        workload,
-        notes,
-        doubts,
-        ..
-    } = arguments.input.read(session.ask)?;
+    let read = arguments.input.read(session.ask)?;
+    let workload = &read.workload;
     let mut runs = Vec::new();
     for load_percent in &arguments.loads {
         for order in &arguments.orders {
@@ -87,31 +83,23 @@ pub(super) fn run(arguments: &AgentOrders, session: &Session<'_>) -> Done {
             .budget
             .by_default((STEPS_EACH * size).saturating_mul(arguments.mean));
     }
-    let done = run_all(&workload, &runs, &session.budget)?;
+    let done = run_all(workload, &runs, &session.budget)?;
     let compared = Compared {
         machines: workload.machines.len(),
         runs: &done,
     };
-    let replay = arguments.input.command("replay", None);
     let headline = Headline {
         verdict: compared.verdict(),
         baseline: compared.baseline(),
-        notes: doubts,
-        next: vec![Step::new(
-            "See which policy finds places for the most tasks",
-            replay,
-        )],
+        notes: read.doubts,
+        next: vec![steps::replay(&arguments.input)],
     };
     session.answer(Answer {
         headline,
         fits: true,
-        inputs: &|| arguments.input.described(&workload, &notes),
+        inputs: &|| arguments.input.described(workload, &read.notes),
         report: &|| compared.report(),
-        json: &|| {
-            done.iter()
-                .map(|(options, run)| line(options, run))
-                .collect()
-        },
+        json: &|| done.iter().map(line).collect(),
         details: &|| say_part!("{}", compared.table().plain()),
     })
 }
@@ -131,7 +119,7 @@ fn point(point: &Point) -> Value {
     })
 }
 
-fn line(options: &Options, outcome: &Outcome) -> Value {
+fn line((options, outcome): &Run) -> Value {
     json!({
         "order": options.order.to_string(),
         "load": options.load_percent,

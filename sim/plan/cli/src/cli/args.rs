@@ -6,7 +6,6 @@ use super::fit::Fit;
 use super::fragmentation::Fragmentation;
 use super::generate::Generate;
 use super::grow::Grow;
-use super::outputs::Outputs;
 use super::replay::Replay;
 use super::what_if::WhatIf;
 use clap::{Parser, Subcommand};
@@ -88,21 +87,6 @@ pub(super) enum Command {
     /// Simulate tasks that start and end, and compare the orders in which the allocator offers
     /// agents.
     AgentOrder(AgentOrders),
-}
-
-impl Command {
-    pub(super) fn outputs(&mut self) -> Option<&mut Outputs> {
-        Some(match self {
-            Command::Replay(arguments) => &mut arguments.outputs,
-            Command::Fit(arguments) => &mut arguments.outputs,
-            Command::Fragmentation(arguments) => &mut arguments.outputs,
-            Command::Compact(arguments) => &mut arguments.outputs,
-            Command::Grow(arguments) => &mut arguments.outputs,
-            Command::WhatIf(arguments) => &mut arguments.outputs,
-            Command::AgentOrder(arguments) => &mut arguments.outputs,
-            Command::Generate(_) => return None,
-        })
-    }
 }
 
 #[cfg(test)]

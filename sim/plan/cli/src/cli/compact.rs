@@ -1,11 +1,12 @@
 //! `tepui plan compact`
 
-use super::answer::Done;
 use super::outputs::Outputs;
 use super::rearrange::{self, Rearrange};
-use super::session::{Answer, Session};
+use super::session::{Answer, Done, Session};
 use super::source::{Filling, Read, Source};
+use super::steps;
 use crate::report::compact::{Compacted, Needed};
+use crate::report::words::{first_of, joined};
 use crate::report::{Headline, Step};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
@@ -187,12 +188,11 @@ impl Tried {
     /// A sentence about the policies that do not find a place for all tasks.
     fn note(&self) -> Option<String> {
         let instead = self.needed.first()?.policy;
-        let short: Vec<String> = self.short.iter().map(|(one, _)| one.to_string()).collect();
-        (!short.is_empty()).then(|| {
+        (!self.short.is_empty()).then(|| {
             format!(
                 "Not all tasks have a place if they are placed by {}. With --policy {instead} they \
                  have.",
-                short.join(" or by ")
+                joined(self.short.iter().map(|(one, _)| one), " or by ")
             )
         })
     }
@@ -246,12 +246,12 @@ fn too_few(arguments: &Compact, tried: &Tried, machines: usize) -> (Headline, Ve
         policy,
         ..arguments.filling()
     };
-    let command = |name: &str, policy| arguments.input.command(name, Some(&filling(policy)));
+    let fit = arguments.input.command("fit", Some(&filling(Some(policy))));
     let mut next = vec![
-        Step::new("See what is missing", command("fit", Some(policy))),
+        Step::new("See what is missing", fit),
         Step::new(
             "Find the cheapest machines to buy, of those that you list in types.yaml",
-            format!("{} --types types.yaml", command("grow", None)),
+            steps::buy(&arguments.input, &filling(None), &[]),
         ),
     ];
     if tried.has_gpus && arguments.load.is_none() {
@@ -261,7 +261,6 @@ fn too_few(arguments: &Compact, tried: &Tried, machines: usize) -> (Headline, Ve
             format!("{compact} --load 80"),
         ));
     }
-    let policies: Vec<String> = tried.short.iter().map(|(one, _)| one.to_string()).collect();
     let headline = Headline {
         verdict: format!(
             "No machine can be switched off: {pending} of {} {} no place even on all {machines} \
@@ -271,7 +270,7 @@ fn too_few(arguments: &Compact, tried: &Tried, machines: usize) -> (Headline, Ve
         ),
         baseline: format!(
             "Tasks were placed by {}; {policy} leaves the fewest without a place.",
-            policies.join(", ")
+            joined(tried.short.iter().map(|(one, _)| one), ", ")
         ),
         notes: Vec::new(),
         next,
@@ -309,19 +308,14 @@ pub(super) fn given_up(
     constraints: &BTreeMap<Arc<str>, Vec<Constraint>>,
     applications: &[Arc<str>],
 ) -> Option<String> {
-    let named = applications.iter().take(GIVEN_UP_MAX).map(|application| {
+    let named = applications.iter().map(|application| {
         let all = constraints.get(application).into_iter().flatten();
-        let all: Vec<String> = all.map(ToString::to_string).collect();
-        format!("{application} ({})", all.join(", "))
+        format!("{application} ({})", joined(all, ", "))
     });
-    let named: Vec<String> = named.collect();
-    let more = match applications.len().saturating_sub(GIVEN_UP_MAX) {
-        0 => String::new(),
-        more => format!(", and of {more} more applications"),
-    };
-    (!named.is_empty()).then(|| {
-        let named = named.join(", ");
-        format!("These constraints were given up, and the result may violate them: {named}{more}.")
+    (!applications.is_empty()).then(|| {
+        let rest = |more| format!(", and of {more} more applications");
+        let named = first_of(named, GIVEN_UP_MAX, rest);
+        format!("These constraints were given up, and the result may violate them: {named}.")
     })
 }
 

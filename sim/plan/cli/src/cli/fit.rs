@@ -1,9 +1,9 @@
 //! `tepui plan fit`
 
-use super::answer::Done;
 use super::outputs::{Outputs, quoted};
-use super::session::{Answer, Session};
+use super::session::{Answer, Done, Session};
 use super::source::{Filled, Filling, Needs, Source, doubts};
+use super::steps;
 use crate::report::fit::Fitted;
 use crate::report::{Headline, Step, fit as report};
 use crate::yaml::read_release;
@@ -18,7 +18,6 @@ use tepui_plan::cluster::{Demand, ModelNames, Workload, shape_in_words};
 use tepui_plan::fit::{self, Cause, Found, Headroom, explain, place_all};
 use tepui_plan::grow::{mix_left, usual_steps};
 use tepui_plan::input::{Given, Platform, Wanted};
-use tepui_plan::place::usual_policies;
 use tepui_show::{say, say_part};
 
 #[derive(Debug, Args)]
@@ -129,32 +128,25 @@ fn unknown_owner(wanted: &Wanted, given: &Given) -> Option<String> {
 
 /// Suggests commands: how to make room if something does not fit, otherwise a further question.
 fn next(arguments: &Fit, found: &[Found]) -> Vec<Step> {
-    let command = |name: &str| arguments.input.command(name, Some(&arguments.filling));
+    let Fit { input, filling, .. } = arguments;
     let Some(short) = found.iter().find(|found| !found.fits()) else {
-        let lose = format!("{} --lose-any host", command("what-if"));
-        return vec![Step::new(
-            "See whether the cluster survives the loss of any machine",
-            lose,
-        )];
+        return vec![steps::lose_any("the cluster", input, filling)];
     };
-    let mut steps = Vec::new();
+    let mut next = Vec::new();
     // `compact --moves` makes room for amounts of resources, but does not consider rules.
     if !short.has_rules {
         let shape = quoted(&short.wanted.without_rules().flag());
-        let moves = format!("{} --moves 20 --for-shape {shape}", command("compact"));
-        steps.push(Step::new("Make room by moving tasks", moves));
+        let compact = input.command("compact", Some(filling));
+        let moves = format!("{compact} --moves 20 --for-shape {shape}");
+        next.push(Step::new("Make room by moving tasks", moves));
     }
-    let all = found.iter().map(|found| {
-        let wanted = Wanted {
-            role: Arc::clone(&found.role),
-            ..found.wanted.clone()
-        };
-        format!(" --headroom-shape {}", quoted(&wanted.flag_with_count()))
+    let all = found.iter().map(|found| Wanted {
+        role: Arc::clone(&found.role),
+        ..found.wanted.clone()
     });
-    let all: String = all.collect();
-    let buy = format!("{} --types types.yaml{all}", command("grow"));
-    steps.push(Step::new("Find the cheapest machines to buy", buy));
-    steps
+    let buy = steps::buy(input, filling, &Vec::from_iter(all));
+    next.push(Step::new("Find the cheapest machines to buy", buy));
+    next
 }
 
 fn class(workload: &Workload, headroom: &Headroom) -> Value {
@@ -193,10 +185,7 @@ fn show_all(
     let all = fit::headroom(&filled.snapshot, workload);
     let owners = owners(workload);
     let (snapshot, daemons) = (&filled.snapshot, filled.snapshot.daemons());
-    let policies = match filling.policy {
-        None => usual_policies(snapshot.has_gpus()),
-        Some(policy) => vec![policy],
-    };
+    let policies = filling.policies(snapshot.has_gpus());
     let seeded = (&workload.measure(), filling.seed);
     let mix = match filled.pending.is_empty() {
         true => mix_left(snapshot, &policies, seeded, &session.budget),
@@ -221,14 +210,12 @@ fn show_all(
         shapes: &shapes,
         mix,
     };
-    let command = input.command("fragmentation", Some(filling));
-    let next = Step::new("See what is idle but of no use, and where", command);
     session.answer(Answer {
         headline: Headline {
             verdict: report.verdict(),
             baseline,
             notes: doubts(given, snapshot),
-            next: vec![next],
+            next: vec![steps::fragmentation(input, Some(filling))],
         },
         fits: true,
         inputs: &|| input.described(workload, &given.notes),

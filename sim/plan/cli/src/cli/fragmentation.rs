@@ -1,11 +1,11 @@
 //! `tepui plan fragmentation`
 
-use super::answer::Done;
 use super::outputs::Outputs;
-use super::session::{Answer, Session};
+use super::session::{Answer, Done, Session};
 use super::source::{Filling, Source, doubts};
+use super::steps;
 use crate::report::fragmentation::{Fragmented, OfMachine};
-use crate::report::{Headline, Step};
+use crate::report::{Headline, Step, words::percent};
 use clap::Args;
 use serde_json::{Map, Value, json};
 use tepui_core::placement::Policy;
@@ -28,10 +28,9 @@ pub(super) struct Fragmentation {
 }
 
 pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
-    let given = arguments
-        .input
-        .given(session.ask, arguments.filling.policy)?;
-    let filled = arguments.input.filled(&given, &arguments.filling)?;
+    let Fragmentation { input, filling, .. } = arguments;
+    let given = input.given(session.ask, filling.policy)?;
+    let filled = input.filled(&given, filling)?;
     let snapshot = &filled.snapshot;
     let workload = given.workload();
     let measure = workload.measure();
@@ -64,24 +63,16 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
     };
     let headline = Headline {
         verdict: fragmented.verdict(),
-        baseline: arguments
-            .input
-            .baseline(&given, &arguments.filling, &filled),
+        baseline: input.baseline(&given, filling, &filled),
         notes: doubts(&given, snapshot),
         next: next_steps(arguments, workload.gpu_milli() > 0),
     };
     session.answer(Answer {
         headline,
         fits: true,
-        inputs: &|| arguments.input.described(&workload, &given.notes),
+        inputs: &|| input.described(&workload, &given.notes),
         report: &|| fragmented.report(),
-        json: &|| {
-            vec![answer(
-                (filled.policy, arguments.filling.load),
-                &fragmented,
-                f_count,
-            )]
-        },
+        json: &|| vec![answer((filled.policy, filling.load), &fragmented, f_count)],
         details: &|| {
             say::sentence(&fragmented.concentration());
             fragmented.main_reason().inspect(|why| say::sentence(why));
@@ -92,21 +83,15 @@ pub(super) fn run(arguments: &Fragmentation, session: &Session<'_>) -> Done {
 }
 
 fn next_steps(arguments: &Fragmentation, has_gpus: bool) -> Vec<Step> {
-    let mut steps = Vec::new();
+    let mut next = Vec::new();
     // Moves are found for fragments of GPUs.
     if has_gpus {
         let compact = arguments.input.command("compact", Some(&arguments.filling));
         let what = "Find the moves that make the most of it useful";
-        steps.push(Step::new(what, format!("{compact} --moves 20")));
+        next.push(Step::new(what, format!("{compact} --moves 20")));
     }
-    let replay = arguments.input.command("replay", None);
-    let what = "See which policy finds places for the most tasks";
-    steps.push(Step::new(what, replay));
-    steps
-}
-
-fn percent(part: f64, whole: f64) -> f64 {
-    100.0 * part / whole.max(1.0)
+    next.push(steps::replay(&arguments.input));
+    next
 }
 
 fn answer((policy, load): (Policy, Option<u32>), found: &Fragmented<'_>, f_count: i64) -> Value {

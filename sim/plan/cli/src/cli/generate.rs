@@ -1,12 +1,11 @@
 //! `tepui plan generate`
 
-use super::answer::Done;
+use super::session::Done;
 use crate::generate;
+use crate::report::write_tables;
 use clap::Args;
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tepui_plan::PlanError;
 
 /// The largest number of machines, and of tasks, that can be generated.
 const COUNT_MAX: u64 = 1_000_000;
@@ -30,23 +29,8 @@ pub(super) struct Generate {
 }
 
 pub(super) fn run(arguments: &Generate) -> Done {
-    let folder = &arguments.out;
-    let made = fs::create_dir_all(folder);
-    made.map_err(|source| PlanError::file(folder, source))?;
-    let lists = [
-        (
-            "machines.csv",
-            generate::machines(arguments.seed, arguments.machines as usize),
-        ),
-        (
-            "tasks.csv",
-            generate::tasks(arguments.seed, arguments.tasks as usize),
-        ),
-    ];
-    for (name, table) in lists {
-        let path = folder.join(name);
-        let written = fs::write(&path, table.csv());
-        written.map_err(|source| PlanError::file(&path, source))?;
-    }
+    let machines = generate::machines(arguments.seed, arguments.machines as usize);
+    let tasks = generate::tasks(arguments.seed, arguments.tasks as usize);
+    write_tables(&arguments.out, &[("machines", machines), ("tasks", tasks)])?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,9 +1,9 @@
 //! `tepui plan grow`
 
-use super::answer::Done;
 use super::outputs::{Outputs, quoted};
-use super::session::{Answer, Session};
+use super::session::{Answer, Done, Session};
 use super::source::{Filling, Needs, Source, doubts};
+use super::steps;
 use crate::report::grow::Grown;
 use crate::report::{Headline, Step};
 use crate::yaml::{read_growth, read_types};
@@ -168,8 +168,7 @@ impl Grow {
             true => &[Arrange::AsGiven][..],
             false => &Arrange::ALL,
         };
-        let (mut others, policy) = (usual_policies(has_gpus), self.filling.policy);
-        let asked = policy.map_or_else(|| others.clone(), |policy| vec![policy]);
+        let (mut others, asked) = (usual_policies(has_gpus), self.filling.policies(has_gpus));
         others.retain(|policy| !asked.contains(policy));
         let found = best(question, &asked, orders, moments);
         let rank = found.as_ref().map_or((usize::MAX, i64::MAX), Best::rank);
@@ -267,11 +266,7 @@ impl Grow {
                 self.command(&self.filling, 10),
             );
         }
-        let what_if = self.input.command("what-if", Some(&filling));
-        Step::new(
-            "See whether the cluster as it is survives the loss of any machine",
-            format!("{what_if} --lose-any host"),
-        )
+        steps::lose_any("the cluster as it is", &self.input, &filling)
     }
 
     /// The room that `--headroom` and `--headroom-shape` keep free. The constraints of the shapes
@@ -356,7 +351,7 @@ fn price(milli: i64) -> f64 {
     milli as f64 / 1000.0
 }
 
-fn sums(sums: &Sums) -> Value {
+pub(super) fn sums(sums: &Sums) -> Value {
     json!({
         "cpus": sums.amounts.cpu_milli as f64 / 1000.0,
         "mem": sums.amounts.memory_mib,

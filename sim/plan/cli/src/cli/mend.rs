@@ -2,9 +2,11 @@
 
 use super::outputs::{Outputs, quoted};
 use super::source::{Filling, Source};
+use super::steps;
 use crate::report::Step;
 use std::collections::BTreeSet;
 use tepui_core::allocator::AgentOrder;
+use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::Workload;
 use tepui_plan::input::{Given, Platform, Wanted};
@@ -93,14 +95,8 @@ impl Mend {
     /// Sentences about tasks that no machine helps.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.remedy.left_out.iter().map(|one| {
-            let tasks = match one.tasks {
-                1 => "1 task".to_owned(),
-                tasks => format!("{tasks} tasks"),
-            };
-            format!(
-                "No new machine helps {tasks}, such as {}: {}.",
-                one.example, one.why
-            )
+            let (tasks, example, why) = (counted(&one.tasks, "task"), &one.example, &one.why);
+            format!("No new machine helps {tasks}, such as {example}: {why}.")
         })
     }
 
@@ -138,13 +134,9 @@ impl Mend {
             steps.push(Step::new(what, command));
         }
         if !self.grown.is_empty() {
-            let grow = input.command("grow", Some(filling));
-            let shapes = self.grown.iter();
-            let shapes =
-                shapes.map(|one| format!(" --headroom-shape {}", quoted(&one.flag_with_count())));
             steps.push(Step::new(
                 "Find the cheapest machines for these tasks, of those that you list in types.yaml",
-                format!("{grow} --types types.yaml{}", shapes.collect::<String>()),
+                steps::buy(input, filling, &self.grown),
             ));
         }
         if steps.is_empty() {

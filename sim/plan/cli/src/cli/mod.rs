@@ -1,7 +1,6 @@
 //! `tepui plan`: the command line of the planner.
 
 mod agent_order;
-mod answer;
 mod args;
 mod compact;
 mod fit;
@@ -14,6 +13,7 @@ mod rearrange;
 mod replay;
 mod session;
 mod source;
+mod steps;
 mod what_if;
 
 use args::{Arguments, Command};
@@ -33,7 +33,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
     let typed = outputs::command(&arguments);
     let command = tepui_show::with_both_spellings(Arguments::command());
     let matches = command.try_get_matches_from(name.chain(arguments));
-    let mut arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
@@ -42,22 +42,22 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, ask: Ask<'_>) -> ExitC
             return ExitCode::from(code);
         }
     };
-    let outputs = arguments.command.outputs().map(|outputs| {
+    let start = |outputs: &outputs::Outputs| {
+        let mut outputs = outputs.clone();
         outputs.command = typed;
-        outputs.clone()
-    });
-    let session = session::Session::start(ask, outputs.unwrap_or_default());
-    let result = match arguments.command {
-        Command::Replay(arguments) => replay::run(&arguments, &session),
-        Command::Fit(arguments) => fit::run(&arguments, &session),
-        Command::Fragmentation(arguments) => fragmentation::run(&arguments, &session),
-        Command::Compact(arguments) => compact::run(&arguments, &session),
-        Command::Generate(arguments) => generate::run(&arguments),
-        Command::Grow(arguments) => grow::run(&arguments, &session),
-        Command::WhatIf(arguments) => what_if::run(&arguments, &session),
-        Command::AgentOrder(arguments) => agent_order::run(&arguments, &session),
+        session::Session::start(ask, outputs)
     };
-    drop(session);
+    // Each session ends with its arm, so that no progress is shown after an error.
+    let result = match &arguments.command {
+        Command::Replay(flags) => replay::run(flags, &start(&flags.outputs)),
+        Command::Fit(flags) => fit::run(flags, &start(&flags.outputs)),
+        Command::Fragmentation(flags) => fragmentation::run(flags, &start(&flags.outputs)),
+        Command::Compact(flags) => compact::run(flags, &start(&flags.outputs)),
+        Command::Generate(flags) => generate::run(flags),
+        Command::Grow(flags) => grow::run(flags, &start(&flags.outputs)),
+        Command::WhatIf(flags) => what_if::run(flags, &start(&flags.outputs)),
+        Command::AgentOrder(flags) => agent_order::run(flags, &start(&flags.outputs)),
+    };
     match result {
         Ok(code) => code,
         Err(error) => {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use tepui_plan::PlanError;
 
 /// Files that a report can be written to.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct Outputs {
     /// Print JSON only: one object on each line.
     #[arg(long, help_heading = "Reports")]

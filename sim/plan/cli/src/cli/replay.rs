@@ -1,11 +1,11 @@
 //! `tepui plan replay`
 
-use super::answer::Done;
 use super::outputs::Outputs;
-use super::session::{Answer, Session};
-use super::source::{Read, Source};
+use super::session::{Answer, Done, Session};
+use super::source::Source;
+use super::steps;
 use crate::report::replay::Compared;
-use crate::report::{Headline, Step};
+use crate::report::{Columns, Headline, words::mean};
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::num::NonZeroUsize;
@@ -57,13 +57,8 @@ impl Replay {
 }
 
 pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
-    let Read {
-        workload,
-        measure,
-        notes,
-        doubts,
-        daemons: _,
-    } = arguments.input.read(session.ask)?;
+    let read = arguments.input.read(session.ask)?;
+    let (workload, measure) = (&read.workload, &read.measure);
     let (policies, watch, mut done) = (arguments.policies(), session.budget.watch(), Vec::new());
     let places: Vec<usize> = (0..policies.len()).collect();
     // All policies are compared on the same seeds, so a budget can only leave out whole seeds.
@@ -72,7 +67,7 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
         if !done.is_empty() && !session.budget.spend(steps) {
             break;
         }
-        let order = &arguments.input.order(&workload, seed)?;
+        let order = &arguments.input.order(workload, seed)?;
         done.extend(in_parallel(&places, |place| {
             let (began, policy) = (Instant::now(), policies[*place]);
             watch.tell(format!(
@@ -81,9 +76,9 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
                 places.len()
             ));
             let replayed = match policy {
-                ReplayPolicy::Placed(policy) => replay(&workload, order, &measure, policy, seed),
+                ReplayPolicy::Placed(policy) => replay(workload, order, measure, policy, seed),
                 ReplayPolicy::Drf => {
-                    replay_offers(&workload, order, &measure, arguments.burst, seed)?
+                    replay_offers(workload, order, measure, arguments.burst, seed)?
                 }
             };
             Ok((*place, ((seed, replayed), began.elapsed())))
@@ -98,20 +93,16 @@ pub(super) fn run(arguments: &Replay, session: &Session<'_>) -> Done {
         policies: &policies,
         runs: &runs,
     };
-    let fragments = arguments.input.command("fragmentation", None);
     let headline = Headline {
         verdict: compared.verdict(),
         baseline: compared.summary(),
-        notes: doubts,
-        next: vec![Step::new(
-            "See what is idle but of no use, and where",
-            fragments,
-        )],
+        notes: read.doubts,
+        next: vec![steps::fragmentation(&arguments.input, None)],
     };
     session.answer(Answer {
         headline,
         fits: true,
-        inputs: &|| arguments.input.described(&workload, &notes),
+        inputs: &|| arguments.input.described(workload, &read.notes),
         report: &|| compared.report(),
         json: &|| runs.iter().map(|(seed, run)| line(run, *seed)).collect(),
         details: &|| {
@@ -150,18 +141,15 @@ fn line(replayed: &Replayed, seed: u64) -> Value {
 /// How long the runs of each policy took on this host. These figures differ each time, so they have
 /// a table of their own and are not part of reports.
 fn times(policies: &[ReplayPolicy], runs: &[(u64, Replayed)], took: &[Duration]) -> Table {
-    let mut table = Table::new(&["time taken, ms", "mean", "shortest"]);
-    for policy in policies {
+    let of = |policy: &ReplayPolicy| {
         let own = runs.iter().zip(took);
         let own = own.filter(|((_, run), _)| run.policy == *policy);
-        let own: Vec<f64> = own.map(|(_, took)| took.as_secs_f64() * 1e3).collect();
-        let mean = own.iter().sum::<f64>() / own.len().max(1) as f64;
-        let shortest = own.iter().copied().fold(f64::INFINITY, f64::min);
-        table.row([
-            Cell::from(policy.to_string()),
-            Cell::number(mean, 1),
-            Cell::number(shortest, 1),
-        ]);
-    }
-    table
+        Vec::from_iter(own.map(|(_, took)| took.as_secs_f64() * 1e3))
+    };
+    let shortest = |policy| of(policy).into_iter().fold(f64::INFINITY, f64::min);
+    Columns::of(policies)
+        .with("time taken, ms", ToString::to_string)
+        .with("mean", |policy| Cell::number(mean(&of(policy)), 1))
+        .with("shortest", |policy| Cell::number(shortest(policy), 1))
+        .table()
 }

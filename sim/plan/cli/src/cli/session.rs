@@ -1,18 +1,26 @@
 //! The path that all commands take: the budget of their searches, progress, and the answer in all
 //! its forms.
 
-use super::answer::{Done, exit_code, say_first, say_json, say_next};
 use super::outputs::Outputs;
 use crate::report::{Headline, Report, words::count};
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::io::IsTerminal;
+use std::process::ExitCode;
 use std::str::FromStr;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use tepui_plan::PlanError;
 use tepui_plan::budget::{Budget, Watch};
 use tepui_plan::input::Ask;
+use tepui_show::{plain, say};
+
+/// The exit status if the requested tasks do not fit.
+const EXIT_DOES_NOT_FIT: u8 = 2;
+
+/// The result of a command: its exit status, or why it failed.
+pub(super) type Done = Result<ExitCode, PlanError>;
 
 /// How often progress is shown. Shorter work shows none.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -108,14 +116,14 @@ impl<'a> Session<'a> {
             let mut objects = (answer.json)();
             if let Some(first) = objects.first_mut() {
                 first["budget"] = json!({ "steps": steps, "used_up": self.budget.has_ended() });
+                add_headline(headline, first);
             }
-            say_json(headline, objects);
+            objects.iter().for_each(|object| say!("{object}"));
         } else {
-            say_first(headline);
-            (answer.details)();
-            say_next(headline);
+            say_text(headline, answer.details);
         }
-        Ok(exit_code(answer.fits))
+        let code = if answer.fits { 0 } else { EXIT_DOES_NOT_FIT };
+        Ok(ExitCode::from(code))
     }
 }
 
@@ -123,6 +131,31 @@ impl Drop for Session<'_> {
     fn drop(&mut self) {
         self.end_progress();
     }
+}
+
+/// Prints the answer and the cluster that it is about, then the details, then what to do next.
+fn say_text(headline: &Headline, details: &dyn Fn()) {
+    say::sentence(&headline.verdict);
+    if !headline.baseline.is_empty() {
+        say::sentence(&headline.baseline);
+    }
+    for note in &headline.notes {
+        say::sentence(&format!("Note: {note}"));
+    }
+    say!("");
+    details();
+    for step in &headline.next {
+        say!("\n{}:\n  {}", plain(&step.what), plain(&step.command));
+    }
+}
+
+fn add_headline(headline: &Headline, object: &mut Value) {
+    let next = headline.next.iter();
+    let next = next.map(|step| json!({ "what": step.what, "command": step.command }));
+    object["verdict"] = json!(headline.verdict);
+    object["baseline"] = json!(headline.baseline);
+    object["notes"] = json!(headline.notes);
+    object["next"] = next.collect();
 }
 
 /// Shows progress, and ends the search after `time`. `goes_on` waits, and says if the work goes on.
@@ -141,10 +174,33 @@ fn watch_over(watch: &Watch, mut time: Duration, goes_on: impl Fn(Duration) -> b
             continue;
         }
         let (seconds, progress) = (began.elapsed().as_secs(), watch.progress());
-        eprint!(
-            "{clear}tepui plan: {seconds} s: {}{end}",
-            tepui_show::plain(&progress)
-        );
+        eprint!("{clear}tepui plan: {seconds} s: {}{end}", plain(&progress));
     }
     eprint!("{clear}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Step;
+
+    #[test]
+    fn json_has_the_words_that_people_read() {
+        let headline = Headline {
+            verdict: "All of it fits.".to_owned(),
+            baseline: "Now: 1 machine, 1 task runs.".to_owned(),
+            notes: vec!["t.csv: does not read 'Rules'".to_owned()],
+            next: vec![Step::new("See more", "tepui plan fit")],
+        };
+        let mut object = json!({ "fits": true });
+        add_headline(&headline, &mut object);
+        let expected = json!({
+            "fits": true,
+            "verdict": "All of it fits.",
+            "baseline": "Now: 1 machine, 1 task runs.",
+            "notes": ["t.csv: does not read 'Rules'"],
+            "next": [{ "what": "See more", "command": "tepui plan fit" }],
+        });
+        assert_eq!(object, expected);
+    }
 }

@@ -1,13 +1,13 @@
 //! The flags that select a command's machines and tasks. All commands share them.
 
 use super::outputs::quoted;
+use crate::report::words::{count, counted};
 use crate::report::{Baseline, Placed};
 use crate::yaml::parse_cluster;
 use clap::Args;
 use std::path::PathBuf;
 use tepui_core::placement::{Free, Measure, Policy};
 use tepui_core::rng::SplitMix64;
-use tepui_core::words::counted;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{
     Daemons, Machine, Order, Running, Snapshot, Task, Workload, arrivals_up_to_load, unmatched,
@@ -16,7 +16,6 @@ use tepui_plan::grow::{places, why_nowhere};
 use tepui_plan::input::{self, Ask, ColumnName, Given, Mapping};
 use tepui_plan::place::usual_policies;
 use tepui_plan_readers::{Document, Inputs};
-use tepui_show::Cell;
 
 /// How arrivals are placed before the cluster is examined.
 #[derive(Clone, Copy, Debug, Args)]
@@ -119,17 +118,17 @@ pub(super) struct Filled {
 impl Filling {
     /// The flags that select the same filling in another command.
     fn flags(&self) -> String {
-        let load = self
-            .load
-            .map_or(String::new(), |load| format!(" --load {load}"));
-        let policy = self
-            .policy
-            .map_or(String::new(), |policy| format!(" --policy {policy}"));
-        let seed = match self.seed {
-            1 => String::new(),
-            seed => format!(" --seed {seed}"),
-        };
-        load + &policy + &seed
+        let mut flags = String::new();
+        flags.extend(self.load.map(|load| format!(" --load {load}")));
+        flags.extend(self.policy.map(|policy| format!(" --policy {policy}")));
+        flags.extend((self.seed != 1).then(|| format!(" --seed {}", self.seed)));
+        flags
+    }
+
+    /// The user's policy, or the usual ones.
+    pub(super) fn policies(&self, has_gpus: bool) -> Vec<Policy> {
+        let usual = || usual_policies(has_gpus);
+        self.policy.map_or_else(usual, |policy| vec![policy])
     }
 }
 
@@ -141,32 +140,23 @@ impl Source {
             true => "FILE".to_owned(),
             false => path.display().to_string(),
         };
-        let one = |flag: &'static str, paths: &[PathBuf]| -> Vec<_> {
-            paths.iter().map(|value| (flag, path(value))).collect()
-        };
-        let mut flags = one("--nodes", &self.nodes);
-        flags.extend(one("--tasks", &self.tasks));
-        flags.extend(one("--order", self.order.as_slice()));
-        flags.extend(
-            self.columns
-                .iter()
-                .map(|column| ("--column", column.to_string())),
-        );
-        let attributes = self.attributes.iter();
-        flags.extend(attributes.map(|name| ("--attribute-column", name.clone())));
-        flags.extend(
-            self.out_of_use
-                .iter()
-                .map(|word| ("--out-of-use", word.clone())),
-        );
-        flags.extend(one("--cluster", &self.cluster));
-        flags.extend(self.from.iter().map(|masters| ("--from", masters.clone())));
-        flags.extend(self.states.iter().map(|file| ("--state", path(file))));
-        let flags = flags
-            .iter()
-            .map(|(flag, value)| format!(" {flag} {}", quoted(value)));
-        let filling = filling.map_or_else(String::new, Filling::flags);
-        format!("tepui plan {name}{}{filling}", flags.collect::<String>())
+        let paths = |paths: &[PathBuf]| Vec::from_iter(paths.iter().map(path));
+        let columns = self.columns.iter().map(ToString::to_string);
+        let mut command = format!("tepui plan {name}");
+        for (flag, values) in [
+            ("--nodes", paths(&self.nodes)),
+            ("--tasks", paths(&self.tasks)),
+            ("--order", paths(self.order.as_slice())),
+            ("--column", columns.collect()),
+            ("--attribute-column", self.attributes.clone()),
+            ("--out-of-use", self.out_of_use.clone()),
+            ("--cluster", paths(&self.cluster)),
+            ("--from", Vec::from_iter(self.from.clone())),
+            ("--state", paths(&self.states)),
+        ] {
+            command.extend(values.iter().map(|one| format!(" {flag} {}", quoted(one))));
+        }
+        command + &filling.map_or_else(String::new, Filling::flags)
     }
 
     /// Describes the cluster that the answer is about: the running tasks, how arrivals were placed,
@@ -254,8 +244,8 @@ impl Source {
 
     /// Places the arrivals on the cluster, up to the load in `filling`.
     pub(super) fn filled(&self, given: &Given, filling: &Filling) -> Result<Filled, PlanError> {
-        let policies = usual_policies(given.snapshot.has_gpus());
-        let first = filling.policy.unwrap_or(policies[0]);
+        let policies = filling.policies(given.snapshot.has_gpus());
+        let first = policies[0];
         if given.arrivals.is_empty() {
             return match filling.load {
                 None => Ok(Filled {
@@ -285,7 +275,7 @@ impl Source {
         };
         let mut best = fill(first);
         for policy in policies.iter().copied().skip(1) {
-            if filling.policy.is_some() || best.pending.is_empty() {
+            if best.pending.is_empty() {
                 break;
             }
             let other = fill(policy);
@@ -297,9 +287,8 @@ impl Source {
         if best.pending.is_empty() || self.order.is_some() || filling.load.is_some() {
             return Ok(best);
         }
-        let asked = filling.policy.map_or(policies, |policy| vec![policy]);
         let pending = self.coming(given, filling)?;
-        let together = together(given, &pending, &asked, (&measure, filling.seed));
+        let together = together(given, &pending, &policies, (&measure, filling.seed));
         Ok(match together {
             Some(together) if together.pending.len() < best.pending.len() => together,
             _ => best,
@@ -346,35 +335,23 @@ impl Source {
 
     /// Which inputs there are, what is in them, and how they were read.
     pub(super) fn described(&self, workload: &Workload, notes: &[String]) -> Vec<(String, String)> {
-        let shown = |path: &PathBuf| path.display().to_string();
-        let machines = Cell::from(workload.machines.len()).shown();
-        let gpus = Cell::from(workload.gpu_milli() / 1000).shown();
-        let machines = format!(
-            "{}, {}",
-            counted(&machines, "machine"),
-            counted(&gpus, "GPU")
-        );
-        let shapes = Cell::from(workload.shapes.len()).shown();
-        let tasks = Cell::from(workload.tasks.len()).shown();
-        let tasks = format!(
-            "{} of {}",
-            counted(&tasks, "task"),
-            counted(&shapes, "shape")
-        );
+        let machines = counted(workload.machines.len(), "machine", "machines");
+        let gpus = count(workload.gpu_milli() / 1000);
+        let machines = format!("{machines}, {}", tepui_core::words::counted(&gpus, "GPU"));
+        let shapes = counted(workload.shapes.len(), "shape", "shapes");
+        let tasks = counted(workload.tasks.len(), "task", "tasks");
+        let tasks = format!("{tasks} of {shapes}");
         let both = format!("{machines}; {tasks}");
-        let mut inputs = Vec::new();
-        inputs.extend(
-            self.nodes
-                .iter()
-                .map(|path| (shown(path), machines.clone())),
-        );
-        inputs.extend(self.tasks.iter().map(|path| (shown(path), tasks.clone())));
-        let order = "the order of arrivals".to_owned();
-        inputs.extend(self.order.iter().map(|path| (shown(path), order.clone())));
-        inputs.extend(self.cluster.iter().map(|path| (shown(path), both.clone())));
+        let files = |paths: &[PathBuf], holds: &str| {
+            let names = paths.iter().map(|path| path.display().to_string());
+            Vec::from_iter(names.map(|name| (name, holds.to_owned())))
+        };
+        let mut inputs = files(&self.nodes, &machines);
+        inputs.extend(files(&self.tasks, &tasks));
+        inputs.extend(files(self.order.as_slice(), "the order of arrivals"));
+        inputs.extend(files(&self.cluster, &both));
         inputs.extend(self.from.iter().map(|from| (from.clone(), both.clone())));
-        let pages = self.states.iter();
-        inputs.extend(pages.map(|path| (shown(path), "what a master answered".to_owned())));
+        inputs.extend(files(&self.states, "what a master answered"));
         if inputs.len() == 1 && self.nodes.is_empty() {
             inputs[0].1 = both;
         }

@@ -1,12 +1,11 @@
 //! `tepui plan what-if`
 
-use super::answer::Done;
 use super::mend::{Mend, Run};
 use super::outputs::Outputs;
-use super::session::{self, Session};
+use super::session::{self, Done, Session};
 use super::source::{Filled, Filling, Source, doubts};
 use crate::report::what_if::{Futures, sentences, tables};
-use crate::report::{Headline, Step};
+use crate::report::{Headline, Step, words::first_of};
 use crate::yaml::read_changes;
 use clap::Args;
 use serde_json::json;
@@ -16,6 +15,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use tepui_core::allocator::AgentOrder;
 use tepui_core::placement::Shape;
+use tepui_core::words::by_number;
 use tepui_plan::PlanError;
 use tepui_plan::cluster::{ModelNames, Snapshot};
 use tepui_plan::input::files::read_text;
@@ -155,9 +155,9 @@ impl WhatIf {
 }
 
 pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
-    let ask = session.ask;
-    let given = arguments.input.given(ask, arguments.filling.policy)?;
-    let filled = arguments.input.filled(&given, &arguments.filling)?;
+    let WhatIf { input, filling, .. } = arguments;
+    let given = input.given(session.ask, filling.policy)?;
+    let filled = input.filled(&given, filling)?;
     let (snapshot, budget) = (&filled.snapshot, &session.budget);
     let (futures, mut how, all) = arguments.futures(arguments.changes()?, snapshot)?;
     let settings = arguments.settings(&given, &filled)?;
@@ -177,8 +177,10 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
         &settings,
     )?;
     if let left_out @ 1.. = futures.len().saturating_sub(answers.len()) {
-        doubt += &format!(" The budget ended before {left_out} more losses were simulated.");
-        how += &format!("; {left_out} of them were not simulated");
+        let losses = by_number(&left_out, "loss was", "losses were");
+        doubt += &format!(" The budget ended before {left_out} more {losses} simulated.");
+        let were = by_number(&left_out, "was", "were");
+        how += &format!("; {left_out} of them {were} not simulated");
     }
     let mut runs: Vec<Run<'_>> = changes.into_iter().zip(&answers).collect();
     let best_cases = best_cases(&simulator, &runs)?;
@@ -190,9 +192,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     };
     let mut headline = Headline {
         verdict: futures.verdict() + &doubt,
-        baseline: arguments
-            .input
-            .baseline(&given, &arguments.filling, &filled),
+        baseline: input.baseline(&given, filling, &filled),
         notes: doubts(&given, snapshot),
         next: Vec::new(),
     };
@@ -201,7 +201,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
             runs.sort_by_key(|(_, one)| (!std::ptr::eq(*one, worst), one.survives));
             let mend = Mend::find(&simulator, &given, &runs, &best_cases, &settings)?;
             headline.notes.extend(mend.notes());
-            headline.next = mend.steps(&arguments.input, &arguments.filling, &session.outputs);
+            headline.next = mend.steps(input, filling, &session.outputs);
         }
         None => headline.next.push(lose_more(arguments)),
     }
@@ -218,7 +218,7 @@ pub(super) fn run(arguments: &WhatIf, session: &Session<'_>) -> Done {
     session.answer(session::Answer {
         headline,
         fits: survives,
-        inputs: &|| arguments.input.described(&given.workload(), &given.notes),
+        inputs: &|| input.described(&given.workload(), &given.notes),
         report: &|| futures.report(),
         json: &json,
         details: &|| show(&futures),
@@ -248,13 +248,10 @@ fn check_unsure(
         hosts.extend(more.iter().map(|machine| machine.host()));
         worse.extend(more.first().map(|_| losing_too(future, &more)));
     }
-    let Some(first) = hosts.first() else {
+    if hosts.is_empty() {
         return Ok(String::new());
-    };
-    let which = match hosts.len() - 1 {
-        0 => (*first).to_owned(),
-        more => format!("{first} and {more} more"),
-    };
+    }
+    let which = first_of(hosts, 1, |more| format!(" and {more} more"));
     let field = Vec::from_iter(fields).join(" or ");
     let doubt = format!("{field} of {which} is missing, or spelt in another way");
     if !survives {

@@ -1,16 +1,21 @@
 //! Reports on how the order in which the master offers agents affects launches and fragmentation.
 
-use super::words::number;
-use super::{Figure, Part, Report};
+use super::figure::lines;
+use super::words::{extremes, joined, mean, number};
+use super::{Columns, Figure, Part, Report};
+use std::collections::BTreeSet;
 use tepui_core::allocator::AgentOrder;
 use tepui_plan::churn::{Outcome, Run};
-use tepui_show::{Cell, Curve, Curves, Plot, Shape, Table};
+use tepui_show::{Cell, Shape, Table};
 
 /// Reads one value from the outcome of a run.
 type Value = fn(&Outcome) -> f64;
 
 const FAILED: Value = |outcome| outcome.failed_pct();
 const FRAGMENTS: Value = |outcome| outcome.mean.frag_pct;
+
+/// The values that sentences compare, with their names.
+const COMPARED: [(&str, Value); 2] = [("failed launches", FAILED), ("fragments", FRAGMENTS)];
 
 const VALUES: [(&str, Value); 7] = [
     ("failed %", FAILED),
@@ -44,15 +49,8 @@ impl Compared<'_> {
         orders
     }
 
-    fn loads(&self) -> Vec<u32> {
-        let mut loads: Vec<u32> = self
-            .runs
-            .iter()
-            .map(|(options, _)| options.load_percent)
-            .collect();
-        loads.sort_unstable();
-        loads.dedup();
-        loads
+    fn loads(&self) -> BTreeSet<u32> {
+        self.runs.iter().map(|(of, _)| of.load_percent).collect()
     }
 
     fn of(&self, order: AgentOrder, load: u32) -> impl Iterator<Item = &Outcome> {
@@ -62,31 +60,26 @@ impl Compared<'_> {
     }
 
     fn mean(&self, order: AgentOrder, load: u32, value: Value) -> f64 {
-        let all: Vec<f64> = self.of(order, load).map(value).collect();
-        all.iter().sum::<f64>() / all.len().max(1) as f64
+        mean(&Vec::from_iter(self.of(order, load).map(value)))
     }
 
     /// A table with a row for each order at each load. Values are means over the seeds.
     #[must_use]
     pub fn table(&self) -> Table {
-        let mut headers = vec!["load", "order", "launches", "checks"];
-        headers.extend(VALUES.iter().map(|(name, _)| *name));
-        let mut table = Table::new(&headers);
-        for load in self.loads() {
-            for order in self.orders() {
-                let sum = |of: fn(&Outcome) -> u64| self.of(order, load).map(of).sum::<u64>();
-                let mut row = vec![
-                    Cell::from(load as usize),
-                    Cell::from(order.to_string()),
-                    Cell::from(sum(|one| one.arrived) as usize),
-                    Cell::from(sum(|one| one.checks) as usize),
-                ];
-                let values = VALUES.iter();
-                row.extend(values.map(|(_, of)| Cell::number(self.mean(order, load, *of), 2)));
-                table.row(row);
-            }
+        let each = |load| self.orders().into_iter().map(move |order| (order, load));
+        let sum =
+            |(order, load), of: fn(&Outcome) -> u64| self.of(order, load).map(of).sum::<u64>();
+        let mut columns = Columns::of(self.loads().into_iter().flat_map(each))
+            .with("load", |(_, load)| load as usize)
+            .with("order", |(order, _)| order.to_string())
+            .with("launches", |row| sum(row, |one| one.arrived) as usize)
+            .with("checks", |row| sum(row, |one| one.checks) as usize);
+        for (name, of) in VALUES {
+            columns = columns.with(name, |(order, load)| {
+                Cell::number(self.mean(order, load, of), 2)
+            });
         }
-        table
+        columns.table()
     }
 
     /// A paragraph for the user that explains how the orders were compared.
@@ -114,27 +107,21 @@ impl Compared<'_> {
         )
     }
 
-    /// One sentence that compares the best and the worst order at the highest load. `value` is the
-    /// name of a value in the text, and the index of this value in `VALUES`.
-    #[must_use]
-    pub fn reading(&self, value: (&str, usize)) -> String {
-        let (what, place) = value;
-        let Some(load) = self.loads().last().copied() else {
-            return String::new();
-        };
-        let of = |order: AgentOrder| self.mean(order, load, VALUES[place].1);
-        let orders = self.orders();
-        let best = orders
-            .iter()
-            .min_by(|left, right| of(**left).total_cmp(&of(**right)));
-        let worst = orders
-            .iter()
-            .max_by(|left, right| of(**left).total_cmp(&of(**right)));
-        match (best, worst) {
-            (Some(best), Some(worst)) if orders.len() > 1 => format!(
+    /// The highest load, and the orders with the least and the most of a value at this load.
+    fn extremes(&self, value: Value) -> Option<(u32, [(AgentOrder, f64); 2])> {
+        let load = *self.loads().last()?;
+        let orders = self.orders().into_iter();
+        let all = orders.map(|order| (order, self.mean(order, load, value)));
+        Some((load, extremes(all)?))
+    }
+
+    /// One sentence that compares the best and the worst order at the highest load.
+    fn reading(&self, (what, value): (&str, Value)) -> String {
+        match self.extremes(value) {
+            Some((load, [(best, least), (worst, most)])) if self.orders().len() > 1 => format!(
                 "At a load of {load} %, {what} are {} % under {best} and {} % under {worst}.",
-                number(of(*best), 2),
-                number(of(*worst), 2)
+                number(least, 2),
+                number(most, 2)
             ),
             _ => String::new(),
         }
@@ -143,26 +130,20 @@ impl Compared<'_> {
     /// One sentence that names the order under which the fewest launches fail.
     #[must_use]
     pub fn verdict(&self) -> String {
-        let load = self.loads().last().copied().unwrap_or_default();
-        let failed = |order: &AgentOrder| self.mean(*order, load, FAILED);
-        let orders = self.orders().into_iter();
-        let best = orders.min_by(|left, right| failed(left).total_cmp(&failed(right)));
-        best.map_or_else(String::new, |best| {
-            format!(
-                "Under {best} the fewest launches fail: {} % at a load of {load} %.",
-                number(failed(&best), 2)
-            )
-        })
+        let Some((load, [(best, failed), _])) = self.extremes(FAILED) else {
+            return String::new();
+        };
+        let failed = number(failed, 2);
+        format!("Under {best} the fewest launches fail: {failed} % at a load of {load} %.")
     }
 
     /// One sentence that says what was compared.
     #[must_use]
     pub fn baseline(&self) -> String {
-        let orders: Vec<String> = self.orders().iter().map(ToString::to_string).collect();
         format!(
             "{} machines, on which tasks come and go. Compared: {}.{}",
             self.machines,
-            orders.join(", "),
+            joined(self.orders(), ", "),
             self.cut_short()
         )
     }
@@ -181,76 +162,34 @@ impl Compared<'_> {
     /// The pictures: failed launches and fragments by load, and fragments over time.
     #[must_use]
     pub fn figures(&self) -> Vec<Figure> {
-        let mut figures = Vec::new();
+        let [failed, fragments] = COMPARED;
+        let by_load = |name, compared: (&str, Value), title, y| {
+            let point = |order, load| (f64::from(load), self.mean(order, load, compared.1));
+            let points = |order| Vec::from_iter(self.loads().iter().map(|at| point(order, *at)));
+            let labels = [title, "load, % of all GPUs", y];
+            Figure::new(name, self.reading(compared), labels, self.curves(points))
+        };
+        let (mut figures, gpus) = (Vec::new(), "% of all GPUs");
         if self.loads().len() > 1 {
-            for (name, title, y, what) in [
-                (
-                    "failed",
-                    "Failed launches",
-                    "launches that failed, %",
-                    ("failed launches", 0),
-                ),
-                ("fragments", "Fragments", "% of all GPUs", ("fragments", 3)),
-            ] {
-                figures.push(Figure {
-                    name: format!("agent-order-{name}"),
-                    reading: self.reading(what),
-                    plot: Plot {
-                        title: format!("{title} by load"),
-                        x: "load, % of all GPUs".to_owned(),
-                        y: y.to_owned(),
-                        shape: self.by_load(VALUES[what.1].1),
-                    },
-                });
-            }
+            let (title, y) = ("Failed launches by load", "launches that failed, %");
+            figures.push(by_load("agent-order-failed", failed, title, y));
+            let title = "Fragments by load";
+            figures.push(by_load("agent-order-fragments", fragments, title, gpus));
         }
         let most = self.loads().last().copied().unwrap_or_default();
-        figures.push(Figure {
-            name: "agent-order-time".to_owned(),
-            reading: self.reading(("fragments", 3)),
-            plot: Plot {
-                title: format!("Fragments over time at a load of {most} %, one seed"),
-                x: "seconds".to_owned(),
-                y: "% of all GPUs".to_owned(),
-                shape: self.over_time(most),
-            },
+        let shape = self.curves(|order| {
+            let first = self.of(order, most).take(1).flat_map(|one| &one.points);
+            first.map(|at| (at.at_s as f64, at.frag_pct)).collect()
         });
+        let title = format!("Fragments over time at a load of {most} %, one seed");
+        let (reading, labels) = (self.reading(fragments), [&*title, "seconds", gpus]);
+        figures.push(Figure::new("agent-order-time", reading, labels, shape));
         figures
     }
 
     fn curves(&self, points: impl Fn(AgentOrder) -> Vec<(f64, f64)>) -> Shape {
-        let orders = self.orders().into_iter().enumerate();
-        let curves = orders.map(|(color, order)| Curve {
-            name: order.to_string(),
-            color,
-            points: points(order),
-            band: Vec::new(),
-        });
-        Shape::Curves(Curves {
-            curves: curves.collect(),
-            from_zero: true,
-            guide: None,
-        })
-    }
-
-    fn by_load(&self, value: Value) -> Shape {
-        self.curves(|order| {
-            let loads = self.loads().into_iter();
-            loads
-                .map(|load| (f64::from(load), self.mean(order, load, value)))
-                .collect()
-        })
-    }
-
-    fn over_time(&self, load: u32) -> Shape {
-        self.curves(|order| {
-            let first = self.of(order, load).next();
-            let points = first.map_or(&[][..], |outcome| &outcome.points);
-            points
-                .iter()
-                .map(|point| (point.at_s as f64, point.frag_pct))
-                .collect()
-        })
+        let orders = self.orders().into_iter();
+        lines(orders.map(|order| (order.to_string(), points(order))))
     }
 
     /// The report.
@@ -258,17 +197,14 @@ impl Compared<'_> {
     pub fn report(&self) -> Report {
         Report {
             title: "The order in which agents are offered".to_owned(),
-            summary: vec![
-                self.reading(("failed launches", 0)),
-                self.reading(("fragments", 3)),
-            ],
+            summary: COMPARED.map(|one| self.reading(one)).to_vec(),
             parts: vec![Part {
                 heading: "Orders side by side".to_owned(),
                 text: vec![self.method()],
                 figures: self.figures(),
                 tables: vec![self.table()],
             }],
-            data: vec![("agent_order".to_owned(), self.table())],
+            data: vec![("agent_order", self.table())],
             ..Report::default()
         }
     }

@@ -1,11 +1,11 @@
 //! Reports on how many machines a workload needs.
 
 use super::words::{count, counted, number, percent};
-use super::{Figure, Part, Report};
+use super::{Columns, Figure, Part, Report};
 use tepui_core::placement::Policy;
 use tepui_plan::compact::nearest_rank;
 use tepui_plan::place::bounds::Bound;
-use tepui_show::{Cell, Plot, Shape, Spread, Spreading, Table};
+use tepui_show::{Cell, Shape, Spread, Spreading, Table};
 
 /// How many machines one policy needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,26 +96,15 @@ impl Compacted<'_> {
     /// A row for each policy.
     #[must_use]
     pub fn table(&self) -> Table {
-        let headers = [
-            "policy",
-            "tasks",
-            "median",
-            "p90",
-            "at least",
-            "% of all at p90",
-        ];
-        let mut table = Table::new(&headers);
-        for needed in self.needed {
-            table.row([
-                Cell::from(needed.policy.to_string()),
-                Cell::from(needed.tasks),
-                Cell::from(needed.median),
-                Cell::from(needed.p90),
-                Cell::from(needed.least()),
-                Cell::number(100.0 - self.saved(needed.p90), 1),
-            ]);
-        }
-        table
+        let share = |one: &Needed| Cell::number(100.0 - self.saved(one.p90), 1);
+        Columns::of(self.needed)
+            .with("policy", |one| one.policy.to_string())
+            .with("tasks", |one| one.tasks)
+            .with("median", |one| one.median)
+            .with("p90", |one| one.p90)
+            .with("at least", Needed::least)
+            .with("% of all at p90", share)
+            .table()
     }
 
     /// The report.
@@ -182,6 +171,12 @@ impl Compacted<'_> {
                 count(high)
             ),
         };
+        let shape = Shape::Spread(Spread {
+            rows: self.needed.iter().map(row).collect(),
+            percentile: "90th percentile".to_owned(),
+        });
+        let x = format!("machines, of {}", count(self.machines));
+        let labels = ["Machines needed", &x, ""];
         Part {
             heading: "Machines needed, by policy".to_owned(),
             text: vec![
@@ -189,44 +184,27 @@ impl Compacted<'_> {
                  the tries is the figure to plan with."
                     .to_owned(),
             ],
-            figures: vec![Figure {
-                name: "machines".to_owned(),
-                reading,
-                plot: Plot {
-                    title: "Machines needed".to_owned(),
-                    x: format!("machines, of {}", count(self.machines)),
-                    y: String::new(),
-                    shape: Shape::Spread(Spread {
-                        rows: self.needed.iter().map(row).collect(),
-                        percentile: "90th percentile".to_owned(),
-                    }),
-                },
-            }],
+            figures: vec![Figure::new("machines", reading, labels, shape)],
             tables: vec![self.table()],
         }
     }
 
-    fn data(&self) -> Vec<(String, Table)> {
-        let mut tries = Table::new(&["policy", "seed", "machines"]);
-        let mut needed =
-            Table::new(&["policy", "tasks", "allow_pending", "median", "p90", "bound"]);
-        for one in self.needed {
-            for (seed, machines) in self.seeds.iter().zip(&one.machines) {
-                tries.row([
-                    Cell::from(one.policy.to_string()),
-                    Cell::from(*seed as usize),
-                    Cell::from(*machines),
-                ]);
-            }
-            needed.row([
-                Cell::from(one.policy.to_string()),
-                Cell::from(one.tasks),
-                Cell::from(one.allow_pending),
-                Cell::from(one.median),
-                Cell::from(one.p90),
-                Cell::from(one.least()),
-            ]);
-        }
-        vec![("tries".to_owned(), tries), ("needed".to_owned(), needed)]
+    fn data(&self) -> Vec<(&'static str, Table)> {
+        let tries = self.needed.iter().flat_map(|one| {
+            let each = self.seeds.iter().zip(&one.machines);
+            each.map(|(seed, machines)| (one.policy, *seed, *machines))
+        });
+        let tries = Columns::of(tries)
+            .with("policy", |(policy, _, _)| policy.to_string())
+            .with("seed", |(_, seed, _)| seed as usize)
+            .with("machines", |(_, _, machines)| machines);
+        let needed = Columns::of(self.needed)
+            .with("policy", |one| one.policy.to_string())
+            .with("tasks", |one| one.tasks)
+            .with("allow_pending", |one| one.allow_pending)
+            .with("median", |one| one.median)
+            .with("p90", |one| one.p90)
+            .with("bound", Needed::least);
+        vec![("tries", tries.table()), ("needed", needed.table())]
     }
 }

@@ -1,10 +1,11 @@
 //! Reports on how many tasks really fit, compared with the totals of free resources.
 
-use super::words::{counted, number, percent};
-use super::{Figure, Part, Report};
+use super::figure::{groups, row, stacks};
+use super::words::{count, counted, number, percent};
+use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_plan::grow::MixLeft;
-use tepui_show::{Cell, Groups, Plot, Row, Shape, Stacks, Table};
+use tepui_show::{Cell, Table};
 
 /// The most shapes of tasks in a picture.
 const SHOWN_MAX: usize = 16;
@@ -70,8 +71,8 @@ impl Headroom<'_> {
             true => "there is room for every kind of task".to_owned(),
             false => format!(
                 "there is room for {} of {} kinds of tasks",
-                number(room as f64, 0),
-                number(all as f64, 0)
+                count(room),
+                count(all)
             ),
         };
         let Some(mix) = self.mix else {
@@ -125,19 +126,16 @@ impl Headroom<'_> {
             text.push(format!(
                 "{}: there is room for {} of {}, and none for {}.",
                 shape.shape,
-                number(shape.fit_more as f64, 0),
-                number(shape.wanted.unwrap_or(0) as f64, 0),
-                number(missing as f64, 0)
+                count(shape.fit_more),
+                count(shape.wanted.unwrap_or(0)),
+                count(missing)
             ));
         }
         text
     }
 
     fn beside_totals(&self) -> Part {
-        let row = |shape: &Fitted| Row {
-            name: shape.shape.clone(),
-            values: vec![shape.fit_more as f64, shape.by_totals as f64],
-        };
+        let bars = |one: &Fitted| row(&one.shape, [one.fit_more as f64, one.by_totals as f64]);
         let times = |shape: &Fitted| shape.by_totals as f64 / shape.fit_more.max(1) as f64;
         let most = self
             .shown()
@@ -146,35 +144,31 @@ impl Headroom<'_> {
         let reading = match most {
             Some(most) if most.by_totals > most.fit_more && self.shapes.len() == 1 => format!(
                 "The totals promise {}, but only {} fit.",
-                number(most.by_totals as f64, 0),
-                number(most.fit_more as f64, 0)
+                count(most.by_totals),
+                count(most.fit_more)
             ),
             Some(most) if most.by_totals > most.fit_more => format!(
                 "The totals are most wrong for “{}”: they promise {}, and {} fit.",
                 most.shape,
-                number(most.by_totals as f64, 0),
-                number(most.fit_more as f64, 0)
+                count(most.by_totals),
+                count(most.fit_more)
             ),
             _ => "For these shapes the totals promise no more than fits.".to_owned(),
         };
-        let kinds = ["really fit", "by the totals"].map(str::to_owned).to_vec();
+        let shape = groups(
+            &["really fit", "by the totals"],
+            self.shown().iter().map(bars),
+            0,
+        );
+        let labels = [
+            "How many more fit, and what the totals promise",
+            "tasks",
+            "",
+        ];
         Part {
             heading: "How many more fit".to_owned(),
             text: self.left_out(),
-            figures: vec![Figure {
-                name: "fit".to_owned(),
-                reading,
-                plot: Plot {
-                    title: "How many more fit, and what the totals promise".to_owned(),
-                    x: "tasks".to_owned(),
-                    y: String::new(),
-                    shape: Shape::Groups(Groups {
-                        kinds,
-                        rows: self.shown().iter().map(row).collect(),
-                        decimals: 0,
-                    }),
-                },
-            }],
+            figures: vec![Figure::new("fit", reading, labels, shape)],
             tables: vec![self.listed().table()],
         }
     }
@@ -204,49 +198,41 @@ impl Headroom<'_> {
     /// A table with a row for each shape.
     #[must_use]
     pub fn table(&self) -> Table {
-        let has_workload = self.shapes.iter().any(|shape| shape.in_workload.is_some());
-        let has_wanted = self.shapes.iter().any(|shape| shape.wanted.is_some());
-        let mut headers = vec!["kind of task"];
-        headers.extend(has_workload.then_some("in the workload"));
-        headers.extend(has_wanted.then_some("wanted"));
-        headers.extend(["more fit", "by totals", "times"]);
-        let mut table = Table::new(&headers);
-        let or_dash = |value: Option<i64>| value.map_or(Cell::from("-"), Cell::from);
-        for shape in self.shapes {
-            let mut row = vec![Cell::from(shape.shape.as_str())];
-            row.extend(has_workload.then(|| or_dash(shape.in_workload.map(|n| n as i64))));
-            row.extend(has_wanted.then(|| or_dash(shape.wanted)));
-            row.push(Cell::from(shape.fit_more));
-            row.push(Cell::from(shape.by_totals));
-            row.push(match shape.fit_more {
-                0 => Cell::from("-"),
-                fit => Cell::number(shape.by_totals as f64 / fit as f64, 2),
-            });
-            table.row(row);
+        let or_dash = |value: Option<Cell>| value.unwrap_or_else(|| Cell::from("-"));
+        let mut columns = Columns::of(self.shapes).with("kind of task", |one| &*one.shape);
+        if self.shapes.iter().any(|one| one.in_workload.is_some()) {
+            let tasks = |one: &Fitted| or_dash(one.in_workload.map(Cell::from));
+            columns = columns.with("in the workload", tasks);
         }
-        table
+        if self.shapes.iter().any(|one| one.wanted.is_some()) {
+            columns = columns.with("wanted", |one| or_dash(one.wanted.map(Cell::from)));
+        }
+        columns
+            .with("more fit", |one| one.fit_more)
+            .with("by totals", |one| one.by_totals)
+            .with("times", |one| match one.fit_more {
+                0 => Cell::from("-"),
+                fit => Cell::number(one.by_totals as f64 / fit as f64, 2),
+            })
+            .table()
     }
 
     /// All that prevents more tasks on any machine, the most frequent first.
-    fn resources(&self) -> Vec<(String, usize)> {
+    fn resources(&self) -> Vec<(&str, usize)> {
         let mut sums: BTreeMap<&str, usize> = BTreeMap::new();
         for (resource, machines) in self.shapes.iter().flat_map(|shape| &shape.runs_out) {
             *sums.entry(resource).or_default() += machines;
         }
-        let mut sums: Vec<_> = sums.into_iter().map(|(r, n)| (r.to_owned(), n)).collect();
-        sums.sort_by(|left, right| right.1.cmp(&left.1).then(left.0.cmp(&right.0)));
+        let mut sums = Vec::from_iter(sums);
+        sums.sort_by(|left, right| right.1.cmp(&left.1).then(left.0.cmp(right.0)));
         sums
     }
 
     fn runs_out(&self) -> Part {
         let resources = self.resources();
-        let of = |shape: &Fitted, (resource, _): &(String, usize)| {
-            shape.runs_out.get(resource).copied().unwrap_or(0)
-        };
-        let row = |shape: &Fitted| Row {
-            name: shape.shape.clone(),
-            values: resources.iter().map(|r| of(shape, r) as f64).collect(),
-        };
+        let names = Vec::from_iter(resources.iter().map(|(name, _)| *name));
+        let of = |one: &Fitted, name: &str| one.runs_out.get(name).copied().unwrap_or(0);
+        let bar = |one: &Fitted| row(&one.shape, names.iter().map(|name| of(one, name) as f64));
         let all: usize = resources.iter().map(|(_, machines)| machines).sum();
         let reading = match resources.first() {
             Some((resource, machines)) => format!(
@@ -255,14 +241,14 @@ impl Headroom<'_> {
             ),
             None => "There is no machine that accepts tasks.".to_owned(),
         };
-        let mut headers = vec!["kind of task".to_owned()];
-        headers.extend(resources.iter().map(|(resource, _)| resource.clone()));
-        let mut table = Table::new(&headers);
-        for shape in self.listed().shapes {
-            let mut cells = vec![Cell::from(shape.shape.as_str())];
-            cells.extend(resources.iter().map(|r| Cell::from(of(shape, r))));
-            table.row(cells);
+        let listed = self.listed().shapes;
+        let mut columns = Columns::of(listed).with("kind of task", |one| &*one.shape);
+        for name in &names {
+            columns = columns.with(name, |one| of(one, name));
         }
+        let shape = stacks(&names, &[], self.shown().iter().map(bar));
+        let title = "What prevents more tasks, on how many machines";
+        let figure = Figure::new("runs_out", reading, [title, "machines", ""], shape);
         Part {
             heading: "What prevents more".to_owned(),
             text: vec![
@@ -271,46 +257,25 @@ impl Headroom<'_> {
                  allows no more."
                     .to_owned(),
             ],
-            figures: vec![Figure {
-                name: "runs_out".to_owned(),
-                reading,
-                plot: Plot {
-                    title: "What prevents more tasks, on how many machines".to_owned(),
-                    x: "machines".to_owned(),
-                    y: String::new(),
-                    shape: Shape::Stacks(Stacks {
-                        kinds: resources.iter().map(|(name, _)| name.clone()).collect(),
-                        rows: self.shown().iter().map(row).collect(),
-                        decimals: 0,
-                        shares: false,
-                        tones: Vec::new(),
-                    }),
-                },
-            }],
-            tables: vec![table],
+            figures: vec![figure],
+            tables: vec![columns.table()],
         }
     }
 
-    fn data(&self) -> Vec<(String, Table)> {
-        let mut fit = Table::new(&["shape", "count", "wanted", "fit_more", "by_totals"]);
-        let mut runs_out = Table::new(&["shape", "resource", "machines"]);
-        let or_empty = |value: Option<i64>| value.map_or(Cell::from(""), Cell::from);
-        for shape in self.shapes {
-            fit.row([
-                Cell::from(shape.shape.as_str()),
-                or_empty(shape.in_workload.map(|n| n as i64)),
-                or_empty(shape.wanted),
-                Cell::from(shape.fit_more),
-                Cell::from(shape.by_totals),
-            ]);
-            for (resource, machines) in &shape.runs_out {
-                runs_out.row([
-                    Cell::from(shape.shape.as_str()),
-                    Cell::from(resource.as_str()),
-                    Cell::from(*machines),
-                ]);
-            }
-        }
-        vec![("fit".to_owned(), fit), ("runs_out".to_owned(), runs_out)]
+    fn data(&self) -> Vec<(&'static str, Table)> {
+        let or_empty = |value: Option<Cell>| value.unwrap_or_else(|| Cell::from(""));
+        let fit = Columns::of(self.shapes)
+            .with("shape", |one| &*one.shape)
+            .with("count", |one| or_empty(one.in_workload.map(Cell::from)))
+            .with("wanted", |one| or_empty(one.wanted.map(Cell::from)))
+            .with("fit_more", |one| one.fit_more)
+            .with("by_totals", |one| one.by_totals);
+        let all = self.shapes.iter();
+        let all = all.flat_map(|one| one.runs_out.iter().map(move |cause| (one, cause)));
+        let runs_out = Columns::of(all)
+            .with("shape", |(one, _)| &*one.shape)
+            .with("resource", |(_, (resource, _))| resource.as_str())
+            .with("machines", |(_, (_, machines))| *machines);
+        vec![("fit", fit.table()), ("runs_out", runs_out.table())]
     }
 }

@@ -1,8 +1,10 @@
 //! The first sentences of an answer about losses: after which of them all tasks have a place.
 
-use super::words::{count, counted};
+use super::Columns;
+use super::words::{count, counted, listed};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use tepui_core::words::by_number;
 use tepui_show::{Cell, Table};
 use tepui_what_if::{BestCase, TooFew};
 
@@ -72,18 +74,17 @@ impl Outcome<'_> {
 
 /// Where each task fits after each loss, for programs.
 pub(super) fn places(best_cases: &[BestCase]) -> Table {
-    let mut table = Table::new(&["lost", "task", "from", "to"]);
-    for best in best_cases {
-        for one in &best.places {
-            table.row([
-                Cell::from(best.lost.clone()),
-                Cell::from(one.task.clone()),
-                Cell::from(one.from.clone().unwrap_or_default()),
-                Cell::from(one.to.clone()),
-            ]);
-        }
-    }
-    table
+    let all = best_cases.iter();
+    Columns::of(all.flat_map(|best| best.places.iter().map(move |one| (best, one))))
+        .with("lost", |(best, _)| best.lost.clone())
+        .with("task", |(_, one)| one.task.clone())
+        .with("from", |(_, one)| one.from.clone().unwrap_or_default())
+        .with("to", |(_, one)| one.to.clone())
+        .table()
+}
+
+pub(super) fn more_wait(tasks: usize) -> String {
+    counted(tasks, "more task waits", "more tasks wait")
 }
 
 fn range_alone((least, most): (usize, usize)) -> String {
@@ -116,7 +117,7 @@ pub(super) fn of_one(outcome: &Outcome<'_>, title: &str) -> String {
              waiting",
             count(outcome.waits.1)
         ),
-        Reason::Other => counted(outcome.waits.0, "more task waits", "more tasks wait"),
+        Reason::Other => more_wait(outcome.waits.0),
     };
     let first = format!("The cluster does not survive {title}: {why}.");
     let too_few = too_few(std::slice::from_ref(outcome));
@@ -250,10 +251,7 @@ fn names(outcomes: &[&Outcome<'_>]) -> String {
         shown.push(format!("{} others", count(outcomes.len() - NAMES_MAX)));
     }
     let comma = if field.is_some() { ", " } else { "; " };
-    match shown.split_last() {
-        Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(comma)),
-        _ => shown.concat(),
-    }
+    listed(&shown, comma, "or")
 }
 
 /// A sentence for each constraint that needs more values, such as racks, than are left.
@@ -270,20 +268,13 @@ fn too_few(outcomes: &[Outcome<'_>]) -> Vec<String> {
             |one: &&TooFew| (one.field.as_str(), one.needs, one.left) == (*field, *needs, *left);
         let names = all.clone().filter(same).flat_map(|one| &one.applications);
         let names: BTreeSet<&str> = names.map(|name| &**name).collect();
-        let mut shown: Vec<String> = names
-            .iter()
-            .take(APPLICATIONS_MAX)
-            .map(|one| (*one).to_owned())
-            .collect();
+        let first = names.iter().take(APPLICATIONS_MAX);
+        let mut shown: Vec<String> = first.map(ToString::to_string).collect();
         if names.len() > APPLICATIONS_MAX {
             shown.push(format!("{} more", names.len() - APPLICATIONS_MAX));
         }
-        let names = match shown.split_last() {
-            Some((last, others)) if !others.is_empty() => {
-                format!("{} and {last} need", others.join(", "))
-            }
-            _ => format!("{} needs", shown.concat()),
-        };
+        let need = by_number(&names.len(), "needs", "need");
+        let names = format!("{} {need}", listed(&shown, ", ", "and"));
         let are = if *left == 1 { "is" } else { "are" };
         format!(
             "{names} {needs} values of {field} ({field}:GROUP_BY:{needs}), and {left} {are} left."

@@ -5,7 +5,9 @@
 //! sentence that explains it, generated from its figures.
 
 pub mod agent_order;
+mod columns;
 pub mod compact;
+mod figure;
 pub mod fit;
 pub mod fragmentation;
 pub mod grow;
@@ -18,23 +20,14 @@ mod states;
 pub mod what_if;
 pub(crate) mod words;
 
+pub(crate) use columns::Columns;
+pub use figure::Figure;
 pub use headline::{Baseline, Headline, Placed, Step};
 
 use std::fs;
 use std::path::Path;
 use tepui_plan::PlanError;
-use tepui_show::{Page, Plot, Table};
-
-/// A picture.
-#[derive(Clone, Debug)]
-pub struct Figure {
-    /// The name of the picture's file, without the extension.
-    pub name: String,
-    /// One sentence that says what the picture shows.
-    pub reading: String,
-    /// What to draw.
-    pub plot: Plot,
-}
+use tepui_show::{Page, Table};
 
 /// One section of a report: text, then pictures, then tables.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +55,7 @@ pub struct Report {
     pub parts: Vec<Part>,
     /// All values of the report as tables, with the names of their CSV files. Columns have the same
     /// names as in JSON.
-    pub data: Vec<(String, Table)>,
+    pub data: Vec<(&'static str, Table)>,
 }
 
 /// Where a report comes from: the command and its inputs.
@@ -81,14 +74,9 @@ impl Report {
     /// If a picture cannot be drawn.
     pub fn html(&self, origin: &Origin) -> Result<String, PlanError> {
         let mut page = Page::new(&self.title);
-        let Headline {
-            verdict,
-            baseline,
-            notes,
-            next,
-        } = &self.headline;
-        page.verdict(verdict, baseline);
-        for note in notes {
+        let headline = &self.headline;
+        page.verdict(&headline.verdict, &headline.baseline);
+        for note in &headline.notes {
             page.text(&format!("Note: {note}"));
         }
         for text in &self.summary {
@@ -108,10 +96,10 @@ impl Report {
             }
         }
         // Commands are long: they must not hide the answer on a small screen.
-        if !next.is_empty() {
+        if !headline.next.is_empty() {
             page.heading("What to do next");
         }
-        for step in next {
+        for step in &headline.next {
             page.step(&step.what, &step.command);
         }
         page.heading("Where this comes from");
@@ -131,14 +119,7 @@ impl Report {
     /// # Errors
     /// If a file cannot be written.
     pub fn write_csv(&self, folder: &Path) -> Result<(), PlanError> {
-        let made = fs::create_dir_all(folder);
-        made.map_err(|source| PlanError::file(folder, source))?;
-        for (name, table) in &self.data {
-            let path = folder.join(format!("{name}.csv"));
-            let written = fs::write(&path, table.csv());
-            written.map_err(|source| PlanError::file(&path, source))?;
-        }
-        Ok(())
+        write_tables(folder, &self.data)
     }
 
     /// Writes each picture to a PNG file.
@@ -155,6 +136,16 @@ impl Report {
         }
         Ok(())
     }
+}
+
+/// Writes each table to the CSV file of its name, and creates the folder if it is missing.
+pub(crate) fn write_tables(folder: &Path, tables: &[(&str, Table)]) -> Result<(), PlanError> {
+    fs::create_dir_all(folder).map_err(|source| PlanError::file(folder, source))?;
+    for (name, table) in tables {
+        let path = folder.join(format!("{name}.csv"));
+        fs::write(&path, table.csv()).map_err(|source| PlanError::file(&path, source))?;
+    }
+    Ok(())
 }
 
 fn undrawn(what: &str, why: &dyn std::fmt::Display) -> PlanError {

@@ -1,14 +1,15 @@
 //! Reports on moves that free resources, make room or repair constraints.
 
+use super::figure::lines;
 use super::rearrange::{MOVE, cells};
-use super::words::{count, counted, number, percent};
+use super::words::{count, counted, first_of, number, percent};
 use super::{Figure, Part, Report};
 use tepui_core::placement::{Dimension, Measure};
 use tepui_plan::cluster::{Snapshot, shape_in_words};
 use tepui_plan::compact::defragment::{Defragmented, Figures, Goal};
 use tepui_plan::compact::room::RoomMade;
 use tepui_plan::compact::spread::{Violation, least_moves};
-use tepui_show::{Cell, Curve, Curves, Plot, Shape, Table};
+use tepui_show::{Cell, Table};
 
 /// The most violations that a sentence names, and the most numbers of each.
 const NAMED_MAX: (usize, usize) = (3, 8);
@@ -16,7 +17,7 @@ const NAMED_MAX: (usize, usize) = (3, 8);
 /// Names violations: `web is 3/3/0 under zone:GROUP_BY:3`.
 #[must_use]
 pub fn violated(all: &[Violation]) -> String {
-    let named = all.iter().take(NAMED_MAX.0).map(|one| {
+    let named = all.iter().map(|one| {
         let counts = one.counts.iter().map(ToString::to_string);
         let mut counts: Vec<String> = counts.collect();
         if counts.len() > NAMED_MAX.1 {
@@ -25,10 +26,10 @@ pub fn violated(all: &[Violation]) -> String {
         let (name, counts) = (&one.application, counts.join("/"));
         format!("{name} is {counts} under {}", one.constraint)
     });
-    let more = all.len().checked_sub(NAMED_MAX.0).filter(|more| *more > 0);
-    let more = more.map(|more| counted(more, "more constraint is", "more constraints are"));
-    let more = more.map(|more| format!("and {more} violated"));
-    named.chain(more).collect::<Vec<String>>().join(", ")
+    first_of(named, NAMED_MAX.0, |more| {
+        let more = counted(more, "more constraint is", "more constraints are");
+        format!(", and {more} violated")
+    })
 }
 
 /// Says how many moves are needed at least.
@@ -111,7 +112,7 @@ impl Moved<'_> {
         format!(
             "{} at a cost of {} bring {} {what}.",
             counted(self.found.moves().count(), "move", "moves"),
-            number(self.found.cost() as f64, 0),
+            count(self.found.cost()),
             number(self.in_units(self.found.benefit()), 2)
         )
     }
@@ -185,25 +186,13 @@ impl Moved<'_> {
             ),
             _ => "No move brings anything.".to_owned(),
         };
-        Figure {
-            name: "benefit".to_owned(),
-            reading,
-            plot: Plot {
-                title: "What the moves bring, by what they cost".to_owned(),
-                x: "cost of all moves until then".to_owned(),
-                y: format!("{} gained", self.unit),
-                shape: Shape::Curves(Curves {
-                    curves: vec![Curve {
-                        name: "gained".to_owned(),
-                        color: 0,
-                        points,
-                        band: Vec::new(),
-                    }],
-                    from_zero: true,
-                    guide: None,
-                }),
-            },
-        }
+        let title = "What the moves bring, by what they cost";
+        let (x, y) = (
+            "cost of all moves until then",
+            format!("{} gained", self.unit),
+        );
+        let shape = lines([("gained".to_owned(), points)]);
+        Figure::new("benefit", reading, [title, x, &y], shape)
     }
 
     /// The report.
@@ -218,7 +207,7 @@ impl Moved<'_> {
                 tables: vec![figures.clone(), moves.clone()],
                 ..Part::default()
             }],
-            data: vec![("figures".to_owned(), figures), ("moves".to_owned(), moves)],
+            data: vec![("figures", figures), ("moves", moves)],
             ..Report::default()
         }
     }

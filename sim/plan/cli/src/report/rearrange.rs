@@ -1,13 +1,14 @@
 //! Reports on machines that could be switched off.
 
-use super::words::{count, counted, number, percent};
-use super::{Figure, Part, Report};
+use super::figure::{row, stacks};
+use super::words::{count, counted, first_of, joined, number, percent};
+use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_core::placement::{Dimension, Policy};
 use tepui_plan::cluster::{Machine, Snapshot, Task, shape_in_words};
 use tepui_plan::compact::drain::{Drainable, Drained};
 use tepui_plan::compact::moves::Move;
-use tepui_show::{Cell, Plot, Row, Shape, Stacks, Table, Tone};
+use tepui_show::{Cell, Table, Tone};
 
 /// The machines that could be switched off.
 #[derive(Clone, Copy, Debug)]
@@ -76,11 +77,11 @@ impl Emptied<'_> {
     #[must_use]
     pub fn named(&self) -> String {
         let all = self.groups().into_iter().flat_map(|(_, all)| all);
-        let mut names: Vec<String> = all.map(|(_, one)| one.name.clone()).collect();
-        if let more @ 1.. = names.len().saturating_sub(NAMED_MAX) {
-            names.splice(NAMED_MAX.., [format!("and {} more", count(more))]);
-        }
-        format!("These nodes can go: {}.", names.join(", "))
+        let names = all.map(|(_, one)| &one.name);
+        let names = first_of(names, NAMED_MAX, |more| {
+            format!(", and {} more", count(more))
+        });
+        format!("These nodes can go: {names}.")
     }
 
     /// How many machines can be switched off without moves.
@@ -254,11 +255,9 @@ impl Emptied<'_> {
         machines.sort_by_key(|(_, machines)| std::cmp::Reverse(*machines));
         let sentence = |(application, machines): (&str, usize)| {
             let constraints = self.snapshot.constraints.get(application);
-            let constraints = constraints.into_iter().flatten();
-            let constraints: Vec<String> = constraints.map(ToString::to_string).collect();
-            let constraints = match constraints.is_empty() {
-                true => String::new(),
-                false => format!(" ({})", constraints.join(", ")),
+            let constraints = match constraints.filter(|all| !all.is_empty()) {
+                None => String::new(),
+                Some(all) => format!(" ({})", joined(all, ", ")),
             };
             format!(
                 "{} on because a task of {application}{constraints} has no other place.",
@@ -275,22 +274,19 @@ impl Emptied<'_> {
     /// A table of the machines that can be switched off, by group.
     #[must_use]
     pub fn agents(&self) -> Table {
-        let mut table = Table::new(&["where", "machine", "tasks", "cost", "cpus", "gpus"]);
-        let groups = self.groups().into_iter();
-        let all = groups.flat_map(|(group, machines)| {
-            machines.into_iter().map(move |one| (group.clone(), one))
-        });
-        for (group, (one, machine)) in all {
-            table.row([
-                Cell::from(group),
-                Cell::from(machine.name.clone()),
-                Cell::from(one.tasks),
-                Cell::from(one.cost),
-                Cell::number(machine.capacity.cpu_milli as f64 / 1000.0, 1),
-                Cell::from(machine.capacity.gpus),
-            ]);
-        }
-        table
+        let groups = self.groups();
+        let all = groups
+            .iter()
+            .flat_map(|(group, all)| all.iter().map(move |one| (group, one)));
+        let cpus = |machine: &Machine| Cell::number(machine.capacity.cpu_milli as f64 / 1000.0, 1);
+        Columns::of(all)
+            .with("where", |(group, _)| group.as_str())
+            .with("machine", |(_, (_, machine))| machine.name.as_str())
+            .with("tasks", |(_, (one, _))| one.tasks)
+            .with("cost", |(_, (one, _))| one.cost)
+            .with("cpus", |(_, (_, machine))| cpus(machine))
+            .with("gpus", |(_, (_, machine))| machine.capacity.gpus)
+            .table()
     }
 
     /// A table of the first `most` moves that drain these machines.
@@ -313,28 +309,16 @@ impl Emptied<'_> {
             "off now, nothing runs there",
         ];
         let values = [machines.len() - off, off - idle, idle];
-        Figure {
-            name: "agents".to_owned(),
-            reading: format!(
-                "{} % of all machines can be switched off.",
-                number(percent(off as f64, machines.len() as f64), 0)
-            ),
-            plot: Plot {
-                title: "Machines that can be switched off together".to_owned(),
-                x: "machines".to_owned(),
-                y: String::new(),
-                shape: Shape::Stacks(Stacks {
-                    kinds: kinds.map(str::to_owned).to_vec(),
-                    rows: vec![Row {
-                        name: "machines".to_owned(),
-                        values: values.map(|number| number as f64).to_vec(),
-                    }],
-                    decimals: 0,
-                    shares: false,
-                    tones: vec![Tone::Neutral, Tone::Bad, Tone::Good],
-                }),
-            },
-        }
+        let bar = row("machines", values.map(|number| number as f64));
+        let shape = stacks(
+            &kinds,
+            &[Tone::Neutral, Tone::Bad, Tone::Good],
+            [bar].into_iter(),
+        );
+        let share = number(percent(off as f64, machines.len() as f64), 0);
+        let reading = format!("{share} % of all machines can be switched off.");
+        let labels = ["Machines that can be switched off together", "machines", ""];
+        Figure::new("agents", reading, labels, shape)
     }
 
     /// The report.
@@ -350,7 +334,7 @@ impl Emptied<'_> {
                 tables: vec![agents.clone(), moves.clone()],
                 ..Part::default()
             }],
-            data: vec![("agents".to_owned(), agents), ("moves".to_owned(), moves)],
+            data: vec![("agents", agents), ("moves", moves)],
             ..Report::default()
         }
     }

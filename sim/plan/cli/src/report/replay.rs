@@ -1,10 +1,11 @@
 //! Compares the results of placement policies.
 
-use super::words::{count, counted, mean, number};
-use super::{Figure, Part, Report};
+use super::figure::{groups, row};
+use super::words::{count, counted, extremes, joined, listed, mean, number};
+use super::{Columns, Figure, Part, Report};
 use std::collections::BTreeMap;
 use tepui_plan::replay::{AtLoad, ReplayPolicy, Replayed};
-use tepui_show::{Cell, Curve, Curves, Groups, Plot, Row, Shape, Table};
+use tepui_show::{Cell, Curve, Curves, Shape, Table};
 
 /// The loads that tables show, in percent of all GPUs, if enough tasks arrive to reach them.
 const SHOWN: [u32; 4] = [80, 90, 100, 130];
@@ -16,6 +17,9 @@ const COMPARED: u32 = 100;
 /// All tasks count as placed up to a load if the allocated GPUs are at most this many percentage
 /// points below this load.
 const LAGS: f64 = 0.5;
+
+/// The label of the axis of loads.
+const LOAD: &str = "asked for by the tasks that came, % of all GPUs";
 
 /// The replays to compare.
 #[derive(Clone, Debug)]
@@ -36,22 +40,6 @@ struct Seen {
     mean: f64,
     low: f64,
     high: f64,
-}
-
-/// The results by which policies are ranked.
-#[derive(Clone, Copy, Debug)]
-struct Ranked {
-    policy: ReplayPolicy,
-    /// How many tasks fitted on no machine, as a mean over the seeds.
-    failed: f64,
-    /// The allocated part of all GPUs at the compared load, in percent.
-    allocated: f64,
-}
-
-/// The values at a load. If no task arrived exactly at this load, the values at the last load below
-/// it.
-fn at(by_load: &BTreeMap<u32, Seen>, load: u32) -> Option<&Seen> {
-    by_load.range(..=load).next_back().map(|(_, seen)| seen)
 }
 
 impl Compared<'_> {
@@ -86,13 +74,22 @@ impl Compared<'_> {
         seen.collect()
     }
 
+    /// The mean of a value at a load. If no task arrived exactly at this load, the mean at the last
+    /// load below it.
+    fn at(&self, policy: ReplayPolicy, of: fn(&AtLoad) -> f64, load: u32) -> Option<f64> {
+        Some(self.by_load(policy, of).range(..=load).next_back()?.1.mean)
+    }
+
+    /// The load for comparisons, and the mean of a value there for each policy.
+    fn compared(&self, of: fn(&AtLoad) -> f64) -> Option<(u32, Vec<(ReplayPolicy, f64)>)> {
+        let load = self.compared_at()?;
+        let mean = |policy: &ReplayPolicy| Some((*policy, self.at(*policy, of, load)?));
+        Some((load, self.policies.iter().filter_map(mean).collect()))
+    }
+
     fn failed(&self, policy: ReplayPolicy) -> f64 {
-        mean(
-            &self
-                .of(policy)
-                .map(|run| run.failed as f64)
-                .collect::<Vec<_>>(),
-        )
+        let runs = self.of(policy);
+        mean(&Vec::from_iter(runs.map(|run| run.failed as f64)))
     }
 
     /// The loads that tables show.
@@ -118,26 +115,19 @@ impl Compared<'_> {
     /// A table with a row for each policy. Values are means over the seeds.
     #[must_use]
     pub fn table(&self) -> Table {
-        let shown = self.shown();
-        let mut headers = vec!["policy".to_owned(), "failed".to_owned()];
-        headers.extend(shown.iter().map(|load| format!("alloc % at {load}")));
-        headers.extend(shown.iter().map(|load| format!("frag % at {load}")));
-        let mut table = Table::new(&headers);
-        for policy in self.policies {
-            let mut row = vec![
-                Cell::from(policy.to_string()),
-                Cell::number(self.failed(*policy), 0),
-            ];
-            for of in [(|at| at.alloc_pct) as fn(&AtLoad) -> f64, |at| at.frag_pct] {
-                let by_load = self.by_load(*policy, of);
-                row.extend(shown.iter().map(|load| match at(&by_load, *load) {
-                    Some(seen) => Cell::number(seen.mean, 2),
-                    None => Cell::from("-"),
-                }));
+        let mut columns = Columns::of(self.policies)
+            .with("policy", ToString::to_string)
+            .with("failed", |policy| Cell::number(self.failed(*policy), 0));
+        let allocated: fn(&AtLoad) -> f64 = |at| at.alloc_pct;
+        for (name, of) in [("alloc", allocated), ("frag", |at| at.frag_pct)] {
+            for load in self.shown() {
+                columns = columns.with(&format!("{name} % at {load}"), |policy| {
+                    let mean = self.at(*policy, of, load);
+                    mean.map_or(Cell::from("-"), |mean| Cell::number(mean, 2))
+                });
             }
-            table.row(row);
         }
-        table
+        columns.table()
     }
 
     /// The report.
@@ -181,21 +171,12 @@ impl Compared<'_> {
 
     /// Ranks the policies, the best one first: by the number of tasks that fitted on no machine,
     /// and then by the GPUs that are allocated at the load for comparisons.
-    fn ranked(&self) -> Option<(u32, Vec<Ranked>)> {
-        let load = self.compared_at()?;
-        let figure = |policy: &ReplayPolicy| {
-            let by_load = self.by_load(*policy, |at| at.alloc_pct);
-            Some(Ranked {
-                policy: *policy,
-                failed: self.failed(*policy),
-                allocated: at(&by_load, load)?.mean,
-            })
-        };
-        let mut ranked: Vec<_> = self.policies.iter().filter_map(figure).collect();
+    fn ranked(&self) -> Option<(u32, Vec<(ReplayPolicy, f64)>)> {
+        let (load, mut ranked) = self.compared(|at| at.alloc_pct)?;
         ranked.sort_by(|left, right| {
-            let fewer = left.failed.total_cmp(&right.failed);
-            let more = right.allocated.total_cmp(&left.allocated);
-            fewer.then(more).then(left.policy.cmp(&right.policy))
+            let fewer = self.failed(left.0).total_cmp(&self.failed(right.0));
+            let more = right.1.total_cmp(&left.1);
+            fewer.then(more).then(left.0.cmp(&right.0))
         });
         Some((load, ranked))
     }
@@ -232,7 +213,7 @@ impl Compared<'_> {
         let verb = if best.len() == 1 { "leaves" } else { "leave" };
         format!(
             "{} {verb} the fewest tasks without a place: {}, against {} under {}.",
-            best.join(" and "),
+            listed(&best, ", ", "and"),
             number(least.0, 0),
             number(most.0, 0),
             most.1
@@ -266,29 +247,22 @@ impl Compared<'_> {
         curves.guide = Some(("all that was asked for".to_owned(), guide.collect()));
         let reading = match self.ranked() {
             Some((load, ranked)) if ranked.len() > 1 => {
-                let name = |one: &Ranked| format!("{} {} %", one.policy, number(one.allocated, 1));
-                let names: Vec<String> = ranked.iter().map(name).collect();
+                let name = |(policy, share)| format!("{policy} {} %", number(share, 1));
                 format!(
                     "Up to a load of {up_to} % all tasks find a place under every policy. \
                      Allocated at {load} %: {}.",
-                    names.join(", ")
+                    joined(ranked.into_iter().map(name), ", ")
                 )
             }
             _ => format!("Up to a load of {up_to} % all tasks find a place."),
         };
+        let title = "Allocated GPUs, by how many were asked for";
+        let labels = [title, LOAD, "allocated, % of all GPUs"];
+        let figure = Figure::new("allocated", reading, labels, Shape::Curves(curves));
         Part {
             heading: "How much of the GPUs is put to use".to_owned(),
             text: vec![self.about_lines()],
-            figures: vec![Figure {
-                name: "allocated".to_owned(),
-                reading,
-                plot: Plot {
-                    title: "Allocated GPUs, by how many were asked for".to_owned(),
-                    x: "asked for by the tasks that came, % of all GPUs".to_owned(),
-                    y: "allocated, % of all GPUs".to_owned(),
-                    shape: Shape::Curves(curves),
-                },
-            }],
+            figures: vec![figure],
             tables: vec![self.table()],
         }
     }
@@ -307,38 +281,22 @@ impl Compared<'_> {
     }
 
     fn fragments(&self) -> Part {
-        let least = |of: fn(&AtLoad) -> f64| {
-            let load = self.compared_at()?;
-            let figure = |policy: &ReplayPolicy| {
-                let by_load = self.by_load(*policy, of);
-                Some((*policy, at(&by_load, load)?.mean))
-            };
-            let all: Vec<_> = self.policies.iter().filter_map(figure).collect();
-            let least = all.iter().copied().min_by(|l, r| l.1.total_cmp(&r.1))?;
-            let most = all.iter().copied().max_by(|l, r| l.1.total_cmp(&r.1))?;
-            Some((load, least, most))
+        let reading = |of, what: &str| {
+            let (load, all) = self.compared(of)?;
+            let [(best, least), (worst, most)] = extremes(all.into_iter())?;
+            Some(format!(
+                "At a load of {load} %, {} % {what} is fragments under {best}, and {} % under \
+                 {worst}.",
+                number(least, 1),
+                number(most, 1)
+            ))
         };
-        let reading = |of, what: &str| match least(of) {
-            Some((load, least, most)) => format!(
-                "At a load of {load} %, {} % {what} is fragments under {}, and {} % under {}.",
-                number(least.1, 1),
-                least.0,
-                number(most.1, 1),
-                most.0
-            ),
-            None => String::new(),
+        let figure = |name: &str, of: fn(&AtLoad) -> f64, what: &str, y: &str| {
+            let title = format!("Fragments, {what}");
+            let reading = reading(of, what).unwrap_or_default();
+            let shape = Shape::Curves(self.curves(of, 0));
+            Figure::new(name, reading, [&title, LOAD, y], shape)
         };
-        let figure =
-            |name: &str, of: fn(&AtLoad) -> f64, title: &str, y: &str, what: &str| Figure {
-                name: name.to_owned(),
-                reading: reading(of, what),
-                plot: Plot {
-                    title: title.to_owned(),
-                    x: "asked for by the tasks that came, % of all GPUs".to_owned(),
-                    y: y.to_owned(),
-                    shape: Shape::Curves(self.curves(of, 0)),
-                },
-            };
         Part {
             heading: "How much is idle and of no use".to_owned(),
             text: vec![
@@ -351,16 +309,14 @@ impl Compared<'_> {
                 figure(
                     "fragments",
                     |at| at.frag_pct,
-                    "Fragments, of all GPUs",
-                    "fragments, % of all GPUs",
                     "of all GPUs",
+                    "fragments, % of all GPUs",
                 ),
                 figure(
                     "fragments_of_idle",
                     |at| at.frag_idle_pct,
-                    "Fragments, of what is idle",
-                    "fragments, % of the idle GPUs",
                     "of what is idle",
+                    "fragments, % of the idle GPUs",
                 ),
             ],
             tables: Vec::new(),
@@ -390,14 +346,8 @@ impl Compared<'_> {
     }
 
     fn left_over(&self) -> Part {
-        let mut rows: Vec<Row> = self
-            .policies
-            .iter()
-            .map(|policy| Row {
-                name: policy.to_string(),
-                values: vec![self.failed(*policy)],
-            })
-            .collect();
+        let bar = |policy: &ReplayPolicy| row(&policy.to_string(), [self.failed(*policy)]);
+        let mut rows = Vec::from_iter(self.policies.iter().map(bar));
         rows.sort_by(|left, right| left.values[0].total_cmp(&right.values[0]));
         let reading = match (rows.first(), rows.last()) {
             (Some(least), Some(most)) if rows.len() > 1 => format!(
@@ -410,64 +360,36 @@ impl Compared<'_> {
             ),
             _ => "Tasks that found no place when they came.".to_owned(),
         };
+        let labels = ["Tasks without a place", "tasks, mean of all seeds", ""];
+        let shape = groups(&["failed"], rows.into_iter(), 0);
         Part {
             heading: "How many tasks find no place".to_owned(),
-            text: Vec::new(),
-            figures: vec![Figure {
-                name: "failed".to_owned(),
-                reading,
-                plot: Plot {
-                    title: "Tasks without a place".to_owned(),
-                    x: "tasks, mean of all seeds".to_owned(),
-                    y: String::new(),
-                    shape: Shape::Groups(Groups {
-                        kinds: vec!["failed".to_owned()],
-                        rows,
-                        decimals: 0,
-                    }),
-                },
-            }],
-            tables: Vec::new(),
+            figures: vec![Figure::new("failed", reading, labels, shape)],
+            ..Part::default()
         }
     }
 
-    fn data(&self) -> Vec<(String, Table)> {
-        let mut runs = Table::new(&[
-            "policy",
-            "seed",
-            "arrivals",
-            "failed",
-            "allocated_gpu_milli",
-            "f_count",
-        ]);
-        let mut loads = Table::new(&[
-            "policy",
-            "seed",
-            "load",
-            "alloc_pct",
-            "frag_pct",
-            "frag_idle_pct",
-        ]);
-        for (seed, run) in self.runs {
-            runs.row([
-                Cell::from(run.policy.to_string()),
-                Cell::from(*seed as usize),
-                Cell::from(run.arrivals),
-                Cell::from(run.failed),
-                Cell::from(run.allocated_gpu_milli),
-                Cell::from(run.f_count),
-            ]);
-            for (load, at) in &run.loads {
-                loads.row([
-                    Cell::from(run.policy.to_string()),
-                    Cell::from(*seed as usize),
-                    Cell::from(*load as usize),
-                    Cell::number(at.alloc_pct, 2),
-                    Cell::number(at.frag_pct, 2),
-                    Cell::number(at.frag_idle_pct, 3),
-                ]);
-            }
-        }
-        vec![("runs".to_owned(), runs), ("loads".to_owned(), loads)]
+    fn data(&self) -> Vec<(&'static str, Table)> {
+        let runs = Columns::of(self.runs)
+            .with("policy", |(_, run)| run.policy.to_string())
+            .with("seed", |(seed, _)| *seed as usize)
+            .with("arrivals", |(_, run)| run.arrivals)
+            .with("failed", |(_, run)| run.failed)
+            .with("allocated_gpu_milli", |(_, run)| run.allocated_gpu_milli)
+            .with("f_count", |(_, run)| run.f_count);
+        let loads = self.runs.iter().flat_map(|(seed, run)| {
+            let loads = run.loads.iter();
+            loads.map(|(load, at)| (run.policy, *seed, *load, at))
+        });
+        let loads = Columns::of(loads)
+            .with("policy", |(policy, ..)| policy.to_string())
+            .with("seed", |(_, seed, ..)| seed as usize)
+            .with("load", |(_, _, load, _)| load as usize)
+            .with("alloc_pct", |(.., at)| Cell::number(at.alloc_pct, 2))
+            .with("frag_pct", |(.., at)| Cell::number(at.frag_pct, 2))
+            .with("frag_idle_pct", |(.., at)| {
+                Cell::number(at.frag_idle_pct, 3)
+            });
+        vec![("runs", runs.table()), ("loads", loads.table())]
     }
 }

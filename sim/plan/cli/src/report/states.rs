@@ -1,68 +1,50 @@
 //! Tables of the states of a simulated cluster.
 
+use super::Columns;
+use super::words::joined;
 use tepui_show::{Cell, Table};
 use tepui_what_if::{Answer, RoleState, State};
 
 /// The tables for one simulation.
 #[must_use]
 pub fn tables(answer: &Answer) -> Vec<Table> {
-    let mut stages = Table::new(&["", "machines", "tasks run", "tasks wait", "fragments %"]);
-    for stage in &answer.stages {
-        let state = &stage.state;
-        let fragments = state.frag_pct.map(|percent| Cell::number(percent, 2));
-        stages.row([
-            Cell::from(stage.after),
-            Cell::from(state.machines),
-            Cell::from(state.runs),
-            Cell::from(state.waits),
-            fragments.unwrap_or_else(|| Cell::from("-")),
-        ]);
-    }
+    let stages = Columns::of(&answer.stages)
+        .with("", |one| one.after)
+        .with("machines", |one| one.state.machines)
+        .with("tasks run", |one| one.state.runs)
+        .with("tasks wait", |one| one.state.waits)
+        .with("fragments %", |one| match one.state.frag_pct {
+            Some(percent) => Cell::number(percent, 2),
+            None => Cell::from("-"),
+        });
     let (before, after) = (answer.before(), answer.after());
-    let mut tables = vec![stages, roles(before, after)];
+    let mut tables = vec![stages.table(), roles(before, after)];
     if !after.headroom.is_empty() {
-        let mut table = Table::new(&["how many more fit", "before", "after"]);
-        for (before, after) in before.headroom.iter().zip(&after.headroom) {
-            table.row([
-                Cell::from(before.shape.clone()),
-                Cell::from(before.fit_more),
-                Cell::from(after.fit_more),
-            ]);
-        }
-        tables.push(table);
+        let headroom = Columns::of(before.headroom.iter().zip(&after.headroom))
+            .with("how many more fit", |(before, _)| before.shape.clone())
+            .with("before", |(before, _)| before.fit_more)
+            .with("after", |(_, after)| after.fit_more);
+        tables.push(headroom.table());
     }
     tables
 }
 
 fn roles(before: &State, after: &State) -> Table {
-    let mut table = Table::new(&[
-        "role",
-        "weight",
-        "run before",
-        "run after",
-        "wait before",
-        "wait after",
-        "share % before",
-        "share % after",
-        "guarantee",
-        "at its limit of",
-    ]);
-    for role in &after.roles {
-        let was = before.roles.iter().find(|was| was.role == role.role);
-        table.row([
-            Cell::from(role.role.clone()),
-            Cell::number(role.weight, 1),
-            Cell::from(was.map_or(0, |was| was.runs)),
-            Cell::from(role.runs),
-            Cell::from(was.map_or(0, |was| was.waits)),
-            Cell::from(role.waits),
-            Cell::number(was.map_or(0.0, |was| was.dominant_share_pct), 1),
-            Cell::number(role.dominant_share_pct, 1),
-            Cell::from(guarantee(role)),
-            Cell::from(role.at_limit.join(", ")),
-        ]);
-    }
-    table
+    let was = |now: &RoleState| before.roles.iter().find(|was| was.role == now.role);
+    let share =
+        |of: Option<&RoleState>| Cell::number(of.map_or(0.0, |of| of.dominant_share_pct), 1);
+    Columns::of(&after.roles)
+        .with("role", |role| role.role.clone())
+        .with("weight", |role| Cell::number(role.weight, 1))
+        .with("run before", |role| was(role).map_or(0, |was| was.runs))
+        .with("run after", |role| role.runs)
+        .with("wait before", |role| was(role).map_or(0, |was| was.waits))
+        .with("wait after", |role| role.waits)
+        .with("share % before", |role| share(was(role)))
+        .with("share % after", |role| share(Some(role)))
+        .with("guarantee", guarantee)
+        .with("at its limit of", |role| role.at_limit.join(", "))
+        .table()
 }
 
 fn guarantee(role: &RoleState) -> String {
@@ -72,7 +54,7 @@ fn guarantee(role: &RoleState) -> String {
         Some(false) => {
             let lacks = role.lacks.iter();
             let lacks = lacks.map(|(name, amount)| format!("{amount} {name}"));
-            format!("lacks {}", lacks.collect::<Vec<_>>().join(", "))
+            format!("lacks {}", joined(lacks, ", "))
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Reports on what-if simulations.
 
-use super::losses::{self, Outcome};
-use super::words::counted;
-use super::{Figure, Part, Report};
+use super::figure::{groups, row, stacks};
+use super::losses::{self, Outcome, more_wait};
+use super::words::{counted, first_of};
+use super::{Columns, Figure, Part, Report};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use tepui_show::{Cell, Groups, Plot, Row, Shape, Stacks, Table, Tone};
-use tepui_what_if::{Answer, BestCase, Stage, Waiting};
+use tepui_show::{Table, Tone};
+use tepui_what_if::{Answer, BestCase, Waiting};
 
 pub use super::states::tables;
 
@@ -74,7 +75,7 @@ impl<'a> Case<'a> {
             (None, false) => format!("With {seeds} seeds, {}.", range()),
             (Some(lost), true) => format!(
                 "After the loss of {lost}, {} with each of {seeds} seeds.",
-                counted(most, "more task waits", "more tasks wait")
+                more_wait(most)
             ),
             (Some(lost), false) => {
                 format!("After the loss of {lost}, with {seeds} seeds, {}.", range())
@@ -181,31 +182,27 @@ impl<'a> Futures<'a> {
             .iter()
             .filter(|answer| answer.more_waiting() == 0)
             .count();
-        let row = |answer: &&Answer| Row {
-            name: lost(answer),
-            values: vec![answer.more_waiting() as f64],
+        let reading = match harmless {
+            0 => "After every loss more tasks wait.".to_owned(),
+            all if all == worst.len() => "All tasks find a place after each loss.".to_owned(),
+            _ => format!(
+                "After {harmless} of {} losses no task more waits.",
+                worst.len()
+            ),
         };
-        Figure {
-            name: "losses".to_owned(),
-            reading: match harmless {
-                0 => "After every loss more tasks wait.".to_owned(),
-                all if all == worst.len() => "All tasks find a place after each loss.".to_owned(),
-                _ => format!(
-                    "After {harmless} of {} losses no task more waits.",
-                    worst.len()
-                ),
-            },
-            plot: Plot {
-                title: "Tasks that wait in the simulation, by what is lost".to_owned(),
-                x: "more tasks that wait".to_owned(),
-                y: String::new(),
-                shape: Shape::Groups(Groups {
-                    kinds: vec!["more tasks wait".to_owned()],
-                    rows: worst.iter().take(BARS_MAX).map(row).collect(),
-                    decimals: 0,
-                }),
-            },
-        }
+        let bar = |one: &&Answer| row(&lost(one), [one.more_waiting() as f64]);
+        let shape = groups(
+            &["more tasks wait"],
+            worst.iter().take(BARS_MAX).map(bar),
+            0,
+        );
+        let title = "Tasks that wait in the simulation, by what is lost";
+        Figure::new(
+            "losses",
+            reading,
+            [title, "more tasks that wait", ""],
+            shape,
+        )
     }
 
     /// Whether there are several losses.
@@ -217,71 +214,47 @@ impl<'a> Futures<'a> {
     /// A table with a row for each loss, the worst first, up to `most` rows.
     #[must_use]
     pub fn table(&self, most: usize) -> Table {
-        let mut table = Table::new(&[
-            "lost",
-            "machines left",
-            "without a place",
-            "tasks that wait",
-            "at least",
-            "at most",
-            "seeds",
-            "survives",
-        ]);
         let mut rows = self.cases();
         rows.sort_by_key(|case| {
             let outcome = self.outcome(case);
             (outcome.survives, Reverse((outcome.fewest(), outcome.waits)))
         });
-        for case in rows.into_iter().take(most) {
-            let typical = case.typical();
-            let [least, _, most] = case.waiting();
-            let held = case.answers.iter().filter(|one| one.survives).count();
-            table.row([
-                Cell::from(lost(typical)),
-                Cell::from(typical.after().machines),
-                self.outcome(&case).without_a_place(),
-                Cell::from(typical.more_waiting()),
-                Cell::from(least),
-                Cell::from(most),
-                Cell::from(case.answers.len()),
-                Cell::from(match held {
-                    0 => "no".to_owned(),
-                    held if held == case.answers.len() => "yes".to_owned(),
-                    held => format!("with {held} seeds"),
-                }),
-            ]);
-        }
-        table
+        let held = |case: &Case<'_>| case.answers.iter().filter(|one| one.survives).count();
+        Columns::of(rows.iter().take(most))
+            .with("lost", |case| lost(case.typical()))
+            .with("machines left", |case| case.typical().after().machines)
+            .with("without a place", |case| {
+                self.outcome(case).without_a_place()
+            })
+            .with("tasks that wait", |case| case.typical().more_waiting())
+            .with("at least", |case| case.waiting()[0])
+            .with("at most", |case| case.waiting()[2])
+            .with("seeds", |case| case.answers.len())
+            .with("survives", |case| match held(case) {
+                0 => "no".to_owned(),
+                held if held == case.answers.len() => "yes".to_owned(),
+                held => format!("with {held} seeds"),
+            })
+            .table()
     }
 
-    fn data(&self) -> Vec<(String, Table)> {
-        let mut data = vec![("what_if".to_owned(), self.simulations())];
+    fn data(&self) -> Vec<(&'static str, Table)> {
+        let mut data = vec![("what_if", self.simulations())];
         if self.best_cases.iter().any(|best| !best.places.is_empty()) {
-            data.push(("places".to_owned(), losses::places(self.best_cases)));
+            data.push(("places", losses::places(self.best_cases)));
         }
         data
     }
 
     /// A table for programs, with the result of each simulation.
     fn simulations(&self) -> Table {
-        let headers = [
-            "lost",
-            "seed",
-            "machines left",
-            "more tasks wait",
-            "survives",
-        ];
-        let mut table = Table::new(&headers);
-        for answer in self.answers {
-            table.row([
-                Cell::from(answer.lost.clone()),
-                Cell::from(answer.seed.to_string()),
-                Cell::from(answer.after().machines),
-                Cell::from(answer.more_waiting()),
-                Cell::from(if answer.survives { "yes" } else { "no" }),
-            ]);
-        }
-        table
+        Columns::of(self.answers)
+            .with("lost", |one| one.lost.clone())
+            .with("seed", |one| one.seed.to_string())
+            .with("machines left", |one| one.after().machines)
+            .with("more tasks wait", Answer::more_waiting)
+            .with("survives", |one| if one.survives { "yes" } else { "no" })
+            .table()
     }
 
     /// The report.
@@ -325,56 +298,23 @@ fn title(answer: &Answer) -> String {
     }
 }
 
-/// Names for a sentence. If there are many, only the first ones are listed.
-fn some_of(names: &[&str]) -> String {
-    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => shown,
-        more => format!("{shown} and {}", counted(more, "other kind", "other kinds")),
-    }
-}
-
 /// The names of what was lost; only the first ones if there are many.
 fn lost(answer: &Answer) -> String {
-    let all: Vec<&str> = answer.lost.split(", ").collect();
-    match all.len() {
-        0..=NAMED_MAX => answer.lost.clone(),
-        many => format!(
-            "{} and {} more",
-            all[..NAMED_MAX].join(", "),
-            many - NAMED_MAX
-        ),
-    }
+    let rest = |more| format!(" and {more} more");
+    first_of(answer.lost.split(", "), NAMED_MAX, rest)
 }
 
 /// A picture of how many tasks run and wait after each step.
 fn stages(answer: &Answer) -> Figure {
-    let row = |stage: &Stage| Row {
-        name: stage.after.to_owned(),
-        values: vec![stage.state.runs as f64, stage.state.waits as f64],
+    let stages = answer.stages.iter();
+    let rows = stages.map(|one| row(one.after, [one.state.runs as f64, one.state.waits as f64]));
+    let reading = match answer.more_waiting() {
+        0 => "Every task that ran before runs afterwards.".to_owned(),
+        more => format!("{} than before.", more_wait(more)),
     };
-    Figure {
-        name: "stages".to_owned(),
-        reading: match answer.more_waiting() {
-            0 => "Every task that ran before runs afterwards.".to_owned(),
-            more => format!(
-                "{} than before.",
-                counted(more, "more task waits", "more tasks wait")
-            ),
-        },
-        plot: Plot {
-            title: "Tasks that run and that wait".to_owned(),
-            x: "tasks".to_owned(),
-            y: String::new(),
-            shape: Shape::Stacks(Stacks {
-                kinds: ["run", "wait"].map(str::to_owned).to_vec(),
-                rows: answer.stages.iter().map(row).collect(),
-                decimals: 0,
-                shares: false,
-                tones: vec![Tone::Neutral, Tone::Bad],
-            }),
-        },
-    }
+    let shape = stacks(&["run", "wait"], &[Tone::Neutral, Tone::Bad], rows);
+    let labels = ["Tasks that run and that wait", "tasks", ""];
+    Figure::new("stages", reading, labels, shape)
 }
 
 /// The tasks that wait after the changes, but did not wait before.
@@ -408,8 +348,9 @@ pub fn sentences(answer: &Answer) -> Vec<String> {
     names.dedup();
     let more: usize = rest.map(|one| one.tasks).sum();
     let more = (more > 0).then(|| {
-        let more = counted(more, "more task waits", "more tasks wait");
-        format!("{more}, of {}.", some_of(&names))
+        let rest = |more| format!(" and {}", counted(more, "other kind", "other kinds"));
+        let names = first_of(&names, NAMES_MAX, rest);
+        format!("{}, of {names}.", more_wait(more))
     });
     let all = answer.hit + answer.ended;
     let hit = (all > 0).then(|| {
@@ -428,10 +369,7 @@ pub fn sentences(answer: &Answer) -> Vec<String> {
         let rest = match answer.more_waiting() {
             0 if answer.hit == 0 => "nothing needs another place".to_owned(),
             0 => found.to_owned(),
-            more => format!(
-                "afterwards {}",
-                counted(more, "more task waits", "more tasks wait")
-            ),
+            more => format!("afterwards {}", more_wait(more)),
         };
         format!("{tasks} ran on {}{ended}: {rest}.", lost(answer))
     });

@@ -33,13 +33,12 @@
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use tepui_core::placement::{Amounts, Dimension, Policy};
 use tepui_plan::PlanError;
 use tepui_plan::cluster::roles::{ANY, RoleSettings};
 use tepui_plan::cluster::{Constraint, Machine, ModelNames, Running, Snapshot, Task};
-use tepui_plan::input::files::{self, on_machines, read_text};
+use tepui_plan::input::files::{self, on_machines};
 use tepui_plan::input::{Given, Wanted, texts};
 use tepui_plan::place::Placer;
 
@@ -120,14 +119,6 @@ fn one() -> u32 {
     1
 }
 
-/// Reads a file. Running tasks without a machine in the file are placed by the policy.
-///
-/// # Errors
-/// If the file is invalid. The error names the line and the problem.
-pub fn load(path: &Path, policy: Policy) -> Result<Given, PlanError> {
-    parse(&path.display().to_string(), &read_text(path)?, policy)
-}
-
 /// Parses a release: `applications`, a list of entries as under `running`.
 pub(super) fn parse_release(file: &str, text: &str) -> Result<Vec<Wanted>, PlanError> {
     let release: Release = parse_file(file, text)?;
@@ -136,7 +127,8 @@ pub(super) fn parse_release(file: &str, text: &str) -> Result<Vec<Wanted>, PlanE
     all.map_err(|wrong| wrong_line(file, wrong))
 }
 
-/// Parses the text of a file; `file` is used in error messages.
+/// Parses the text of a file; `file` is used in error messages. Running tasks without a machine in
+/// the file are placed by the policy.
 ///
 /// # Errors
 /// If the file is invalid. The error names the line and the problem.

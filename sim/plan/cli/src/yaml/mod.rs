@@ -5,7 +5,7 @@ mod cluster;
 mod types;
 
 pub use changes::read_changes;
-pub use cluster::{load as read_cluster, parse as parse_cluster};
+pub use cluster::parse as parse_cluster;
 pub use types::{read_growth, read_types};
 
 use std::path::Path;

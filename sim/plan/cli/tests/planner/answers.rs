@@ -298,3 +298,51 @@ fn a_constraint_is_not_taken_for_a_lack_of_cpus() {
         &[only],
     );
 }
+
+#[test]
+fn one_loss_that_was_not_simulated_is_singular() {
+    let cluster = "
+machines:
+  - { name: a, resources: 'cpus:8;mem:8192' }
+  - { name: b, resources: 'cpus:4;mem:8192' }
+running: [ { name: web, shape: 'cpus=8,mem=512', on: [a] } ]";
+    let command = "what-if --cluster c.yaml --lose-any host --budget 1";
+    let texts = [
+        "before 1 more loss was simulated.",
+        "1 of them was not simulated",
+    ];
+    says("one-loss", &[("c.yaml", cluster)], command, 2, &texts);
+}
+
+#[test]
+fn the_best_policies_are_a_list_with_commas() {
+    use tepui_plan::replay::{ReplayPolicy, Replayed};
+    let policies = ["Random", "FirstFit", "BestFit", "DotProd"];
+    let policies = policies.map(|name| name.parse::<ReplayPolicy>().unwrap());
+    let verdict = |failed: [usize; 4]| {
+        let run = |(policy, failed)| Replayed {
+            policy,
+            arrivals: 10,
+            failed,
+            allocated_gpu_milli: 0,
+            f_count: 0,
+            loads: Default::default(),
+        };
+        let runs = policies.into_iter().zip(failed).map(|one| (1, run(one)));
+        let compared = tepui_plan_cli::report::replay::Compared {
+            machines: 1,
+            gpu_milli: 0,
+            policies: &policies,
+            runs: &Vec::from_iter(runs),
+        };
+        compared.verdict()
+    };
+    let rest = "the fewest tasks without a place: 0, against 2 under DotProd.";
+    for (failed, best) in [
+        ([0, 0, 0, 2], "Random, FirstFit and BestFit leave"),
+        ([0, 0, 1, 2], "Random and FirstFit leave"),
+        ([0, 1, 1, 2], "Random leaves"),
+    ] {
+        assert_eq!(verdict(failed), format!("{best} {rest}"));
+    }
+}

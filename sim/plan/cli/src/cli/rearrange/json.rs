@@ -1,8 +1,8 @@
 //! The answers of `--drain` and `--moves` as JSON.
 
 use super::{Emptied, Move, Moved, Reached, Snapshot, Violation};
+use crate::cli::grow::sums;
 use serde_json::{Value, json};
-use tepui_core::placement::Dimension;
 use tepui_plan::compact::{defragment::Figures, drain::Drainable};
 
 pub(super) fn violations_line(all: &[Violation]) -> Value {
@@ -33,7 +33,8 @@ pub(super) fn drained_line(emptied: &Emptied<'_>, violations: &[Violation]) -> V
             .map(|(_, machine)| machine.name.as_str())
             .collect::<Vec<&str>>()
     };
-    let freed = &drained.freed;
+    let mut freed = sums(&drained.freed);
+    freed["machines"] = json!(drained.freed.machines);
     let moves = drained.moves.iter().map(|one| step(snapshot, one));
     json!({
         "policy": emptied.policy.to_string(),
@@ -48,14 +49,7 @@ pub(super) fn drained_line(emptied: &Emptied<'_>, violations: &[Violation]) -> V
         "moves": moves.collect::<Vec<Value>>(),
         "cost": drained.cost,
         "violations": violations_line(violations),
-        "freed": {
-            "machines": freed.machines,
-            "cpus": freed.amounts.cpu_milli as f64 / 1000.0,
-            "mem": freed.amounts.memory_mib,
-            "disk": freed.amounts.disk_mib,
-            "ports": freed.amounts.ports,
-            "gpus": Dimension::Gpu.shown(freed.amounts.gpu_milli),
-        },
+        "freed": freed,
     })
 }
 

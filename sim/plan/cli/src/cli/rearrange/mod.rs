@@ -3,11 +3,11 @@
 
 mod json;
 
-use super::answer::Done;
 use super::compact::{Compact, given_up, soft_flag};
 use super::outputs::quoted;
-use super::session::{Answer, Session};
+use super::session::{Answer, Done, Session};
 use super::source::doubts;
+use super::steps;
 use crate::report::moves::{Moved, room_verdict, spread_verdict, violated};
 use crate::report::rearrange::Emptied;
 use crate::report::{Baseline, Headline, Step};
@@ -415,11 +415,8 @@ impl Asked<'_> {
             )
         });
         let Some(drain) = self.given.platform.drain_command("\"$id\"").or(tepui) else {
-            let what = "See whether the cluster as it is survives the loss of any machine";
-            return vec![Step::new(
-                what,
-                self.arguments.command("what-if", "--lose-any host"),
-            )];
+            let (input, filling) = (&self.arguments.input, self.arguments.filling());
+            return vec![steps::lose_any("the cluster as it is", input, &filling)];
         };
         let steps = emptied.groups().into_iter().map(|(group, machines)| {
             let names: Vec<String> = machines.iter().map(|(_, one)| quoted(&one.name)).collect();

@@ -2,6 +2,7 @@
 
 use super::pictures::BARS_MAX;
 use super::{Fragmented, NAMES, OfMachine, Sum, amount, blamed, is, kinds, reason};
+use crate::report::Columns;
 use std::collections::BTreeMap;
 use tepui_plan::fit::stranded::{COUNT, GPUS, RESOURCES};
 use tepui_show::{Cell, Table};
@@ -31,95 +32,74 @@ impl Fragmented<'_> {
             .collect()
     }
 
-    /// An empty table with two columns for each resource, between two others.
-    fn with_amounts(&self, first: &str, last: String) -> Table {
-        let mut headers = vec![first.to_owned()];
-        for resource in self.resources() {
-            let unit = if matches!(resource, 1 | 2) {
-                ", GiB"
-            } else {
-                ""
-            };
-            headers.extend([
-                format!("idle {}{unit}", NAMES[resource]),
-                "stranded".to_owned(),
-            ]);
+    /// Adds two columns for each resource: what is idle, and what is stranded.
+    fn with_amounts<T: Copy>(&self, mut columns: Columns<T>, sum: impl Fn(T) -> Sum) -> Columns<T> {
+        for at in self.resources() {
+            let unit = if matches!(at, 1 | 2) { ", GiB" } else { "" };
+            // Tasks may share a GPU in parts of a few percent.
+            let cell = |of: f64| Cell::number(amount(of, at), if at == GPUS { 2 } else { 1 });
+            let idle = format!("idle {}{unit}", NAMES[at]);
+            columns = columns
+                .with(&idle, |one| cell(sum(one).idle[at]))
+                .with("stranded", |one| cell(sum(one).stranded[at]));
         }
-        headers.push(last);
-        Table::new(&headers)
+        columns
     }
 
     /// A table with a row for each value of an attribute.
-    pub(super) fn table_of(&self, attribute: &str, groups: Vec<(String, Sum)>) -> Table {
-        let (mut table, resources) = (
-            self.with_amounts(attribute, "machines".into()),
-            self.resources(),
-        );
-        for (name, sum) in groups {
-            table.row(row(&name, &sum, &resources, Cell::from(sum.machines)));
-        }
-        table
+    pub(super) fn table_of(&self, attribute: &str, groups: &[(String, Sum)]) -> Table {
+        let names = Columns::of(groups).with(attribute, |(name, _)| name.as_str());
+        self.with_amounts(names, |(_, sum)| sum.clone())
+            .with("machines", |(_, sum)| sum.machines)
+            .table()
     }
 
     /// A table of the machines with the most of the stranded resource.
     #[must_use]
     pub fn table(&self) -> Table {
-        let (resources, dearest) = (self.resources(), self.dearest());
-        let why = format!("why {} {} stranded", NAMES[dearest], is(dearest));
-        let mut table = self.with_amounts("machine", why);
-        for machine in self.most_stranded() {
-            let why = Cell::from(machine.because[dearest].map_or("", |why| reason(why, dearest)));
-            table.row(row(&machine.name, &Sum::of([machine]), &resources, why));
-        }
-        table
+        let dearest = self.dearest();
+        let header = format!("why {} {} stranded", NAMES[dearest], is(dearest));
+        let why = |one: &OfMachine| one.because[dearest].map_or("", |why| reason(why, dearest));
+        let names = Columns::of(self.most_stranded()).with("machine", |one| &*one.name);
+        let amounts = self.with_amounts(names, |one| Sum::of([one]));
+        amounts.with(&header, why).table()
     }
 
-    pub(super) fn data(&self) -> Vec<(String, Table)> {
-        let names = |prefix: &str| RESOURCES.map(|r| format!("{prefix}_{r}"));
-        let headers = [names("has"), names("idle"), names("stranded")].concat();
-        let amounts = |of: &[f64; COUNT]| of.map(|amount| Cell::number(amount, 0));
-        let row = |sum: &Sum| [&sum.has, &sum.idle, &sum.stranded].map(amounts).concat();
-        let last = ["frag_gpu_milli".to_owned()];
-        let first = ["name".to_owned(), "because_gpus".to_owned()];
-        let mut machines = Table::new(&[&first[..], &headers, &last].concat());
-        for machine in self.machines {
-            let because = machine.because[GPUS].map_or("", blamed);
-            let mut cells = vec![Cell::from(machine.name.as_str()), Cell::from(because)];
-            cells.extend(row(&Sum::of([machine])));
-            cells.push(Cell::number(machine.fragment_milli, 1));
-            machines.row(cells);
-        }
-        let first = ["attribute", "value", "machines"].map(str::to_owned);
-        let mut groups = Table::new(&[&first[..], &headers, &last].concat());
-        for (attribute, values) in self.groups() {
-            for (value, sum) in values {
-                let mut cells = vec![Cell::from(attribute.as_str()), Cell::from(value)];
-                cells.push(Cell::from(sum.machines));
-                cells.extend(row(&sum));
-                cells.push(Cell::number(sum.fragment_milli, 1));
-                groups.row(cells);
-            }
-        }
+    pub(super) fn data(&self) -> Vec<(&'static str, Table)> {
+        let machines = Columns::of(self.machines)
+            .with("name", |one| &*one.name)
+            .with("because_gpus", |one| one.because[GPUS].map_or("", blamed));
+        let all = self.groups();
+        let all = all.iter().flat_map(|(attribute, values)| {
+            values
+                .iter()
+                .map(move |(value, sum)| (attribute, value, sum))
+        });
+        let groups = Columns::of(all)
+            .with("attribute", |(attribute, ..)| attribute.as_str())
+            .with("value", |(_, value, _)| value.as_str())
+            .with("machines", |(.., sum)| sum.machines);
         vec![
-            ("machines".to_owned(), machines),
-            ("groups".to_owned(), groups),
-            (
-                "kinds".to_owned(),
-                self.table_of_kinds(&kinds::COLUMNS, usize::MAX),
-            ),
+            ("machines", with_sums(machines, |one| Sum::of([one]))),
+            ("groups", with_sums(groups, |(.., sum)| sum.clone())),
+            ("kinds", self.table_of_kinds(&kinds::COLUMNS, usize::MAX)),
         ]
     }
 }
 
-fn row(name: &str, sum: &Sum, resources: &[usize], last: Cell) -> Vec<Cell> {
-    // Tasks may share a GPU in parts of a few percent.
-    let cell = |of: f64, at: usize| Cell::number(amount(of, at), if at == GPUS { 2 } else { 1 });
-    let amounts = resources
-        .iter()
-        .flat_map(|at| [cell(sum.idle[*at], *at), cell(sum.stranded[*at], *at)]);
-    [Cell::from(name)]
-        .into_iter()
-        .chain(amounts)
-        .chain([last])
-        .collect()
+/// Completes a table for programs with all figures of a sum.
+fn with_sums<T: Copy>(mut columns: Columns<T>, sum: impl Fn(T) -> Sum) -> Table {
+    let has: fn(Sum) -> [f64; COUNT] = |sum| sum.has;
+    for (prefix, of) in [
+        ("has", has),
+        ("idle", |sum| sum.idle),
+        ("stranded", |sum| sum.stranded),
+    ] {
+        for (at, resource) in RESOURCES.iter().enumerate() {
+            let header = format!("{prefix}_{resource}");
+            columns = columns.with(&header, |one| Cell::number(of(sum(one))[at], 0));
+        }
+    }
+    let fragments = |one| Cell::number(sum(one).fragment_milli, 1);
+    columns.with("frag_gpu_milli", fragments).table()
 }

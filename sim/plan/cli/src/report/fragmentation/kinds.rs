@@ -1,11 +1,11 @@
 //! Lists the kinds of tasks that could use idle resources. What none of them can use is stranded.
 
 use super::Fragmented;
-use crate::report::Part;
-use crate::report::words::count;
+use crate::report::words::{count, first_of};
+use crate::report::{Columns, Part};
 use tepui_plan::cluster::shape_in_words;
 use tepui_plan::fit::stranded::Kind;
-use tepui_show::{Cell, Table};
+use tepui_show::Table;
 
 /// The most kinds of tasks in the table on the page.
 const SHOWN_MAX: usize = 30;
@@ -41,26 +41,19 @@ impl Fragmented<'_> {
 
     /// A table of the most frequent kinds.
     pub(super) fn table_of_kinds(&self, headers: &[&str; 4], most: usize) -> Table {
-        let mut table = Table::new(headers);
-        for kind in self.kinds.iter().take(most) {
-            table.row([
-                Cell::from(applications(kind)),
-                Cell::from(shape_in_words(&kind.shape)),
-                Cell::from(kind.tasks),
-                Cell::from(kind.machines),
-            ]);
-        }
-        table
+        Columns::of(self.kinds.iter().take(most))
+            .with(headers[0], applications)
+            .with(headers[1], |kind| shape_in_words(&kind.shape))
+            .with(headers[2], |kind| kind.tasks)
+            .with(headers[3], |kind| kind.machines)
+            .table()
     }
 }
 
 /// The applications of a kind, if they have names.
 fn applications(kind: &Kind) -> String {
     let names = kind.applications.iter().filter(|name| !name.is_empty());
-    let names: Vec<&str> = names.map(|name| &**name).collect();
-    let more = match names.len().saturating_sub(NAMED_MAX) {
-        0 => String::new(),
-        more => format!(" and {} more", count(more)),
-    };
-    names[..names.len().min(NAMED_MAX)].join(", ") + &more
+    first_of(names, NAMED_MAX, |more| {
+        format!(" and {} more", count(more))
+    })
 }

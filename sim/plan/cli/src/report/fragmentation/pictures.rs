@@ -1,25 +1,19 @@
 //! The parts of the page with pictures. All but the last are about the resource of the headline.
 
 use super::{Fragmented, NAMES, Sum, UNITS, amount, in_words, is, machines_with, reason};
-use crate::report::words::{count, counted, number, percent};
+use crate::report::figure::{groups, row};
+use crate::report::words::{count, counted, joined, number, percent};
 use crate::report::{Figure, Part};
 use std::collections::BTreeMap;
-use tepui_show::{Groups, Plot, Row, Shape, Stacks, Tone};
+use tepui_show::{Row, Shape, Stacks, Tone};
 
 /// The most bars in a picture.
 pub(super) const BARS_MAX: usize = 24;
 
 /// A bar that begins with what is stranded, so that this part is easy to compare.
 fn bar(name: &str, sum: &Sum, resource: usize, scaled: impl Fn(f64) -> f64) -> Row {
-    let (has, idle, stranded) = (
-        sum.has[resource],
-        sum.idle[resource],
-        sum.stranded[resource],
-    );
-    Row {
-        name: name.to_owned(),
-        values: [stranded, idle - stranded, has - idle].map(scaled).to_vec(),
-    }
+    let [has, idle, stranded] = [sum.has, sum.idle, sum.stranded].map(|all| all[resource]);
+    row(name, [stranded, idle - stranded, has - idle].map(scaled))
 }
 
 fn stacks(rows: Vec<Row>, shares: bool) -> Shape {
@@ -33,21 +27,11 @@ fn stacks(rows: Vec<Row>, shares: bool) -> Shape {
     })
 }
 
-fn figure(name: &str, reading: String, (title, x): (String, &str), shape: Shape) -> Figure {
-    let (name, x, y) = (name.to_owned(), x.to_owned(), String::new());
-    let plot = Plot { title, x, y, shape };
-    Figure {
-        name,
-        reading,
-        plot,
-    }
-}
-
 impl Fragmented<'_> {
     /// A picture with a bar for each machine or group that has the resource, in the given order.
     fn bars<'s>(
         &self,
-        (name, title): (&str, String),
+        (name, title): (&str, &str),
         reading: String,
         sums: impl Iterator<Item = (&'s str, Sum)>,
     ) -> Option<Figure> {
@@ -57,8 +41,8 @@ impl Fragmented<'_> {
             .take(BARS_MAX);
         let rows = sums.map(|(name, sum)| bar(name, &sum, resource, |of| amount(of, resource)));
         let rows: Vec<Row> = rows.collect();
-        let labels = (title, UNITS[resource].0);
-        (!rows.is_empty()).then(|| figure(name, reading, labels, stacks(rows, false)))
+        let labels = [title, UNITS[resource].0, ""];
+        (!rows.is_empty()).then(|| Figure::new(name, reading, labels, stacks(rows, false)))
     }
 
     pub(super) fn by_machine(&self) -> Part {
@@ -70,7 +54,7 @@ impl Fragmented<'_> {
         let sums = sums.map(|machine| (machine.name.as_str(), Sum::of([machine])));
         Part {
             heading: "Where".to_owned(),
-            figures: Vec::from_iter(self.bars(("machines", title), self.concentration(), sums)),
+            figures: Vec::from_iter(self.bars(("machines", &title), self.concentration(), sums)),
             ..Part::default()
         }
     }
@@ -112,20 +96,13 @@ impl Fragmented<'_> {
 
     pub(super) fn why(&self) -> Part {
         let dearest = self.dearest();
-        let row = |(why, part)| Row {
-            name: reason(why, dearest).to_owned(),
-            values: vec![amount(part, dearest)],
-        };
-        let shape = Shape::Groups(Groups {
-            kinds: vec!["stranded".to_owned()],
-            rows: self.reasons().into_iter().map(row).collect(),
-            decimals: 1,
-        });
+        let bar = |(why, part)| row(reason(why, dearest), [amount(part, dearest)]);
+        let shape = groups(&["stranded"], self.reasons().into_iter().map(bar), 1);
         let title = format!("Stranded {}, by what stops one more task", NAMES[dearest]);
-        let labels = (title, UNITS[dearest].0);
+        let labels = [&title, UNITS[dearest].0, ""];
         let picture = self
             .main_reason()
-            .map(|reading| figure("why", reading, labels, shape));
+            .map(|reading| Figure::new("why", reading, labels, shape));
         Part {
             heading: "Why".to_owned(),
             text: Vec::new(),
@@ -178,8 +155,8 @@ impl Fragmented<'_> {
         Part {
             heading: format!("By {attribute}"),
             text: Vec::from_iter((more > 0).then_some(text)),
-            figures: Vec::from_iter(self.bars((&file, title), reading, sums)),
-            tables: vec![self.table_of(attribute, groups)],
+            figures: Vec::from_iter(self.bars((&file, &title), reading, sums)),
+            tables: vec![self.table_of(attribute, &groups)],
         }
     }
 
@@ -196,23 +173,17 @@ impl Fragmented<'_> {
             };
             format!("{stranded} of {idle}{of}")
         });
-        format!(
-            "Stranded, of what is idle: {}.",
-            parts.collect::<Vec<_>>().join("; ")
-        )
+        format!("Stranded, of what is idle: {}.", joined(parts, "; "))
     }
 
     pub(super) fn by_resource(&self) -> Part {
         let sum = self.sum();
         let row = |at: usize| bar(NAMES[at], &sum, at, |of| percent(of, sum.has[at]));
         let shape = stacks(self.resources().into_iter().map(row).collect(), true);
-        let labels = (
-            "Each resource of the whole cluster".to_owned(),
-            "% of all of it",
-        );
+        let labels = ["Each resource of the whole cluster", "% of all of it", ""];
         Part {
             heading: "All resources".to_owned(),
-            figures: vec![figure("resources", self.of_each(), labels, shape)],
+            figures: vec![Figure::new("resources", self.of_each(), labels, shape)],
             ..Part::default()
         }
     }

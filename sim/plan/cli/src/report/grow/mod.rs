@@ -2,12 +2,13 @@
 
 mod moves;
 
-use super::words::{count, counted, kind, number};
-use super::{Figure, Part, Report};
+use super::figure::{row, stacks};
+use super::words::{count, counted, first_of, joined, kind, number};
+use super::{Columns, Figure, Part, Report};
 use std::collections::{BTreeMap, BTreeSet};
 use tepui_core::placement::Dimension;
 use tepui_plan::grow::{AfterMoves, Best, Exchange, MachineType, NO_HOST, NotEnough, Point};
-use tepui_show::{Cell, Plot, Row, Shape, Stacks, Table};
+use tepui_show::{Cell, Table};
 
 /// The most kinds of tasks that a sentence names.
 const KINDS_NAMED_MAX: usize = 6;
@@ -47,10 +48,14 @@ pub struct Grown<'a> {
 }
 
 impl Grown<'_> {
+    fn points(&self) -> &[Point] {
+        &self.best.plan.points
+    }
+
     /// What to buy in total, and what else helps.
     #[must_use]
     pub fn verdict(&self) -> String {
-        let (points, (left, _)) = (&self.best.plan.points, self.best.rank());
+        let (points, (left, _)) = (self.points(), self.best.rank());
         let last = match (&self.failed, points.last()) {
             (Some(why @ NotEnough::NotFound(_)), _) => return format!("No mix was found: {why}."),
             (Some(why), _) => return format!("No purchase is enough: {why}."),
@@ -111,7 +116,7 @@ impl Grown<'_> {
     fn mix(&self, mix: &[usize]) -> String {
         let bought = self.types.iter().zip(mix).filter(|(_, count)| **count > 0);
         let bought = bought.map(|(kind, many)| format!("{} {}", count(*many), kind.name));
-        bought.collect::<Vec<String>>().join(" and ")
+        joined(bought, " and ")
     }
 
     /// What is enough after some moves: `only 2 small for 1,000 after 1 move of a running task`.
@@ -167,7 +172,7 @@ impl Grown<'_> {
 
     /// A price. It has decimals only if it or any price of the plan needs them.
     fn price(&self, milli: i64) -> Cell {
-        let points = self.best.plan.points.iter();
+        let points = self.points().iter();
         let all = points.flat_map(|point| [point.price_milli, point.bound_milli]);
         let has_parts = all.chain([milli]).any(|milli| milli % 1000 != 0);
         Cell::number(milli as f64 / 1000.0, 3 * usize::from(has_parts))
@@ -179,14 +184,14 @@ impl Grown<'_> {
 
     /// The types that tables and pictures show, and their indices.
     fn listed(&self) -> impl Iterator<Item = (usize, &MachineType)> {
-        let is_bought = |kind: usize| self.best.plan.points.iter().any(|one| one.mix[kind] > 0);
+        let is_bought = |kind: usize| self.points().iter().any(|one| one.mix[kind] > 0);
         let all = self.types.iter().enumerate();
         all.filter(move |(kind, _)| self.types.len() <= TYPES_LISTED_MAX || is_bought(*kind))
     }
 
     fn when(&self, point: &Point) -> String {
         match point.moment.factor_milli {
-            1000 if self.best.plan.points.len() == 1 => "now".to_owned(),
+            1000 if self.points().len() == 1 => "now".to_owned(),
             _ => point.moment.when.clone(),
         }
     }
@@ -211,52 +216,33 @@ impl Grown<'_> {
 
     /// One sentence about how many tasks of each kind there are before and after growth.
     fn growth(&self) -> Option<String> {
-        let last = self.best.plan.points.last()?;
+        let last = self.points().last()?;
         if last.moment.factor_milli <= 1000 {
             return None;
         }
-        let grown = last.kinds.iter().take(KINDS_NAMED_MAX);
-        let grown = grown.map(|(demand, tasks)| {
+        let grown = last.kinds.iter().map(|(demand, tasks)| {
             let name = match &*demand.application {
                 "" => kind(demand),
                 application => application.to_owned(),
             };
             format!("{} of {name}", count(*tasks))
         });
-        let grown: Vec<String> = grown.collect();
-        let more = match last.kinds.len().saturating_sub(KINDS_NAMED_MAX) {
-            0 => String::new(),
-            more => format!(", and {}", counted(more, "other kind", "other kinds")),
-        };
-        let when = &last.moment.when;
+        let rest = |more| format!(", and {}", counted(more, "other kind", "other kinds"));
+        let (when, grown) = (&last.moment.when, first_of(grown, KINDS_NAMED_MAX, rest));
         Some(format!(
-            "Each kind of task grows alike. At {when} there are {}{more}.",
-            grown.join(", ")
+            "Each kind of task grows alike. At {when} there are {grown}."
         ))
     }
 
     /// A table with a row for each of up to `most` kinds of tasks, and a column for each moment.
     fn kinds(&self, most: usize) -> Table {
-        let mut headers = vec!["tasks of each kind".to_owned()];
-        headers.extend(self.best.plan.points.iter().map(|point| self.when(point)));
-        let mut table = Table::new(&headers);
-        let first = self
-            .best
-            .plan
-            .points
-            .first()
-            .map_or(&[][..], |point| &point.kinds);
-        for (number, (demand, _)) in first.iter().enumerate().take(most) {
-            let counts = self
-                .best
-                .plan
-                .points
-                .iter()
-                .map(|point| point.kinds[number].1);
-            let name = Cell::from(kind(demand));
-            table.row([name].into_iter().chain(counts.map(Cell::from)));
+        let first = self.points().first().map_or(&[][..], |point| &point.kinds);
+        let mut columns = Columns::of(0..first.len().min(most))
+            .with("tasks of each kind", |number| kind(&first[number].0));
+        for point in self.points() {
+            columns = columns.with(&self.when(point), |number| point.kinds[number].1);
         }
-        table
+        columns.table()
     }
 
     /// Sentences about how close the price is to the lower bound, and about tasks that fit nowhere.
@@ -275,32 +261,22 @@ impl Grown<'_> {
             );
         }
         let mut reasons: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
+        let mut helps = BTreeSet::new();
         for one in &self.best.plan.left_out {
+            helps.extend(one.helps.as_ref());
             reasons.entry(&one.why).or_insert((0, &one.example)).0 += one.tasks;
         }
         summary.extend(reasons.iter().map(|(why, (tasks, example))| {
             let tasks = counted(*tasks, "task", "tasks");
             format!("No place for {tasks}, such as {example}: {why}.")
         }));
-        let helps = self
-            .best
-            .plan
-            .left_out
-            .iter()
-            .filter_map(|one| one.helps.as_ref());
-        let helps: BTreeSet<&String> = helps.collect();
         summary.extend(helps.into_iter().map(|helps| format!("{helps}.")));
         summary
     }
 
     /// One sentence about how much cheaper another mix could be.
     fn gap(&self) -> Option<String> {
-        let last = self
-            .best
-            .plan
-            .points
-            .last()
-            .filter(|last| last.price_milli > 0)?;
+        let last = self.points().last().filter(|last| last.price_milli > 0)?;
         let stays = match self.running {
             0 => "",
             _ => "Without moving anything that runs, ",
@@ -325,13 +301,7 @@ impl Grown<'_> {
     /// One sentence about how much the price rises because machines are bought for one moment after
     /// another, and not all at once.
     fn curve(&self) -> Option<String> {
-        let largest = self
-            .best
-            .plan
-            .points
-            .iter()
-            .map(|point| point.price_milli)
-            .max()?;
+        let largest = self.points().iter().map(|point| point.price_milli).max()?;
         let at_once = self.best.plan.at_once_milli.filter(|_| largest > 0)?;
         let earlier = "Machines are chosen for the largest workload, so that an earlier moment may \
                        cost more than by itself.";
@@ -380,7 +350,7 @@ impl Grown<'_> {
         headers.extend(["price", "at least", "gap %"]);
         headers.extend(["free cpus", "free GiB", "free GPUs"]);
         let mut table = Table::new(&headers);
-        for point in &self.best.plan.points {
+        for point in self.points() {
             let mut row = vec![Cell::from(self.when(point)), Cell::from(point.tasks)];
             row.extend(self.listed().map(|(kind, _)| Cell::from(point.mix[kind])));
             row.extend(prices(point));
@@ -395,16 +365,13 @@ impl Grown<'_> {
 
     /// A picture of the bought machines of each type, for each moment.
     fn picture(&self) -> Figure {
-        let row = |point: &Point| Row {
-            name: self.when(point),
-            values: self
-                .listed()
-                .map(|(kind, _)| point.mix[kind] as f64)
-                .collect(),
-        };
+        let rows = self.points().iter().map(|point| {
+            let bought = self.listed().map(|(kind, _)| point.mix[kind] as f64);
+            row(&self.when(point), bought)
+        });
         let bought = |point: &Point| point.mix.iter().sum::<usize>();
-        let reading = match (self.best.plan.points.first(), self.best.plan.points.last()) {
-            (Some(first), Some(last)) if self.best.plan.points.len() > 1 => format!(
+        let reading = match (self.points().first(), self.points().last()) {
+            (Some(first), Some(last)) if self.points().len() > 1 => format!(
                 "From {} at {} to {} at {}.",
                 counted(bought(first), "machine", "machines"),
                 first.moment.when,
@@ -413,22 +380,13 @@ impl Grown<'_> {
             ),
             _ => String::new(),
         };
-        Figure {
-            name: "bought".to_owned(),
-            reading,
-            plot: Plot {
-                title: "Machines to buy".to_owned(),
-                x: "machines, besides those that are there".to_owned(),
-                y: String::new(),
-                shape: Shape::Stacks(Stacks {
-                    kinds: self.listed().map(|(_, kind)| kind.name.clone()).collect(),
-                    rows: self.best.plan.points.iter().map(row).collect(),
-                    decimals: 0,
-                    shares: false,
-                    tones: Vec::new(),
-                }),
-            },
-        }
+        let kinds = Vec::from_iter(self.listed().map(|(_, kind)| kind.name.as_str()));
+        let labels = [
+            "Machines to buy",
+            "machines, besides those that are there",
+            "",
+        ];
+        Figure::new("bought", reading, labels, stacks(&kinds, &[], rows))
     }
 
     /// The tables for people: moves, machines to give back, and the moments.
@@ -448,7 +406,7 @@ impl Grown<'_> {
         Report {
             title: "What to buy".to_owned(),
             summary: self.summary(),
-            parts: match self.best.plan.points.len() {
+            parts: match self.points().len() {
                 0 => Vec::new(),
                 points => vec![Part {
                     heading: match points {
@@ -461,14 +419,11 @@ impl Grown<'_> {
                 }],
             },
             data: vec![
-                ("points".to_owned(), self.figures()),
-                ("kinds".to_owned(), self.kinds(usize::MAX)),
-                ("moves".to_owned(), self.moves(&self.moved, usize::MAX)),
-                (
-                    "other_moves".to_owned(),
-                    self.moves(self.other_moves(), usize::MAX),
-                ),
-                ("give_back".to_owned(), self.give_back(usize::MAX)),
+                ("points", self.figures()),
+                ("kinds", self.kinds(usize::MAX)),
+                ("moves", self.moves(&self.moved, usize::MAX)),
+                ("other_moves", self.moves(self.other_moves(), usize::MAX)),
+                ("give_back", self.give_back(usize::MAX)),
             ],
             ..Report::default()
         }

@@ -1,7 +1,7 @@
 //! Tables of the moves that a purchase needs, and of the machines to give back.
 
 use super::Grown;
-use crate::report::words::count;
+use crate::report::{Columns, words::count};
 use tepui_plan::grow::AfterMoves;
 use tepui_show::{Cell, Table};
 
@@ -26,12 +26,8 @@ impl Grown<'_> {
                 };
                 row([&format!("{}{how}", step.task), &step.from, &step.to]);
             }
-            if after.moves.len() > most {
-                row([
-                    &format!("{} more: see --csv", count(after.moves.len() - most)),
-                    "",
-                    "",
-                ]);
+            if let Some(rest) = rest(after.moves.len(), most) {
+                row([&rest, "", ""]);
             }
         }
         table
@@ -45,15 +41,14 @@ impl Grown<'_> {
 
     /// A table with up to `most` machines that the exchange gives back.
     pub(super) fn give_back(&self, most: usize) -> Table {
-        let mut table = Table::new(&["give back"]);
         let names = self.exchange.as_ref().map_or(&[][..], |one| &one.give_back);
-        (names.iter().take(most)).for_each(|name| table.row([Cell::from(name.as_str())]));
-        if names.len() > most {
-            table.row([Cell::from(format!(
-                "{} more: see --csv",
-                count(names.len() - most)
-            ))]);
-        }
-        table
+        let rest = rest(names.len(), most);
+        let names = Columns::of(names.iter().take(most).chain(&rest));
+        names.with("give back", String::as_str).table()
     }
+}
+
+/// The last row of a table that shows only `most` of `all` rows.
+fn rest(all: usize, most: usize) -> Option<String> {
+    (all > most).then(|| format!("{} more: see --csv", count(all - most)))
 }

@@ -1,0 +1,71 @@
+//! The pictures of reports.
+
+use tepui_show::{Curve, Curves, Groups, Plot, Row, Shape, Stacks, Tone};
+
+/// A picture.
+#[derive(Clone, Debug)]
+pub struct Figure {
+    /// The name of the picture's file, without the extension.
+    pub name: String,
+    /// One sentence that says what the picture shows.
+    pub reading: String,
+    /// What to draw.
+    pub plot: Plot,
+}
+
+impl Figure {
+    /// `labels` are the title, and the labels of the horizontal and the vertical axis.
+    pub(super) fn new(name: &str, reading: String, labels: [&str; 3], shape: Shape) -> Figure {
+        let [title, x, y] = labels.map(str::to_owned);
+        Figure {
+            name: name.to_owned(),
+            reading,
+            plot: Plot { title, x, y, shape },
+        }
+    }
+}
+
+pub(super) fn row(name: &str, values: impl IntoIterator<Item = f64>) -> Row {
+    Row {
+        name: name.to_owned(),
+        values: values.into_iter().collect(),
+    }
+}
+
+/// Bars side by side, one of each kind in each row.
+pub(super) fn groups(kinds: &[&str], rows: impl Iterator<Item = Row>, decimals: usize) -> Shape {
+    Shape::Groups(Groups {
+        kinds: kinds.iter().copied().map(str::to_owned).collect(),
+        rows: rows.collect(),
+        decimals,
+    })
+}
+
+/// A bar of counts for each row, with a part of each kind.
+pub(super) fn stacks(kinds: &[&str], tones: &[Tone], rows: impl Iterator<Item = Row>) -> Shape {
+    Shape::Stacks(Stacks {
+        kinds: kinds.iter().copied().map(str::to_owned).collect(),
+        rows: rows.collect(),
+        decimals: 0,
+        shares: false,
+        tones: tones.to_vec(),
+    })
+}
+
+/// A line for each name, over a vertical axis that begins at 0.
+pub(super) fn lines(all: impl IntoIterator<Item = (String, Vec<(f64, f64)>)>) -> Shape {
+    let curves = all
+        .into_iter()
+        .zip(0..)
+        .map(|((name, points), color)| Curve {
+            name,
+            color,
+            points,
+            band: Vec::new(),
+        });
+    Shape::Curves(Curves {
+        curves: curves.collect(),
+        from_zero: true,
+        guide: None,
+    })
+}
