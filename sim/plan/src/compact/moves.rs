@@ -194,10 +194,20 @@ impl Terms {
 /// The first few names, for an error message.
 fn some_of(names: &BTreeSet<&str>) -> String {
     const SHOWN: usize = 5;
-    let shown = names.iter().filter(|name| !name.is_empty()).take(SHOWN);
-    let mut text = shown.copied().collect::<Vec<&str>>().join(", ");
+    // Tasks without an application or a role have the empty name.
+    let names = Vec::from_iter(names.iter().copied().filter(|name| !name.is_empty()));
+    let mut text = names[..names.len().min(SHOWN)].join(", ");
     if names.len() > SHOWN {
         text += &format!(" and {} more", names.len() - SHOWN);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_empty_name_is_not_counted_among_the_others() {
+        let names = ["", "a", "b", "c", "d", "e", "f"].into();
+        assert_eq!(super::some_of(&names), "a, b, c, d, e and 1 more");
+    }
 }
