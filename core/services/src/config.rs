@@ -38,6 +38,9 @@ pub struct Config {
     pub deployments_max: usize,
     /// For apps that name no user (`mesos_user`).
     pub user: DefaultUser,
+    /// For how long the volumes of a removed app can be taken back. Zero destroys them at once.
+    #[serde(default)]
+    pub keep_volumes: Duration,
 }
 
 impl Default for Config {
@@ -55,6 +58,7 @@ impl Default for Config {
             versions_max: 50,
             deployments_max: 20_000,
             user: DefaultUser::Framework,
+            keep_volumes: Duration::ZERO,
         }
     }
 }

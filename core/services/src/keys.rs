@@ -11,6 +11,8 @@ use tepui_core::scheduler::replicated::Entries;
 pub const APP: &str = "app:";
 /// A registered load balancer. The value is empty.
 pub const BALANCER: &str = "balancer:";
+/// Whether a deployment is paused or a return, and its promoted apps.
+pub const BRAKES: &str = "brakes:";
 /// All callback URLs.
 pub const CALLBACKS: &str = "callbacks";
 /// One version of an app.
@@ -19,6 +21,8 @@ pub const DEFINITION: &str = "definition:";
 pub const DEPLOYMENT: &str = "deployment:";
 /// A group.
 pub const GROUP: &str = "group:";
+/// The persistent volumes of one instance that belong to no app for a while.
+pub const KEPT: &str = "kept:";
 /// The persistent volumes of one instance.
 pub const RESERVATION: &str = "reservation:";
 /// What one change replaced.

@@ -48,5 +48,5 @@ pub use definition::{
 };
 pub use kills::Kills;
 pub use messages::ip_addresses;
-pub use pool::{Demand, GROUP_PATIENCE, Needs, Placement, Pool};
+pub use pool::{Demand, Fit, GROUP_PATIENCE, Needs, Placement, Pool};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

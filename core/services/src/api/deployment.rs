@@ -99,4 +99,6 @@ pub struct DeploymentView {
     pub step: usize,
     /// The latest results of readiness checks in the current step, with their apps.
     pub readiness: Vec<(PathId, ReadinessResult)>,
+    /// Whether a user has paused it.
+    pub is_paused: bool,
 }

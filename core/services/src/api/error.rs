@@ -82,6 +82,9 @@ pub enum Error {
     /// A [`Guard`](super::Guard) has refused the change.
     #[error("{0}")]
     Forbidden(String),
+    /// 404.
+    #[error("Volume '{0}' does not exist")]
+    NoVolume(String),
 }
 
 impl Error {

@@ -1,5 +1,6 @@
 //! What the scheduler exchanges with its driver, and what can be read.
 
+mod adaptive;
 mod deployment;
 mod error;
 mod output;
@@ -7,7 +8,9 @@ mod probe;
 mod request;
 mod task;
 mod views;
+mod volume;
 
+pub use adaptive::{Control, LoadView, Outcome, Phase, RolloutView, Setback, Traffic};
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use output::{Event, Output};
@@ -19,3 +22,4 @@ pub use request::{
 };
 pub use task::{Health, KillCause, Task, Tasks};
 pub use views::{AppHistory, AppView, Counts, Failure, QueueEntry, Statistics};
+pub use volume::{VolumeState, VolumeView};

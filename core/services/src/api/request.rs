@@ -1,8 +1,8 @@
 //! What users request, and the answers.
 
-use super::{Deployment, DeploymentId, Error, ProbeResult, Problem, Task};
+use super::{Control, Deployment, DeploymentId, Error, ProbeResult, Problem, Task, Traffic};
 use crate::definition::{App, Definition, PathId, Ratio, Version};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -66,6 +66,27 @@ pub enum Request {
     /// For each app, how many of its next tasks go to which agent, whatever its constraints are.
     /// The simulator uses it to copy a running cluster. It is not stored, and no API has it.
     Prescribe(BTreeMap<PathId, BTreeMap<AgentId, usize>>),
+    /// Pauses, resumes or promotes a deployment.
+    Control(DeploymentId, Control),
+    /// How many thousandths of a CPU the tasks of [`crate::Services::measured_tasks`] use.
+    CpuUse(Vec<(TaskId, u64)>),
+    /// What a registered load balancer has measured. A request to a sleeping app wakes it.
+    Traffic {
+        /// The load balancer.
+        name: String,
+        /// The apps that it has measured.
+        apps: Vec<(PathId, Traffic)>,
+    },
+    /// Returns an app with autoscaling to the instances of its definition.
+    Rescale(PathId),
+    /// Replaces tasks by ones on other agents, or on the given agents. It holds for 60 seconds.
+    Move(Vec<(TaskId, Option<AgentId>)>),
+    /// Makes empty volumes for one instance of an app. The answer is [`Reply::Spare`].
+    Spare(PathId, AgentId),
+    /// Destroys the volumes with this key, unless a task of their app uses them.
+    Wipe(Arc<str>),
+    /// Destroys the volumes that were kept by the removal with this version.
+    WipeRemoved(Version),
 }
 
 /// A change of the wanted state. All of it is applied, or none.
@@ -99,6 +120,16 @@ pub enum Change {
     DeleteGroup(PathId),
     /// Cancels a deployment and undoes its changes. Always forced.
     Rollback(DeploymentId),
+    /// What a failed deployment does by itself. Unlike [`Change::Rollback`], it leads to the last
+    /// versions that served, and removes no app.
+    Return(DeploymentId),
+    /// Gives volumes that are kept to their app. If that was removed, it is created again.
+    Attach {
+        /// The keys of the volumes.
+        volumes: BTreeSet<Arc<str>>,
+        /// The keys of volumes of the app. Their tasks are killed, and they are kept.
+        replace: BTreeSet<Arc<str>>,
+    },
 }
 
 /// Whether the target of a change must exist.
@@ -194,6 +225,8 @@ pub enum Reply {
     Killed(Vec<Arc<Task>>),
     /// The request has no other result.
     Done,
+    /// The key of the volumes that are being made.
+    Spare(Arc<str>),
 }
 
 /// The result of a [`Change`].

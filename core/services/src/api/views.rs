@@ -1,7 +1,7 @@
 //! Snapshots for readers. They share their contents with the scheduler, so they are cheap to take
 //! and can be serialised on another thread.
 
-use super::{DeploymentId, Tasks};
+use super::{DeploymentId, Setback, Tasks};
 use crate::definition::{Definition, Version};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -26,6 +26,11 @@ pub struct AppView {
     pub deployment: Option<DeploymentId>,
     /// The last task that failed.
     pub last_failure: Option<Arc<Failure>>,
+    /// The instances that it should have now. Only autoscaling makes them differ from those of
+    /// the definition.
+    pub instances: u32,
+    /// Its last deployment that did not succeed.
+    pub setback: Option<Arc<Setback>>,
 }
 
 /// What became of the newest versions of an app.

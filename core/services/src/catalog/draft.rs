@@ -100,6 +100,14 @@ impl<'a> Draft<'a> {
         for problem in app.problems(before, self.config) {
             self.report(problem, place);
         }
+        // An earlier version may name a smaller volume, which then stays as it is.
+        let is_recalled = self.reclaimed.contains_key(&app.id);
+        if let Some(problem) = before
+            .filter(|_| !is_recalled)
+            .and_then(|b| app.shrinkage(b))
+        {
+            self.report(problem, place);
+        }
         let id = app.id.clone();
         let wanted = Wanted {
             app,
@@ -153,6 +161,14 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    /// Creates a removed app again. Does nothing if the id is in use.
+    pub fn revive(&mut self, earlier: &Definition) {
+        if self.catalog.app(&earlier.app.id).is_none() {
+            let app = self.recall(earlier);
+            self.put(app, None, "");
+        }
+    }
+
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
         let app = &self.existing(id)?.app;
         if app.instances > 0 {
@@ -173,6 +189,9 @@ impl<'a> Draft<'a> {
             let mut instances = u32::try_from(instances).unwrap_or(u32::MAX);
             if definition.app.every_agent {
                 instances = instances.min(1);
+            }
+            if let Some(rules) = definition.app.autoscale.filter(|_| instances > 0) {
+                instances = rules.bounded(instances);
             }
             self.put(scaled(&definition.app, instances), None, "");
         }

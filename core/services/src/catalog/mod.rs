@@ -92,7 +92,7 @@ impl Catalog {
             for version in &versions {
                 catalog.archive.retain(&id, *version);
             }
-            catalog.instances += definition.app.instances as usize;
+            catalog.instances += definition.app.most_instances() as usize;
             catalog.ports.add(&definition.app);
             let listed = Listed {
                 definition,
@@ -196,7 +196,7 @@ impl Catalog {
         let mut versions = Vec::new();
         if let Some(before) = self.apps.remove(id) {
             self.ports.remove(&before.definition.app);
-            self.instances -= before.definition.app.instances as usize;
+            self.instances -= before.definition.app.most_instances() as usize;
             versions = before.versions;
         }
         let kept = after.map_or(0, |_| self.versions_max - 1);
@@ -210,7 +210,7 @@ impl Catalog {
         versions.push(definition.version);
         self.archive.insert(&definition, writes);
         self.ports.add(&definition.app);
-        self.instances += definition.app.instances as usize;
+        self.instances += definition.app.most_instances() as usize;
         writes.put(key(APP, id), wire::encode(&versions));
         let listed = Listed {
             definition,

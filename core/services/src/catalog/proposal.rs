@@ -135,7 +135,8 @@ fn check_size(catalog: &Catalog, proposal: &Proposal) -> Result<(), Error> {
     // Removals are always possible.
     let adds = definitions > 0 || proposal.groups_before.iter().any(|(_, old)| old.is_none());
     let entries = (catalog.apps.len() + catalog.groups.len()) * ENTRY_BYTES;
-    let instances = |app: Option<&Arc<Definition>>| app.map_or(0, |app| app.app.instances as usize);
+    let instances =
+        |app: Option<&Arc<Definition>>| app.map_or(0, |app| app.app.most_instances() as usize);
     let mut total = catalog.instances;
     for app in &proposal.apps {
         total = total - instances(app.before.as_ref()) + instances(app.after.as_ref());

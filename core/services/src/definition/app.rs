@@ -1,8 +1,8 @@
 //! The definition of an app.
 
 use super::{
-    Backoff, HealthCheck, KillSelection, PathId, ReadinessCheck, UnreachableStrategy,
-    UpgradeStrategy,
+    Autoscale, Backoff, HealthCheck, KillSelection, PathId, ReadinessCheck, Rollout,
+    UnreachableStrategy, UpgradeStrategy,
 };
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -12,7 +12,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
-    Constraint, Container, Fetch, LinuxInfo, Network, Port, Protocol, Secrets, VolumeSource,
+    Constraint, Container, DiskKind, Fetch, LinuxInfo, Network, PersistentVolume, Port, Protocol,
+    Secrets, VolumeSource,
 };
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
@@ -97,6 +98,12 @@ pub struct App {
     /// The secrets that tasks receive. Tasks are launched only while all of them exist.
     #[serde(default)]
     pub secrets: Secrets,
+    /// The deadline and the canaries of its deployments.
+    #[serde(default)]
+    pub rollout: Rollout,
+    /// With it, `instances` is only the number to start with, or 0 for a suspended app.
+    #[serde(default)]
+    pub autoscale: Option<Autoscale>,
 }
 
 impl App {
@@ -119,6 +126,8 @@ impl App {
     pub fn newest_setting(&self) -> Option<&'static str> {
         let settings = [
             ("secrets", !self.secrets.is_empty()),
+            ("rollout", self.rollout != Rollout::default()),
+            ("autoscale", self.autoscale.is_some()),
             ("tty", self.tty),
             ("linuxInfo", self.linux != LinuxInfo::default()),
             (
@@ -167,6 +176,8 @@ impl App {
             linux: LinuxInfo::default(),
             tty: false,
             secrets: Secrets::default(),
+            rollout: Rollout::default(),
+            autoscale: None,
         }
     }
 
@@ -186,6 +197,33 @@ impl App {
     pub fn is_resident(&self) -> bool {
         let mut volumes = self.container.iter().flat_map(|own| &own.volumes);
         volumes.any(|volume| matches!(volume.source, VolumeSource::Persistent(_)))
+    }
+
+    /// The persistent volumes of each instance, with their paths.
+    #[must_use]
+    pub fn persistent_volumes(&self) -> Vec<(String, PersistentVolume)> {
+        let container = self.container.as_ref();
+        container.map_or_else(Vec::new, Container::persistent_volumes)
+    }
+
+    /// Whether both have the same volumes, apart from the sizes of those that can grow.
+    pub(crate) fn can_use_volumes_of(&self, other: &App) -> bool {
+        let outline = |app: &App| {
+            let mut volumes = app.persistent_volumes();
+            let growing = volumes
+                .iter_mut()
+                .filter(|(_, v)| v.disk != DiskKind::Mount);
+            growing.for_each(|(_, space)| space.size_mib = 0);
+            volumes
+        };
+        outline(self) == outline(other)
+    }
+
+    /// The most instances that the app can have without a change.
+    #[must_use]
+    pub fn most_instances(&self) -> u32 {
+        let scaled = self.autoscale.filter(|_| self.instances > 0);
+        scaled.map_or(self.instances, |rules| rules.max)
     }
 
     /// Whether the app has the [`SINGLE_INSTANCE_LABEL`].
@@ -264,6 +302,8 @@ impl App {
             linux,
             tty,
             secrets,
+            rollout: _,
+            autoscale: _,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)

@@ -1,5 +1,6 @@
 //! What users define: apps and groups.
 
+mod adaptive;
 mod app;
 mod checks;
 mod path;
@@ -8,6 +9,7 @@ mod ratio;
 mod validate;
 mod version;
 
+pub use adaptive::{Autoscale, Rollout};
 pub(crate) use app::LABEL_BYTES_MAX;
 pub use app::{App, SECRET_RESTART_LABEL, SINGLE_INSTANCE_LABEL};
 pub use checks::{HealthCheck, HealthProtocol, ReadinessCheck};

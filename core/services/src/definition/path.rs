@@ -80,7 +80,13 @@ impl PathId {
     /// The app of a task with an id such as `shop_db.UUID`; `None` for other forms.
     #[must_use]
     pub fn of_task(task_id: &TaskId) -> Option<PathId> {
-        let (name, _) = task_id.as_str().rsplit_once('.')?;
+        PathId::of_volume(task_id.as_str())
+    }
+
+    /// The app of the volumes with this key, which has the form of a task's id.
+    #[must_use]
+    pub fn of_volume(key: &str) -> Option<PathId> {
+        let (name, _) = key.rsplit_once('.')?;
         PathId::parse(&name.replace('_', "/")).ok()
     }
 

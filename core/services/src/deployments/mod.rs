@@ -8,7 +8,7 @@ use crate::Writes;
 use crate::api::{Action, ActionKind, AppDifference, Deployment, DeploymentId};
 use crate::catalog::Archive;
 use crate::definition::{PathId, Version};
-use crate::keys::{self, DEPLOYMENT, STEP, key};
+use crate::keys::{self, BRAKES, DEPLOYMENT, STEP, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -30,9 +30,20 @@ pub struct Deployments {
 pub struct Running {
     pub plan: Arc<Deployment>,
     pub groups_before: GroupsBefore,
+    pub brakes: Brakes,
     step: usize,
     /// The apps whose action in this step is not finished.
     open: BTreeSet<PathId>,
+}
+
+/// What holds a deployment back. The default is not stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Brakes {
+    pub is_paused: bool,
+    /// Whether it undoes another deployment. Then it has no canaries, and cannot fail.
+    pub is_return: bool,
+    /// The apps that go on after their canaries.
+    pub promoted: BTreeSet<PathId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,6 +71,11 @@ impl Running {
 
     pub fn actions(&self) -> &[Action] {
         &self.plan.steps[self.step]
+    }
+
+    pub fn difference(&self, id: &PathId) -> Option<&AppDifference> {
+        let apps = &self.plan.apps;
+        Some(&apps[apps.binary_search_by(|app| app.id.cmp(id)).ok()?])
     }
 
     pub fn open(&self) -> impl ExactSizeIterator<Item = &PathId> {
@@ -108,6 +124,12 @@ impl Deployments {
             });
             deployments.insert(plan, record.groups_before, step, archive);
         }
+        for (name, bytes) in keys::with_prefix(entries, BRAKES) {
+            // An earlier release may have ended the deployment, and left this entry.
+            if let Some(running) = deployments.running.get_mut(&DeploymentId::new(name)) {
+                running.brakes = wire::decode(bytes)?;
+            }
+        }
         Ok(deployments)
     }
 
@@ -125,6 +147,7 @@ impl Deployments {
         let mut running = Running {
             plan,
             groups_before,
+            brakes: Brakes::default(),
             step,
             open: BTreeSet::new(),
         };
@@ -159,6 +182,19 @@ impl Deployments {
         self.insert(plan, record.groups_before, 0, archive);
     }
 
+    /// Returns whether the brakes have changed.
+    pub fn set_brakes(&mut self, id: &DeploymentId, brakes: Brakes, writes: &mut Writes) -> bool {
+        let Some(running) = self.running.get_mut(id).filter(|one| one.brakes != brakes) else {
+            return false;
+        };
+        match brakes == Brakes::default() {
+            true => writes.delete(key(BRAKES, id)),
+            false => writes.put(key(BRAKES, id), wire::encode(&brakes)),
+        }
+        running.brakes = brakes;
+        true
+    }
+
     /// Records that an app's action is finished. Returns the deployment if this ends its step.
     pub fn finish_action(&mut self, app: &PathId) -> Option<DeploymentId> {
         let (id, _) = self.locks.get(app)?;
@@ -184,6 +220,7 @@ impl Deployments {
         archive: &mut Archive,
         writes: &mut Writes,
     ) -> Option<Running> {
+        self.set_brakes(id, Brakes::default(), writes);
         let running = self.running.remove(id)?;
         for app in &running.plan.apps {
             self.locks.remove(&app.id);

@@ -1,7 +1,8 @@
 //! Starts, advances and cancels deployments.
 
+use super::rollout::setback;
 use super::{Services, Turn};
-use crate::api::{ActionKind, Deployment, DeploymentId, Event};
+use crate::api::{ActionKind, Deployment, DeploymentId, Event, Outcome};
 use crate::catalog::Proposal;
 use crate::definition::PathId;
 use crate::service::Service;
@@ -59,7 +60,12 @@ impl Services {
     }
 
     pub(super) fn finish_action(&mut self, app: &PathId, turn: &mut Turn<'_>) {
-        self.with(app, turn, Service::end_action);
+        self.with(app, turn, |service, cx| {
+            if service.action() == Some(ActionKind::Restart) {
+                service.set_trust(true, cx);
+            }
+            service.end_action(cx);
+        });
         if let Some(id) = self.deployments.finish_action(app) {
             self.end_steps(&id, turn);
         }
@@ -92,9 +98,22 @@ impl Services {
             return;
         };
         let taken_over = successor.map_or(&[][..], |successor| &successor.apps);
+        let (outcome, reason) = match successor {
+            Some(next) => (
+                Outcome::Superseded,
+                alloc::format!("The deployment was superseded by {}.", next.id),
+            ),
+            None => (Outcome::Cancelled, "The deployment was cancelled.".into()),
+        };
+        let reason = self.failure.clone().unwrap_or(reason);
+        let setback = setback(&running.plan, successor, outcome, reason.clone(), turn.now);
         for app in &running.plan.apps {
             let waits = taken_over.binary_search_by(|other| other.id.cmp(&app.id));
             self.touch(&app.id, turn, |service, cx| {
+                service.set_setback(setback.clone(), cx);
+                if service.canaries() > 0 {
+                    service.set_trust(false, cx);
+                }
                 if waits.is_ok() {
                     return service.hand_over();
                 }
@@ -104,10 +123,6 @@ impl Services {
                 }
             });
         }
-        let reason = match successor {
-            Some(next) => alloc::format!("The deployment was superseded by {}.", next.id),
-            None => "The deployment was cancelled.".into(),
-        };
         turn.emit(Event::StepFailed(Arc::clone(&running.plan), running.step()));
         turn.emit(Event::DeploymentFailed(running.plan, reason));
     }

@@ -163,6 +163,15 @@ impl Services {
             Timer::Delay(id) => {
                 self.touch(&id, turn, |service, _| service.wake());
             }
+            Timer::Rollout(id) => {
+                self.touch(&id, turn, |_, _| ());
+            }
+            Timer::Moves(id) => {
+                self.touch(&id, turn, Service::expire_moves);
+            }
+            Timer::Kept(key) => {
+                self.remove_kept(&key, turn);
+            }
             Timer::Vacancies(id) => {
                 self.touch(&id, turn, Service::expire_vacancies);
             }

@@ -133,7 +133,8 @@ fn versions_are_kept(state: &Services) -> Result<(), String> {
     let services = state.services.iter();
     let tasks = services.flat_map(|(id, service)| service.references().map(move |v| (id, v)));
     let deployments = state.deployments.iter().flat_map(Running::references);
-    for reference in state.catalog.references().chain(deployments).chain(tasks) {
+    let others = deployments.chain(tasks).chain(state.kept_references());
+    for reference in state.catalog.references().chain(others) {
         *needed.entry(reference).or_default() += 1;
     }
     for ((id, version), counted) in state.catalog.archive.references() {

@@ -7,9 +7,15 @@ mod deploy;
 mod events;
 mod guard;
 mod invariants;
+mod kept;
+mod load;
 mod read;
 mod requests;
+mod rollout;
 mod secrets;
+
+#[cfg(test)]
+pub use kept::trace;
 
 use crate::api::{ActionKind, Answer, Change, Output, Request};
 use crate::catalog::Catalog;
@@ -47,6 +53,9 @@ pub struct Services {
     services: BTreeMap<PathId, Service>,
     /// The apps that must be steered.
     touched: BTreeSet<PathId>,
+    kept: kept::KeptVolumes,
+    /// Set only while a deployment is being ended because it has failed.
+    failure: Option<String>,
     callbacks: BTreeSet<String>,
     framework_id: Option<FrameworkId>,
     shared: Shared,
@@ -126,7 +135,7 @@ impl Services {
     }
 
     /// Steers the touched apps. The loop terminates, because an app is only touched again when a
-    /// deployment enters its next step.
+    /// deployment enters its next step, is promoted or fails.
     fn steer(&mut self, turn: &mut Turn<'_>) {
         // The step of a waiting app may begin when the others are steered. If it came first, it
         // would kill tasks as surplus that this step needs.
@@ -140,6 +149,7 @@ impl Services {
                 next => next.or_else(|| waiting.pop_first()),
             };
             let Some(id) = id else { break };
+            self.guide(&id, turn.now);
             let is_finished = self.with(&id, turn, Service::steer) == Some(true);
             if self.budget == 0 {
                 self.touched.insert(id);
@@ -147,6 +157,8 @@ impl Services {
             }
             if is_finished {
                 self.finish_action(&id, turn);
+            } else {
+                self.judge(&id, turn);
             }
             self.remove_if_terminated(&id, turn);
         }
@@ -179,7 +191,10 @@ impl Services {
     /// The app that has waited longest chooses first. One that does not fit takes nothing.
     fn use_offers(&mut self, offers: &[Arc<Offer>], turn: &mut Turn<'_>) {
         for (key, agent_id) in self.shared.pool.reservations() {
-            let app = TaskId::new(&key).ok().and_then(|id| PathId::of_task(&id));
+            if self.claim_kept(&key, &agent_id, turn) {
+                continue;
+            }
+            let app = PathId::of_volume(&key);
             let claim =
                 |service: &mut Service, cx: &mut Context<'_>| service.claim(&key, &agent_id, cx);
             if app.and_then(|app| self.touch(&app, turn, claim)) != Some(true) {
@@ -191,14 +206,17 @@ impl Services {
         // A reservation may have become idle.
         self.steer(turn);
         let queue: Vec<PathId> = self.shared.queue.iter().map(|(_, id)| id.clone()).collect();
-        for id in queue {
+        self.shared.has_kept_volumes = !self.kept.is_empty();
+        self.make_spares(turn.now);
+        for id in &queue {
             if self.budget == 0 {
                 break;
             }
-            if self.with(&id, turn, |service, cx| service.place(offers, cx)) == Some(true) {
-                self.touched.insert(id);
+            if self.with(id, turn, |service, cx| service.place(offers, cx)) == Some(true) {
+                self.touched.insert(id.clone());
             }
         }
+        self.give_way(&queue, turn);
         if self.budget == 0 {
             self.shared.pool.wake();
         }
@@ -236,12 +254,15 @@ impl Replicated for Services {
                 }
             }
         }
+        let kept = kept::restore(now, entries, &mut catalog.archive, &mut shared)?;
         let callbacks = entries.get(CALLBACKS).map(|bytes| wire::decode(bytes));
         Ok(Services {
             touched: services.keys().cloned().collect(),
             catalog,
             deployments,
             services,
+            kept,
+            failure: None,
             callbacks: callbacks.transpose()?.unwrap_or_default(),
             framework_id: None,
             shared,
@@ -276,7 +297,7 @@ impl Replicated for Services {
                     | Change::ScaleGroup(..)
                     | Change::RevertGroup(..)
             ),
-            other => matches!(other, Request::Subscribe(_)),
+            other => matches!(other, Request::Subscribe(_) | Request::Spare(..)),
         }
     }
 

@@ -1,7 +1,10 @@
 //! What can be read without a step.
 
 use super::Services;
-use crate::api::{AppHistory, AppView, DeploymentView, Error, QueueEntry, Statistics, Task};
+use crate::api::{
+    AppHistory, AppView, DeploymentView, Error, LoadView, Outcome, QueueEntry, RolloutView,
+    Statistics, Task,
+};
 use crate::definition::{Definition, Group, PathId, Version};
 use crate::service::Service;
 use alloc::collections::BTreeMap;
@@ -36,7 +39,14 @@ impl Services {
     fn view(&self, definition: &Arc<Definition>) -> Option<AppView> {
         let id = &definition.app.id;
         let service = self.services.get(id)?;
+        // Until its step begins, the app follows the rules of the former version.
+        let is_scaled = definition.app.autoscale.is_some() && service.active() == Some(definition);
         Some(AppView {
+            instances: match is_scaled {
+                true => service.wanted() as u32,
+                false => definition.app.instances,
+            },
+            setback: service.setback().cloned(),
             definition: Arc::clone(definition),
             counts: service.tasks().counts(),
             tasks: Arc::clone(service.tasks().all()),
@@ -57,12 +67,13 @@ impl Services {
     pub fn app_history(&self, now: Now, id: &PathId) -> Option<AppHistory> {
         let (current, versions) = (self.catalog.app(id)?, self.catalog.app_versions(id)?);
         let unserved = self.services.get(id)?.unserved(now, &self.shared.config);
+        let distrusted = self.services.get(id)?.distrusted();
         let newest = versions.iter().rev().take(HISTORY_MAX);
         let mut history = AppHistory::default();
         for one in newest.filter_map(|version| self.catalog.archive.get(id, *version)) {
             if one.app.instances > 0 && unserved.contains(&one.last_config_change_at) {
                 history.never_served.push(one.version);
-            } else if one.app != current.app {
+            } else if one.app != current.app && !distrusted.contains(&one.last_config_change_at) {
                 history.rollback_to.get_or_insert(one.version);
             }
         }
@@ -114,6 +125,7 @@ impl Services {
             views.push(DeploymentView {
                 deployment: Arc::clone(&running.plan),
                 step: running.step(),
+                is_paused: running.brakes.is_paused,
                 readiness: services.flat_map(Service::readiness_results).collect(),
             });
         }
@@ -181,11 +193,46 @@ impl Services {
     #[must_use]
     pub fn why(&self, now: Now, id: &PathId) -> Option<String> {
         let service = self.services.get(id)?;
+        let sleeping = || service.load(now).filter(|load| load.is_sleeping);
+        (service.why_on_hold(now))
+            .or_else(|| self.why_pending(now, id))
+            .or_else(|| self.why_set_back(id))
+            .or_else(|| sleeping().map(|load| load.sentence))
+    }
+
+    /// Explains a failed deployment, until the app is changed again.
+    fn why_set_back(&self, id: &PathId) -> Option<String> {
+        let (setback, current) = (self.services.get(id)?.setback()?, self.catalog.app(id)?);
+        let why = &setback.why;
+        match setback.outcome {
+            _ if current.version > setback.settled => None,
+            Outcome::Reverted(to) => Some(format!("It has returned to version {to}. {why}")),
+            Outcome::Failed => Some(why.clone()),
+            Outcome::Cancelled | Outcome::Superseded => None,
+        }
+    }
+
+    /// An app's deployment, if that is guarded, paused or a return.
+    #[must_use]
+    pub fn rollout(&self, now: Now, id: &PathId) -> Option<RolloutView> {
+        self.services.get(id)?.rollout(now)
+    }
+
+    /// The load of an app that scales by it.
+    #[must_use]
+    pub fn load(&self, now: Now, id: &PathId) -> Option<LoadView> {
+        self.services.get(id)?.load(now)
+    }
+
+    /// What the tasks of an app wait for.
+    pub(super) fn why_pending(&self, now: Now, id: &PathId) -> Option<String> {
+        let service = self.services.get(id)?;
         let entry = || service.queue_entry(now, &self.shared, EXAMINED_MAX);
         (self.why_held(id))
             .or_else(|| entry().map(|entry| entry.explanation.sentence))
             // An upgrade that must kill first has no entry in the queue.
             .or_else(|| service.action().and(service.why_no_secret(&self.shared)))
+            .or_else(|| service.why_too_small())
             .or_else(|| service.why_unsettled(&self.shared.balancers))
     }
 

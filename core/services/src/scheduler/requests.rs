@@ -7,12 +7,12 @@ use crate::api::{
 };
 use crate::catalog::{Draft, Proposal};
 use crate::definition::{Definition, PathId};
-use crate::deployments;
+use crate::deployments::{self, Brakes};
 use crate::keys::CALLBACKS;
 use crate::service::Service;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use tepui_core::ids::UpdateId;
@@ -58,23 +58,25 @@ impl Services {
                 }
                 self.touch(&id, turn, Service::reset_delay);
             }
-            Request::Subscribe(url) => {
-                let is_full = self.callbacks.len() >= CALLBACKS_MAX;
-                if url.len() > URL_BYTES_MAX || (is_full && !self.callbacks.contains(&url)) {
-                    let message = format!(
-                        "At most {CALLBACKS_MAX} URLs of {URL_BYTES_MAX} bytes can be subscribed."
-                    );
-                    return Err(Error::invalid("/callbackUrl", message));
-                }
-                self.callbacks.insert(url);
-                (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
-            }
+            Request::Subscribe(url) => self.subscribe(url, turn)?,
             Request::Unsubscribe(url) => {
                 self.callbacks.remove(&url);
                 (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
             }
             Request::Balancer { name, removed } => {
                 (self.shared).on_balancer(&name, &removed, turn.now, turn.step)?;
+            }
+            Request::Control(id, control) => self.control(&id, control, turn)?,
+            Request::CpuUse(uses) => self.on_cpu_use(uses, turn),
+            Request::Traffic { name, apps } => self.on_traffic(&name, &apps, turn),
+            Request::Rescale(id) => drop(self.touch(&id, turn, Service::rescale)),
+            Request::Move(moves) => self.start_moves(moves, turn)?,
+            Request::Spare(id, on) => return self.add_spare(&id, on, turn).map(Reply::Spare),
+            Request::Wipe(key) => self.wipe_volume(&key, turn)?,
+            Request::WipeRemoved(version) => {
+                for key in self.kept_since(version) {
+                    self.remove_kept(&key, turn);
+                }
             }
             Request::Prescribe(agents) => self.shared.prescribed = agents,
             Request::Secrets(versions) => self.on_secrets(versions, turn),
@@ -85,6 +87,18 @@ impl Services {
             }
         }
         Ok(Reply::Done)
+    }
+
+    fn subscribe(&mut self, url: String, turn: &mut Turn<'_>) -> Result<(), Error> {
+        let is_full = self.callbacks.len() >= CALLBACKS_MAX;
+        if url.len() > URL_BYTES_MAX || (is_full && !self.callbacks.contains(&url)) {
+            let message =
+                format!("At most {CALLBACKS_MAX} URLs of {URL_BYTES_MAX} bytes can be subscribed.");
+            return Err(Error::invalid("/callbackUrl", message));
+        }
+        self.callbacks.insert(url);
+        (turn.step).put(CALLBACKS.into(), wire::encode(&self.callbacks));
+        Ok(())
     }
 
     fn select(&self, selection: &Selection) -> Result<Vec<Arc<Task>>, Error> {
@@ -137,7 +151,12 @@ impl Services {
         let locks = proposal.apps.iter().map(|app| &app.id);
         let locks = locks.filter_map(|app| self.deployments.locking(app));
         let mut conflicts: BTreeSet<DeploymentId> = locks.map(|l| l.plan.id.clone()).collect();
-        if let Change::Rollback(id) = change {
+        let undone = match change {
+            Change::Rollback(id) | Change::Return(id) => self.deployments.get(id),
+            _ => None,
+        };
+        let undone = undone.map(|running| Arc::clone(&running.plan));
+        if let Some(id) = undone.as_ref().map(|plan| &plan.id) {
             conflicts.insert(id.clone());
         } else if !conflicts.is_empty() && !force && !dry_run {
             return Err(Error::Locked(conflicts.into_iter().collect()));
@@ -162,6 +181,7 @@ impl Services {
             }
             self.prepare(change, &deployment, turn);
             self.deploy(&deployment, proposal, turn);
+            self.complete(change, &deployment, undone.as_deref(), turn);
         }
         Ok(Changed {
             deployment,
@@ -192,10 +212,17 @@ impl Services {
             Change::ScaleGroup(id, factor) => draft.scale_group(id, *factor)?,
             Change::RevertGroup(id, version) => draft.revert_group(id, *version)?,
             Change::DeleteGroup(id) => draft.delete_group(id)?,
-            Change::Rollback(id) => {
+            Change::Rollback(id) | Change::Return(id) => {
                 let running = self.deployments.get(id);
                 let running = running.ok_or_else(|| Error::NoDeployment(id.clone()))?;
-                draft.undo(&running.plan.apps, &running.groups_before);
+                let apps = match change {
+                    Change::Return(_) => &self.returns(&running.plan, now),
+                    _ => &running.plan.apps,
+                };
+                draft.undo(apps, &running.groups_before);
+            }
+            Change::Attach { volumes, replace } => {
+                draft.revive(&*self.check_attach(volumes, replace)?);
             }
         }
         let mut proposal = draft.propose()?;
@@ -216,6 +243,10 @@ impl Services {
             };
             if app.every_agent {
                 let message = format!("{} runs on every agent, and cannot be scaled.", app.id);
+                return Err(Error::invalid("/", message));
+            }
+            if app.autoscale.is_some() {
+                let message = format!("{} scales by its load: change its bounds.", app.id);
                 return Err(Error::invalid("/", message));
             }
             let instances = remaining.entry(app.id.clone()).or_insert(app.instances);
@@ -245,6 +276,10 @@ impl Services {
 
     /// What a change does besides its deployment.
     fn prepare(&mut self, change: &Change, plan: &Deployment, turn: &mut Turn<'_>) {
+        let removed = plan.apps.iter().filter(|app| app.after.is_none());
+        for before in removed.filter_map(|app| app.before.as_ref()) {
+            self.keep_all(before, plan.version, turn);
+        }
         match change {
             Change::KillAndScale(selection) => {
                 for task in self.select(selection).unwrap_or_default() {
@@ -260,12 +295,44 @@ impl Services {
                 turn.emit(Event::GroupChanged(id.clone(), plan.version));
             }
             // The volumes of a removed app are its own again.
-            Change::Rollback(_) => return,
-            Change::Apps { .. } | Change::DeleteApp(_) | Change::Restart(_) => {}
+            Change::Rollback(_) | Change::Return(_) => return,
+            Change::Apps { .. }
+            | Change::DeleteApp(_)
+            | Change::Restart(_)
+            | Change::Attach { .. } => {}
         }
         // A new app does not inherit the volumes of a removed one whose tasks are still ending.
         for app in plan.apps.iter().filter(|app| app.before.is_none()) {
             self.with(&app.id, turn, Service::wipe_all);
+        }
+    }
+
+    /// What a change does once its apps exist. They launch nothing before the next offer.
+    fn complete(
+        &mut self,
+        change: &Change,
+        plan: &Deployment,
+        undone: Option<&Deployment>,
+        turn: &mut Turn<'_>,
+    ) {
+        if let Some(undone) = undone {
+            let brakes = Brakes {
+                is_return: true,
+                ..Brakes::default()
+            };
+            self.deployments.set_brakes(&plan.id, brakes, turn.step);
+            for key in self.kept_since(undone.version) {
+                self.attach(&key, turn);
+            }
+        }
+        if let Change::Attach { volumes, replace } = change {
+            for (key, id) in replace
+                .iter()
+                .filter_map(|k| Some((k, PathId::of_volume(k)?)))
+            {
+                self.replace_volume(key, &id, turn);
+            }
+            volumes.iter().for_each(|key| self.attach(key, turn));
         }
     }
 }

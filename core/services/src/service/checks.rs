@@ -21,6 +21,8 @@ use tepui_core::time::{Now, Time};
 /// not wait for a whole interval. Failures do not count during this time.
 const EAGER_MIN: Duration = Duration::from_millis(250);
 const EAGER_MAX: Duration = Duration::from_secs(5);
+/// A request may be waiting for an app that can sleep.
+const WAKING_MIN: Duration = Duration::from_millis(10);
 /// A probe is repeated if it has no result this long after its timeout.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
@@ -179,7 +181,13 @@ impl Service {
                 task.health[index].last_failure_cause = Some(shortened(cause));
             });
             let age = task.started_at.map(|at| elapsed(at, cx.now));
-            let eager = (age.unwrap_or_default() / 4).clamp(EAGER_MIN, EAGER_MAX);
+            let can_sleep = task
+                .definition
+                .app
+                .autoscale
+                .is_some_and(|one| one.min == 0);
+            let least = if can_sleep { WAKING_MIN } else { EAGER_MIN };
+            let eager = (age.unwrap_or_default() / 4).clamp(least, EAGER_MAX);
             return Some(check.interval.min(eager));
         }
         let after = self.record_health(&task, index, failure.as_deref(), cx)?;

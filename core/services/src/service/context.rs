@@ -40,6 +40,12 @@ pub enum Timer {
     Sweep,
     /// A load balancer has been silent for too long.
     Balancer(Arc<str>),
+    /// The deadline of an app's deployment, or the promotion of its canaries.
+    Rollout(PathId),
+    /// The next end of a move of an app's task.
+    Moves(PathId),
+    /// A volume that belongs to no app is destroyed.
+    Kept(Arc<str>),
 }
 
 /// None of this is stored, apart from the names of load balancers.
@@ -62,6 +68,7 @@ pub struct Shared {
     /// because others may have ended.
     pub is_informed: bool,
     pub is_sweeping: bool,
+    pub has_kept_volumes: bool,
     pub launched: u64,
     pub secrets: SecretVersions,
     /// The apps that are restarted for a changed secret as soon as no deployment locks them.
@@ -88,6 +95,7 @@ impl Shared {
             probe_serial: 0,
             is_informed: false,
             is_sweeping: false,
+            has_kept_volumes: false,
             launched: 0,
             secrets: SecretVersions::default(),
             with_old_secrets: BTreeSet::new(),

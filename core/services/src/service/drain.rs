@@ -51,6 +51,10 @@ impl Balancers {
         self.unconfirmed.get(task_id)?.1.first()
     }
 
+    pub fn has(&self, name: &str) -> bool {
+        self.names.contains(name)
+    }
+
     pub fn forget_task(&mut self, task_id: &TaskId) {
         self.unconfirmed.remove(task_id);
     }

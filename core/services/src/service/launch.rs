@@ -1,10 +1,10 @@
 //! Places the missing tasks of an app on offers.
 
-use super::tasks::Class;
+use super::tasks::{Class, empty_census};
 use super::{Context, Service, Shared, record, spec};
 use crate::Config;
 use crate::api::{ActionKind, Event, Health, Task};
-use crate::definition::{App, Definition};
+use crate::definition::{App, Definition, Version};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{TaskId, UpdateId};
 use tepui_core::model::{Offer, TaskState};
 use tepui_core::time::Time;
-use tepui_workload::{Demand, Needs, Placement, Waiting};
+use tepui_workload::{Agent, Census, Demand, Fit, Needs, Placement, Reason, Waiting};
 
 /// An app that needs offers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +25,10 @@ pub(super) struct Queued {
     pub waiting: Waiting,
     /// The number of missing tasks for which offers were last requested.
     requested: usize,
+    /// The configuration with these needs.
+    config: Version,
+    /// Since when no offer has suited.
+    pub short_since: Option<Time>,
 }
 
 impl Service {
@@ -34,9 +38,14 @@ impl Service {
         let is_everywhere = active.app.every_agent && active.app.instances > 0;
         // The volume of an unreachable task may be offered under another agent id.
         let seeks_volume = active.app.is_resident() && self.tasks.unreachable() > 0;
-        if self.missing == 0 && !is_everywhere && !seeks_volume {
+        let seeks_room = !self.too_small().is_empty();
+        if self.missing == 0 && !is_everywhere && !seeks_volume && !seeks_room {
             self.dequeue(cx.shared);
             return;
+        }
+        let config = active.last_config_change_at;
+        if self.queued.as_ref().is_some_and(|one| one.config != config) {
+            self.dequeue(cx.shared);
         }
         self.census();
         let is_delayed = !self.delay_left(cx.now).is_zero();
@@ -48,6 +57,8 @@ impl Service {
                 needs: spec::needs(active, &cx.shared.config),
                 waiting: Waiting::new(cx.now),
                 requested: 0,
+                config,
+                short_since: None,
             })
         });
         let place = (queued.since, self.id.clone());
@@ -66,8 +77,8 @@ impl Service {
         }
     }
 
-    /// Launches as many missing tasks as fit on `offers`, which are in the pool. Returns whether it
-    /// launched any.
+    /// Launches as many missing tasks as fit on `offers`, which are in the pool. Returns whether
+    /// the app must be steered.
     pub fn place(&mut self, offers: &[Arc<Offer>], cx: &mut Context<'_>) -> bool {
         if !self.vacancies.is_empty() {
             for offer in offers {
@@ -75,7 +86,7 @@ impl Service {
             }
         }
         // The app may not have been steered since its secret was deleted.
-        let active = self.active.clone();
+        let active = self.refill().or(self.active.as_ref()).cloned();
         let active = active.filter(|_| self.has_its_secrets(&cx.shared.secrets));
         let Some(active) = active.filter(|_| self.delay_left(cx.now).is_zero()) else {
             return false;
@@ -84,16 +95,53 @@ impl Service {
             return false;
         };
         let before = *cx.budget;
+        let is_enlarged = self.enlarge(&queued.needs, cx);
         let pinned = self.relaunch(&active, &queued.needs, cx);
-        let count = match active.app.every_agent {
+        let mut count = match active.app.every_agent {
             true => offers.len(),
             false => self.missing - pinned,
         };
-        let demand = Demand::new(&queued.needs, count.min(*cx.budget));
+        let sources = self.sources();
+        let mut awaited = 0;
+        for (task_id, target) in self.targets() {
+            let is_offered = count > 0 && offers.iter().any(|offer| offer.agent_id == target);
+            let is_target = |agent: &Agent| agent.id == target;
+            if is_offered && self.launch_on(&is_target, 1, &active, &mut queued, cx) > 0 {
+                self.reach_target(&task_id);
+                count -= 1;
+            } else if !sources.is_empty() {
+                awaited += 1;
+            }
+        }
+        let is_other = |agent: &Agent| !sources.contains(&agent.id);
+        let count = count.saturating_sub(awaited);
+        self.launch_on(&is_other, count, &active, &mut queued, cx);
+        let has_acted = *cx.budget < before || is_enlarged;
+        Service::note_shortage(&mut queued, !has_acted, cx);
+        self.queued = Some(queued);
+        has_acted
+    }
+
+    /// Launches up to `count` tasks on some agents, with new volumes. Returns how many.
+    fn launch_on(
+        &mut self,
+        is_allowed: &dyn Fn(&Agent) -> bool,
+        count: usize,
+        definition: &Arc<Definition>,
+        queued: &mut Queued,
+        cx: &mut Context<'_>,
+    ) -> usize {
+        let before = *cx.budget;
+        let demand = Demand {
+            exclude: &|agent| (!is_allowed(agent)).then_some(Reason::UnfulfilledConstraint),
+            ..Demand::new(&queued.needs, count.min(before))
+        };
+        let mut former = self.census_of_former(definition);
         let pool = &mut cx.shared.pool;
         let placements = match cx.shared.prescribed.get_mut(&self.id) {
             Some(agents) if !agents.is_empty() => Some(pool.place_on(&demand, agents)),
-            _ => (self.census()).map(|all| pool.place(cx.now, &demand, all, &mut queued.waiting)),
+            _ => (former.as_mut().or_else(|| self.census()))
+                .map(|all| pool.place(cx.now, &demand, all, &mut queued.waiting)),
         };
         for placement in placements.into_iter().flatten() {
             if cx.shared.pool.is_spent() {
@@ -101,7 +149,7 @@ impl Service {
             }
             let task_id = self.new_task_id(cx.shared);
             if queued.needs.volumes.is_empty() {
-                self.launch(task_id, &active, &placement, None, cx);
+                self.launch(task_id, definition, &placement, None, cx);
                 continue;
             }
             // The key tells to which app a reservation belongs, as a task's id does.
@@ -110,26 +158,41 @@ impl Service {
             if let Some(reserved) =
                 (cx.shared.pool).reserve(placement, &queued.needs, &key, principal)
             {
-                self.launch(task_id, &active, &reserved, Some(key), cx);
+                self.launch(task_id, definition, &reserved, Some(key), cx);
             }
         }
-        self.queued = Some(queued);
-        *cx.budget < before
+        before - *cx.budget
+    }
+
+    /// An outdated version has constraints of its own, which count the outdated tasks.
+    fn census_of_former(&self, definition: &Definition) -> Option<Census> {
+        if !self.outdates(definition) || definition.app.is_resident() {
+            return None;
+        }
+        let mut census = empty_census(&definition.app);
+        let tasks = self.tasks.all().values();
+        let counted = tasks.filter(|task| task.is_outdated && !task.is_inactive);
+        counted.for_each(|task| census.add(&task.agent));
+        Some(census)
     }
 
     /// Launches tasks on the app's idle reservations. Returns how many of the missing tasks belong
     /// there, whether they were launched or not.
     fn relaunch(&mut self, active: &Arc<Definition>, needs: &Needs, cx: &mut Context<'_>) -> usize {
-        let idle = self.reservations.idle().take(self.missing);
-        let idle: Vec<_> = idle
-            .map(|(key, on)| (Arc::clone(key), Arc::clone(on)))
-            .collect();
+        let idle = self.next_idle();
         for (key, agent) in &idle {
             if cx.shared.pool.is_spent() {
                 break;
             }
             let is_allowed = self.tasks.census().is_some_and(|one| one.matches(agent));
-            if is_allowed && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs) {
+            if is_allowed
+                && cx.shared.pool.offers_volume(key, &agent.id).is_some()
+                && matches!(
+                    self.fit((key, &agent.id), needs, cx),
+                    Fit::Exact | Fit::Changed
+                )
+                && let Some(placement) = cx.shared.pool.reuse(key, &agent.id, needs)
+            {
                 let task_id = self.new_task_id(cx.shared);
                 self.launch(task_id, active, &placement, Some(Arc::clone(key)), cx);
             }
@@ -171,13 +234,14 @@ impl Service {
             staged_at: cx.now.wall,
             started_at: None,
             health: vec![Health::default(); app.health_checks.len()],
-            is_ready: self.action.is_none() || app.readiness_checks.is_empty(),
+            is_ready: (self.action.is_none() && app.autoscale.is_none())
+                || app.readiness_checks.is_empty(),
             readiness: None,
             is_on_trial: self.needs_trial(app, &cx.shared.config),
             kill: None,
             unreachable_since: None,
             is_inactive: false,
-            is_outdated: false,
+            is_outdated: self.outdates(definition),
             is_evacuating: false,
             is_misplaced: false,
             reservation,

@@ -146,7 +146,9 @@ impl Service {
             self.note_failure(&task, message, cx.now);
         }
         let counts = !matches!(status.state, S::Killed | S::Unknown | S::GoneByOperator);
-        let backs_off = is_unexpected && counts && !task.is_outdated && !task.is_inactive;
+        // While an upgrade is held, outdated tasks are launched again too.
+        let is_relaunched = !task.is_outdated || self.is_held();
+        let backs_off = is_unexpected && counts && is_relaunched && !task.is_inactive;
         if backs_off {
             self.back_off(&task, cx);
         }
@@ -298,6 +300,7 @@ impl Service {
         let app = &task.definition.app;
         // A task on every agent has nowhere to go, and nothing to lose.
         let (can_move, loses_nothing) = (!app.is_resident() && !app.every_agent, app.every_agent);
+        let is_due = is_due || self.moves.contains_key(task_id);
         if can_move && task.is_evacuating != is_due {
             self.tasks
                 .modify(task_id, |task| task.is_evacuating = is_due);

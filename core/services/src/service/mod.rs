@@ -2,6 +2,7 @@
 //!
 //! Events only record facts. [`Service::steer`] then compares the tasks with the definition.
 
+mod autoscale;
 mod backoff;
 mod checks;
 mod context;
@@ -9,7 +10,10 @@ mod drain;
 mod every_agent;
 mod launch;
 mod lifecycle;
+mod moves;
 mod record;
+mod resize;
+mod rollout;
 mod secrets;
 mod served;
 mod spec;
@@ -22,9 +26,10 @@ pub use context::{Context, Shared, Timer};
 pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
-pub use spec::outline;
+pub use rollout::{Rolling, Verdict};
+pub use spec::{outline, spare_needs};
 
-use crate::api::{ActionKind, Event, Failure, Task};
+use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -67,6 +72,15 @@ pub struct Service {
     vacancies: BTreeMap<AgentId, Time>,
     /// For each secret, the oldest version that counts as received by a task.
     secrets: BTreeMap<String, u64>,
+    /// Set during an action, once the app was steered.
+    rolling: Option<Box<Rolling>>,
+    setback: Option<Arc<Setback>>,
+    distrusted: Vec<Version>,
+    /// The instances that autoscaling has chosen.
+    scaled: Option<u32>,
+    load: Option<Box<autoscale::Load>>,
+    moves: BTreeMap<TaskId, moves::Move>,
+    room: resize::Room,
 }
 
 impl Service {
@@ -85,6 +99,13 @@ impl Service {
             reservations: Reservations::default(),
             vacancies: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            rolling: None,
+            setback: None,
+            distrusted: Vec::new(),
+            scaled: None,
+            load: None,
+            moves: BTreeMap::new(),
+            room: resize::Room::default(),
         }
     }
 
@@ -121,12 +142,16 @@ impl Service {
 
     /// Ends the action, because another deployment takes over. Vacant agents still count in it.
     pub fn hand_over(&mut self) {
-        self.action = None;
+        (self.action, self.rolling) = (None, None);
     }
 
     /// Ends the action, because it is finished or its deployment was cancelled.
     pub fn end_action(&mut self, cx: &mut Context<'_>) {
-        self.action = None;
+        // Additions to reservations may be left over.
+        if self.action() == Some(ActionKind::Restart) && self.is_resident() {
+            cx.shared.sweep(cx.now);
+        }
+        self.hand_over();
         self.clear_vacancies(cx);
     }
 
@@ -139,6 +164,7 @@ impl Service {
         cx: &mut Context<'_>,
     ) {
         self.action = action.map(|kind| (kind, cx.now.mono));
+        self.rolling = None;
         self.review_service(cx.now, &cx.shared.config);
         if let Some(after) = &definition {
             cx.archive.retain(&self.id, after.version);
@@ -147,6 +173,7 @@ impl Service {
         if let Some(before) = &before {
             cx.archive.release(&self.id, before.version, cx.step);
         }
+        self.rebound(before.as_deref());
         let config = |one: &Arc<Definition>| one.last_config_change_at;
         if before.as_ref().map(config) != self.active.as_ref().map(config) {
             self.on_new_config(before, cx);
@@ -172,6 +199,7 @@ impl Service {
             cx.emit(Event::HealthChecksAdded(after));
         }
         self.delay = None;
+        self.room = resize::Room::default();
         self.dequeue(cx.shared);
         self.tasks.drop_census();
         let mut verdicts = BTreeMap::new();

@@ -2,7 +2,7 @@
 
 use super::backoff::Delay;
 use super::{Context, Service, Shared};
-use crate::api::{Failure, Health, KillCause, Task};
+use crate::api::{Failure, Health, KillCause, Setback, Task};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, RESERVATION, SERVICE, TASK, VACANCY, key};
@@ -29,6 +29,12 @@ struct ServiceRecord {
     unserved: Vec<Version>,
     #[serde(default)]
     secrets: BTreeMap<String, u64>,
+    #[serde(default)]
+    setback: Option<Arc<Setback>>,
+    #[serde(default)]
+    distrusted: Vec<Version>,
+    #[serde(default)]
+    scaled: Option<u32>,
 }
 
 /// See [`Task`].
@@ -125,6 +131,9 @@ impl Service {
             last_failure: self.last_failure.clone(),
             unserved: self.unserved.clone(),
             secrets: self.secrets.clone(),
+            setback: self.setback.clone(),
+            distrusted: self.distrusted.clone(),
+            scaled: self.scaled,
         };
         cx.step.put(key(SERVICE, &self.id), wire::encode(&record));
     }
@@ -149,6 +158,9 @@ pub fn restore(
         service.last_failure = record.last_failure;
         service.unserved = record.unserved;
         service.secrets = record.secrets;
+        service.setback = record.setback;
+        service.distrusted = record.distrusted;
+        service.scaled = record.scaled;
         service.restore_delay(record.delay, now, shared);
         services.insert(id, service);
     }

@@ -11,8 +11,8 @@ use tepui_core::ids::ExecutorId;
 use tepui_core::model::{CommandInfo, Label};
 use tepui_core::resources::Scalar;
 use tepui_workload::{
-    self as workload, CheckPort, Container, Discovery, Needs, Network, Port, Probe, TaskSpec,
-    port_variables, variable_name,
+    self as workload, CheckPort, Discovery, Needs, Network, Port, Probe, TaskSpec, port_variables,
+    variable_name,
 };
 
 pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
@@ -29,19 +29,30 @@ pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
     } else {
         Port::needed(&app.ports)
     };
-    let container = app.container.as_ref();
     Needs {
         cpus: app.cpus,
         mem: app.mem,
         disk: app.disk,
         gpus: app.gpus,
         ports,
-        volumes: container.map_or_else(Vec::new, Container::persistent_volumes),
+        volumes: app.persistent_volumes(),
         role: None,
         accepted_roles: match app.accepted_roles.is_empty() {
             true => config.accepted_roles.clone(),
             false => app.accepted_roles.clone(),
         },
+    }
+}
+
+/// The volumes of one instance, without anything for its task.
+pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
+    Needs {
+        cpus: Scalar::ZERO,
+        mem: Scalar::ZERO,
+        disk: Scalar::ZERO,
+        gpus: 0,
+        ports: Vec::new(),
+        ..needs(definition, config)
     }
 }
 

@@ -41,8 +41,8 @@ impl Service {
         } else {
             self.steer_instances(app, cx)
         };
-        self.update_queue(&active, cx);
-        self.action.is_some() && is_finished
+        self.update_queue(&self.refill().cloned().unwrap_or(active), cx);
+        self.action.is_some() && is_finished && !self.is_paused()
     }
 
     /// Tells for a class whether its tasks are to be replaced.
@@ -52,12 +52,21 @@ impl Service {
     }
 
     fn steer_instances(&mut self, app: &App, cx: &mut Context<'_>) -> bool {
-        let (wanted, is_old) = (app.instances as usize, self.old());
+        let (wanted, is_old) = (self.wanted(), self.old());
         let capacity = app.upgrade.capacity(wanted);
         let mut min_healthy = app.upgrade.min_healthy(wanted);
         let is_tight = min_healthy == capacity;
         if is_tight && app.is_resident() {
             min_healthy = min_healthy.saturating_sub(1);
+        }
+        if self.is_held() {
+            self.steer_held(app, min_healthy, cx);
+            return false;
+        }
+        // A move is not urgent, so it starts first wherever the strategy has room for that.
+        let is_restart = self.action() == Some(ActionKind::Restart);
+        if !self.moves.is_empty() && !is_restart && capacity > wanted {
+            min_healthy = wanted;
         }
         let is_kept = |class: Class| class.is_instance() && !is_old(class);
         if cx.shared.is_informed {
@@ -70,7 +79,6 @@ impl Service {
         let ending = self.tasks.count(|c| c.condition == Condition::Ending);
         let pending = (self.tasks).count(|c| is_kept(c) && c.condition != Condition::Serving);
         self.missing = wanted.saturating_sub(kept);
-        let is_restart = self.action() == Some(ActionKind::Restart);
         if is_restart || old > 0 || app.is_resident() || app.is_single_instance() {
             let is_stuck = is_tight && old > 0 && ending + pending == 0 && kept + old >= capacity;
             let limit = capacity + usize::from(is_stuck && !app.is_resident());
@@ -92,43 +100,58 @@ impl Service {
         order: KillSelection,
         cx: &mut Context<'_>,
     ) {
+        if !self.is_held() {
+            self.kill_replaced(self.old(), usize::MAX, (min_healthy, order), cx);
+        }
+    }
+
+    /// Kills at most `most` tasks of some classes, as far as `min_healthy` others remain.
+    pub(super) fn kill_replaced(
+        &mut self,
+        is_old: impl Fn(Class) -> bool + Copy,
+        mut most: usize,
+        (min_healthy, order): (usize, KillSelection),
+        cx: &mut Context<'_>,
+    ) {
         // No new task could take their place.
-        if !self.has_its_secrets(&cx.shared.secrets) {
+        if !self.has_its_secrets(&cx.shared.secrets) || !self.too_small().is_empty() {
             return;
         }
-        let (is_old, how) = (self.old(), (order, KillCause::Replaced));
+        let how = (order, KillCause::Replaced);
         let is_idle =
             |c: Class| c.condition > Condition::Ending && c.condition < Condition::Running;
-        self.kill_some(usize::MAX, |c| is_old(c) && is_idle(c), how, cx);
+        most -= self.kill_some(most, |c| is_old(c) && is_idle(c), how, cx);
         // An old task that is not healthy may still answer some requests, so it is kept until a new
         // one serves in its place.
         let is_failing = |c: Class| is_old(c) && c.condition == Condition::Running;
         let serving = self.tasks.count(|c| c.condition == Condition::Serving);
         let spare = (serving + self.tasks.count(is_failing)).saturating_sub(min_healthy);
-        self.kill_some(spare, is_failing, how, cx);
+        most -= self.kill_some(spare.min(most), is_failing, how, cx);
         let spare = serving.saturating_sub(min_healthy);
         self.kill_some(
-            spare,
+            spare.min(most),
             |c| is_old(c) && c.condition == Condition::Serving,
             how,
             cx,
         );
     }
 
-    /// Kills up to `count` tasks of some classes, the least useful ones first.
+    /// Kills up to `count` tasks of some classes, the least useful ones first. Returns how many.
     pub(super) fn kill_some(
         &mut self,
         count: usize,
         wanted: impl Fn(Class) -> bool,
         (order, cause): (KillSelection, KillCause),
         cx: &mut Context<'_>,
-    ) {
-        for _ in 0..count.min(*cx.budget) {
+    ) -> usize {
+        let count = count.min(*cx.budget);
+        for killed in 0..count {
             let Some(task_id) = self.tasks.victim(&wanted, order) else {
-                return;
+                return killed;
             };
             self.kill(&task_id, cause, cx);
         }
+        count
     }
 
     /// Kills `count` tasks, the least useful ones first. Among equal ones it keeps the groups of
@@ -143,7 +166,8 @@ impl Service {
         let order = app.kill_selection;
         // Only the comparison of groups needs to visit all tasks.
         if !(app.constraints.iter()).any(|one| one.operator == Operator::GroupBy) {
-            return self.kill_some(count, wanted, (order, KillCause::Scaled), cx);
+            self.kill_some(count, wanted, (order, KillCause::Scaled), cx);
+            return;
         }
         let mut left = count.min(*cx.budget);
         while left > 0 {

@@ -6,6 +6,7 @@
 
 use super::{Context, Service, Shared, Timer};
 use crate::api::{KillCause, Task};
+use crate::definition::Version;
 use crate::keys::{RESERVATION, key};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -24,6 +25,9 @@ pub(super) struct Reservation {
     is_confirmed: bool,
     /// Whether its task was scaled away. Then it is used only after the other idle ones.
     is_stopped: bool,
+    /// The version of its last task.
+    #[serde(default)]
+    ran: Version,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -94,9 +98,11 @@ impl Service {
             agent: Arc::clone(&task.agent),
             is_confirmed: false,
             is_stopped: false,
+            ran: Version::default(),
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
-        entry.or_insert_with(new).is_stopped = false;
+        let reservation = entry.or_insert_with(new);
+        (reservation.is_stopped, reservation.ran) = (false, task.definition.version);
         self.store_reservation(key, cx);
     }
 
@@ -109,14 +115,80 @@ impl Service {
             self.follow(key, agent_id, cx);
         }
         self.confirm(key, cx);
+        self.trim(key, agent_id, cx);
         true
+    }
+
+    /// The keys and agents of all reservations.
+    pub fn reservations(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Agent>)> {
+        (self.reservations.all.iter()).map(|(key, one)| (key, &one.agent))
+    }
+
+    pub fn task_on(&self, key: &Arc<str>) -> Option<&Arc<Task>> {
+        let mut tasks = self.tasks.all().values();
+        tasks.find(|task| task.reservation.as_ref() == Some(key))
+    }
+
+    /// Whether the active configuration has run on a reservation.
+    fn is_upgraded(&self, key: &str) -> bool {
+        let ran = self.reservations.all[key].ran;
+        (self.active.as_ref()).is_some_and(|active| ran >= active.last_config_change_at)
+    }
+
+    pub(super) fn upgraded_idle(&self) -> usize {
+        let idle = self.reservations.idle();
+        idle.filter(|(key, _)| self.is_upgraded(key)).count()
+    }
+
+    /// The idle reservations for the missing tasks. While an upgrade is held, each version gets
+    /// those on which it has run.
+    pub(super) fn next_idle(&self) -> Vec<(Arc<str>, Arc<Agent>)> {
+        let mut idle: Vec<_> = self.reservations.idle().collect();
+        if self.is_held() {
+            idle.sort_by_key(|(key, _)| self.is_upgraded(key) == self.refill().is_some());
+        }
+        let next = idle.into_iter().take(self.missing);
+        next.map(|(key, on)| (Arc::clone(key), Arc::clone(on)))
+            .collect()
+    }
+
+    /// Gives a reservation to another owner. Returns its agent, and whether it is confirmed.
+    pub fn detach(&mut self, key: &Arc<str>, cx: &mut Context<'_>) -> Option<(Arc<Agent>, bool)> {
+        let reservation = self.reservations.all.get(key)?.clone();
+        self.wipe(key, cx);
+        Some((reservation.agent, reservation.is_confirmed))
+    }
+
+    /// The opposite of [`Self::detach`].
+    pub fn attach(
+        &mut self,
+        key: &Arc<str>,
+        agent: Arc<Agent>,
+        is_confirmed: bool,
+        cx: &mut Context<'_>,
+    ) {
+        // Its last task may still be ending.
+        let occupied = self.task_on(key).map(|task| Arc::clone(&task.agent));
+        let reservation = Reservation {
+            agent: occupied.clone().unwrap_or(agent),
+            is_confirmed,
+            is_stopped: false,
+            ran: Version::default(),
+        };
+        self.reservations.restore(Arc::clone(key), reservation);
+        match occupied {
+            Some(_) => drop(self.reservations.occupy(key)),
+            None => self.await_confirmation(key, cx.now, cx.shared),
+        }
+        self.store_reservation(key, cx);
+        self.tasks.drop_census();
+        self.is_woken = true;
     }
 
     /// An agent that was removed, for example for a maintenance, registers under a new id and still
     /// has its volumes.
     fn follow(&mut self, key: &Arc<str>, agent_id: &AgentId, cx: &mut Context<'_>) {
-        let mut tasks = self.tasks.all().values();
-        if let Some(task) = tasks.find(|task| task.reservation.as_ref() == Some(key)) {
+        if let Some(task) = self.task_on(key) {
             // The master reports the task soon. One that is unreachable has ended with the old id.
             if task.unreachable_since.is_none() {
                 return;
@@ -162,7 +234,7 @@ impl Service {
             .collect()
     }
 
-    fn is_resident(&self) -> bool {
+    pub(super) fn is_resident(&self) -> bool {
         self.active
             .as_ref()
             .is_some_and(|one| one.app.is_resident())

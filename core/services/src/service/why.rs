@@ -28,7 +28,7 @@ impl Service {
     pub fn queue_entry(&self, now: Now, shared: &Shared, agents_max: usize) -> Option<QueueEntry> {
         let pool = &shared.pool;
         let (queued, census) = (self.queued.as_ref()?, self.tasks.census()?);
-        let definition = Arc::clone(self.active.as_ref()?);
+        let definition = Arc::clone(self.refill().or(self.active.as_ref())?);
         let mut count = self.missing;
         if definition.app.every_agent {
             let agents = pool.agents().take(agents_max);
@@ -45,9 +45,13 @@ impl Service {
             explanation.sentence = why;
         } else if !delay_left.is_zero() {
             explanation.sentence = self.why_delayed(delay_left);
-        } else if let Some((_, agent)) = self.reservations.idle().next() {
+        } else if let Some((key, agent)) = self.reservations.idle().next() {
             let host = &agent.hostname;
             explanation.sentence = match census.matches(agent) {
+                true if self.is_cramped(key) => format!(
+                    "It waits for room on {host}, which has its persistent volume: move other \
+                     tasks away, or lower its resources."
+                ),
                 true => format!("It waits for {host}, which has its persistent volume."),
                 false => format!(
                     "Its persistent volume is on {host}, which its constraints rule out: change \

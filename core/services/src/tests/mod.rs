@@ -1,11 +1,14 @@
 //! Tests of the whole scheduler, with a master that is only as clever as they need.
 
+mod autoscale;
 mod bench;
 mod changes;
+mod data;
 mod drain;
 mod groups;
 mod health;
 mod ports;
+mod rollout;
 mod secrets;
 mod served;
 mod stored;

@@ -14,6 +14,8 @@ fn the_schema_only_grows() {
     service::trace(&mut tracer);
     tracer.trace::<BTreeSet<String>>(CALLBACKS);
     tracer.trace::<()>(keys::BALANCER);
+    tracer.trace::<deployments::Brakes>(keys::BRAKES);
+    scheduler::trace(&mut tracer);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

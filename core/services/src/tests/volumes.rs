@@ -68,7 +68,7 @@ fn a_reservation_that_was_lost_is_made_again() {
 }
 
 #[test]
-fn the_resources_of_an_app_with_volumes_cannot_change() {
+fn the_gpus_and_the_volumes_of_an_app_cannot_change() {
     let mut bench = Bench::new();
     bench.deploy(&resident("/db", 1));
     let larger = App {

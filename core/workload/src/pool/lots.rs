@@ -82,6 +82,13 @@ impl Lots {
         key.lot
     }
 
+    /// The agent's lot for a role, or its first one.
+    pub(super) fn of_agent(&self, agent_id: &AgentId, role: Option<&Role>) -> Option<usize> {
+        let first = (agent_id.clone(), role.cloned().unwrap_or_else(Role::any));
+        let ((agent, own), lot) = self.by_agent.range(first..).next()?;
+        (agent == agent_id && role.is_none_or(|role| role == own)).then_some(*lot)
+    }
+
     pub(super) fn all(&self) -> &[Lot] {
         &self.lots
     }

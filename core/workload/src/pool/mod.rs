@@ -8,11 +8,13 @@ mod explain;
 mod interest;
 mod lots;
 mod needs;
+mod resize;
 mod search;
 mod supply;
 mod volumes;
 
 pub use needs::{Demand, Needs, Placement};
+pub use resize::Fit;
 
 use crate::{Agent, Census, Waiting};
 use agents::Agents;

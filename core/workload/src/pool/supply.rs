@@ -82,7 +82,7 @@ impl Supply {
         reasons
     }
 
-    fn is_in_maintenance(&self, now: Wall) -> bool {
+    pub(super) fn is_in_maintenance(&self, now: Wall) -> bool {
         let now = now.0.saturating_mul(1_000_000);
         self.offer.unavailability.as_ref().is_some_and(|window| {
             let start = window.start_nanos;

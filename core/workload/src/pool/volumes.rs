@@ -12,17 +12,47 @@ use alloc::vec;
 use alloc::vec::Vec;
 use tepui_core::ids::{AgentId, FrameworkId};
 use tepui_core::model::{Offer, OfferOperation, ResourceOperation};
-use tepui_core::resources::{Reservation, ReservationType, Resource, Resources, Volume};
+use tepui_core::resources::{Reservation, ReservationType, Resource, Resources, Role, Volume};
 
 const FRAMEWORK_LABEL: &str = "framework_id";
 const KEY_LABEL: &str = "instance";
 
 /// The key of the reservation that a resource belongs to, if this framework made it.
-fn key_of<'a>(item: &'a Resource, framework_id: &FrameworkId) -> Option<&'a Arc<str>> {
+pub(super) fn key_of<'a>(item: &'a Resource, framework_id: &FrameworkId) -> Option<&'a Arc<str>> {
     let labels = &item.kind.reservations.last()?.labels;
     let find = |name: &str| labels.iter().find(|(key, _)| **key == *name);
     let is_ours = *find(FRAMEWORK_LABEL)?.1 == *framework_id.as_str();
     find(KEY_LABEL).filter(|_| is_ours).map(|(_, key)| key)
+}
+
+/// Unreserved resources as they are after their reservation under `key`.
+pub(super) fn labelled(
+    resources: &Resources,
+    (role, framework_id): (&Role, &FrameworkId),
+    key: &str,
+    principal: Option<&str>,
+) -> Option<Resources> {
+    let label = |name: &str, value: &str| (Arc::from(name), Arc::from(value));
+    let reservation = Reservation {
+        kind: ReservationType::Dynamic,
+        role: role.clone(),
+        principal: principal.map(Arc::from),
+        labels: vec![
+            label(FRAMEWORK_LABEL, framework_id.as_str()),
+            label(KEY_LABEL, key),
+        ],
+    };
+    let reserved = resources.iter().cloned().map(|mut item| {
+        item.kind.reservations.push(reservation.clone());
+        item
+    });
+    Resources::new(reserved).ok()
+}
+
+pub(super) fn reserved_ports(resources: &Resources) -> impl Iterator<Item = u16> {
+    let ranges = resources.iter().flat_map(port_ranges);
+    let ports = ranges.flat_map(|range| range.begin..=range.end);
+    ports.map_while(|port| u16::try_from(port).ok())
 }
 
 impl Pool {
@@ -53,21 +83,8 @@ impl Pool {
         key: &str,
         principal: Option<&str>,
     ) -> Option<Placement> {
-        let label = |name: &str, value: &str| (Arc::from(name), Arc::from(value));
-        let reservation = Reservation {
-            kind: ReservationType::Dynamic,
-            role: placement.role.clone(),
-            principal: principal.map(Arc::from),
-            labels: vec![
-                label(FRAMEWORK_LABEL, placement.framework_id.as_str()),
-                label(KEY_LABEL, key),
-            ],
-        };
-        let reserved = placement.resources.iter().cloned().map(|mut item| {
-            item.kind.reservations.push(reservation.clone());
-            item
-        });
-        let reserved = Resources::new(reserved).ok()?;
+        let owner = (&placement.role, &placement.framework_id);
+        let reserved = labelled(&placement.resources, owner, key, principal)?;
         let (resources, volumes) = with_volumes(&reserved, needs, key)?;
         let reserve = ResourceOperation::Reserve {
             source: Resources::EMPTY,
@@ -92,10 +109,7 @@ impl Pool {
             && plain.scalar("mem") >= needs.mem
             && plain.scalar("disk") >= needs.disk
             && plain.scalar("gpus").milli() >= i64::from(needs.gpus) * 1000;
-        let ranges = plain.iter().flat_map(port_ranges);
-        let ports = ranges.flat_map(|range| range.begin..=range.end);
-        let ports = ports.map_while(|port| u16::try_from(port).ok());
-        let random = ports.filter(|port| !needs.ports.contains(port));
+        let random = reserved_ports(&plain).filter(|port| !needs.ports.contains(port));
         let host_ports = fill_ports(&needs.ports, random).filter(|_| is_whole)?;
         self.lots.set_left(lot, rest);
         self.create(lot, volumes);
@@ -122,7 +136,7 @@ impl Pool {
     }
 
     /// The lot with a reservation, the reserved resources, and the lot's other resources.
-    fn split_reserved(
+    pub(super) fn split_reserved(
         &self,
         key: &str,
         agent_id: &AgentId,
@@ -143,7 +157,7 @@ impl Pool {
         }
     }
 
-    fn operate(&mut self, lot: usize, operation: ResourceOperation) {
+    pub(super) fn operate(&mut self, lot: usize, operation: ResourceOperation) {
         let operations = self.lots.operations(lot);
         operations.push(OfferOperation::Resources {
             id: None,
@@ -154,7 +168,11 @@ impl Pool {
 
 /// Turns reserved disk space into those volumes of `needs` that do not exist. Returns all resources
 /// afterwards, and the new volumes.
-fn with_volumes(reserved: &Resources, needs: &Needs, key: &str) -> Option<(Resources, Resources)> {
+pub(super) fn with_volumes(
+    reserved: &Resources,
+    needs: &Needs,
+    key: &str,
+) -> Option<(Resources, Resources)> {
     let (mut all, mut created) = (reserved.clone(), Resources::EMPTY);
     for (index, (path, space)) in needs.volumes.iter().enumerate() {
         let mut existing = reserved.iter().filter_map(|item| item.kind.volume());

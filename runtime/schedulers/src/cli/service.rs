@@ -69,6 +69,11 @@ pub struct Flags {
           default_value_t = Config::default().deployments_max as u32,
           value_parser = clap::value_parser!(u32).range(1..))]
     max_running_deployments: u32,
+    /// For how long the persistent volumes of a removed application can be taken back, such as
+    /// 7days. They are destroyed earlier if their space is needed.
+    #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs", 
+          value_parser = tepui_mesos::duration::parse)]
+    keep_volumes: Duration,
     #[command(flatten)]
     unneeded: Unneeded,
 }
@@ -101,6 +106,7 @@ impl Flags {
             versions_max: self.max_versions as usize,
             deployments_max: self.max_running_deployments as usize,
             user: self.instance.default_user()?,
+            keep_volumes: self.keep_volumes,
             ..Config::default()
         })
     }

@@ -108,6 +108,7 @@ impl From<tepui_services::Error> for Error {
             | Rejected::NoGroup(_)
             | Rejected::NoGroupVersion(..)
             | Rejected::NoTask(_)
+            | Rejected::NoVolume(_)
             | Rejected::NoDeployment(_) => Error::not_found(message),
             Rejected::AppExists(_) | Rejected::GroupExists(_) => {
                 Error::new(StatusCode::CONFLICT, message)

@@ -30,6 +30,10 @@ fn change(change: &Change) -> String {
         Change::ScaleGroup(id, factor) => format!("scale {id} by {}", factor.to_f64()),
         Change::RevertGroup(id, version) => format!("revert {id} to {version}"),
         Change::Rollback(id) => format!("roll back deployment {id}"),
+        Change::Return(id) => format!("return from deployment {id}"),
+        Change::Attach { volumes, .. } => {
+            format!("attach {}", list(volumes.iter().map(ToString::to_string)))
+        }
     }
 }
 

@@ -1,15 +1,13 @@
 //! The rules for containers and volumes.
 
 use super::Rules;
+use crate::api::Problem;
 use crate::definition::{App, Ratio, UnreachableStrategy};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use tepui_core::resources::Role;
 use tepui_workload::{
-    Container, ContainerKind, DiskKind, LinuxInfo, Network, PersistentVolume, Port, Volume,
-    VolumeSource,
+    ContainerKind, DiskKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
 };
 
 const VOLUMES_MAX: usize = 100;
@@ -133,26 +131,31 @@ impl Rules<'_> {
         );
     }
 
-    /// Each instance has reserved exactly its resources, so they cannot change.
+    /// An instance stays on its agent. Only amounts can be added there, or returned.
     fn same_reservation(&mut self, before: &App) {
         let app = self.app;
         self.require(
-            volumes(app) == volumes(before),
+            app.can_use_volumes_of(before),
             "/container/volumes",
             "Persistent volumes can not be changed!",
         );
-        let amounts = |app: &App| (app.cpus, app.mem, app.disk, app.gpus);
         self.require(
-            amounts(app) == amounts(before) && same_host_ports(app, before),
+            app.gpus == before.gpus && same_host_ports(app, before),
             "/",
             "Resident Tasks may not change resource requirements!",
         );
     }
 }
 
-fn volumes(app: &App) -> Vec<(String, PersistentVolume)> {
-    let container = app.container.as_ref();
-    container.map_or_else(Vec::new, Container::persistent_volumes)
+impl App {
+    /// The problem if a volume is smaller than in `before`.
+    pub(crate) fn shrinkage(&self, before: &App) -> Option<Problem> {
+        let mut both = (self.persistent_volumes().into_iter()).zip(before.persistent_volumes());
+        let (_, (path, space)) = both.find(|((_, new), (_, old))| new.size_mib < old.size_mib)?;
+        let size = space.size_mib;
+        let message = format!("The volume {path} can only grow: its size must be at least {size}.");
+        Some(Problem::new("/container/volumes", message))
+    }
 }
 
 fn same_host_ports(app: &App, before: &App) -> bool {

@@ -1,5 +1,6 @@
 //! The rules for one app. The paths are those of Marathon's JSON.
 
+mod adaptive;
 mod checks;
 mod container;
 mod launch;
@@ -47,6 +48,8 @@ impl App {
         rules.resources();
         rules.constraints(before);
         rules.policies();
+        rules.rollout();
+        rules.autoscale();
         rules.networks();
         rules.ports();
         rules.container();

@@ -1,6 +1,6 @@
 //! Reads an app.
 
-use super::{Field, checks, container, either, ignored, lists, network, unsupported};
+use super::{Field, adaptive, checks, container, either, ignored, lists, network, unsupported};
 use std::collections::BTreeSet;
 use tepui_core::resources::{Role, Scalar};
 use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
@@ -56,6 +56,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         (app.upgrade, app.unreachable) = (UpgradeStrategy::RESIDENT, UnreachableStrategy::Disabled);
     }
     policies(json, app);
+    adaptive::apply(json, app, around.current);
     refuse_the_rest(json);
     ignored::drop_from(json, app);
 }

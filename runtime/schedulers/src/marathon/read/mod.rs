@@ -2,6 +2,7 @@
 //!
 //! Only what the types cannot express is checked here. The scheduler checks the other rules.
 
+mod adaptive;
 mod app;
 mod change;
 mod checks;
@@ -10,6 +11,7 @@ mod field;
 mod ignored;
 mod network;
 
+pub use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
 pub use change::{app_change, group_change, new_app, task_ids};
 pub use checks::HEALTH_PROTOCOLS;
 pub use container::DISK_KINDS;

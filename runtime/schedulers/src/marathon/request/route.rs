@@ -25,6 +25,12 @@ pub enum Route {
     DeleteTasks,
     Deployments,
     Deployment(String),
+    /// A deployment, and `pause`, `resume` or `promote`.
+    Control(String, String),
+    Moves,
+    Volumes,
+    Volume(String),
+    Attach,
     Queue,
     Delay(String),
     Events,
@@ -64,6 +70,16 @@ impl Route {
             ["v2", "tasks", "delete"] => Route::DeleteTasks,
             ["v2", "deployments"] => Route::Deployments,
             ["v2", "deployments", id] => Route::Deployment((*id).to_owned()),
+            [
+                "v2",
+                "deployments",
+                id,
+                verb @ ("pause" | "resume" | "promote"),
+            ] => Route::Control((*id).to_owned(), (*verb).to_owned()),
+            ["v2", "moves"] => Route::Moves,
+            ["v2", "volumes"] => Route::Volumes,
+            ["v2", "volumes", "attach"] => Route::Attach,
+            ["v2", "volumes", id] => Route::Volume((*id).to_owned()),
             ["v2", "queue"] => Route::Queue,
             ["v2", "queue", id @ .., "delay"] => Route::Delay(joined(id)),
             ["v2", "events"] => Route::Events,
@@ -124,10 +140,14 @@ impl Route {
             Route::App(_) => "GET, HEAD, PUT, PATCH, DELETE",
             Route::Group(_) => "GET, HEAD, POST, PUT, PATCH, DELETE",
             Route::GroupVersion(..) => "GET, HEAD, PUT",
-            Route::Restart(_) | Route::DeleteTasks => "POST",
-            Route::AppTask(..) | Route::Delay(_) => "DELETE",
+            Route::Restart(_)
+            | Route::DeleteTasks
+            | Route::Control(..)
+            | Route::Moves
+            | Route::Attach => "POST",
+            Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
-            Route::Balancers => "GET, HEAD, POST",
+            Route::Balancers | Route::Volumes => "GET, HEAD, POST",
             Route::Subscriptions => "GET, HEAD, POST, DELETE",
             _ => "GET, HEAD",
         }

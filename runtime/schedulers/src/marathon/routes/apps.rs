@@ -10,7 +10,7 @@ use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
 use std::collections::BTreeMap;
 use tepui_core::access::Action;
-use tepui_services::{App, Change, Mode, Version};
+use tepui_services::{App, Change, Mode, Request, Version};
 
 /// The parameters that choose apps from a list.
 struct Filter {
@@ -144,14 +144,22 @@ pub async fn update(call: &Call, id: &str, mode: Mode) -> Answer {
     let location = format!("/v2/apps{id}");
     let problems = Problems::with(&call.hints);
     let app = call.body(move |body| {
-        problems.or(read::app_change(
-            &problems.root(body).required(),
-            Some(id),
-            is_partial,
-        ))
+        let json = problems.root(body).required();
+        let mut given = json
+            .entries()
+            .filter(|(key, one)| *key != "id" && !one.is_empty());
+        let only_scales =
+            given.all(|(key, _)| key == "instances") && !json.at("instances").is_missing();
+        problems.or((read::app_change(&json, Some(id), is_partial), only_scales))
     });
-    let apps = vec![app.await?];
+    let (app, only_scales) = app.await?;
+    let apps = vec![app];
     let changed = call.change(Change::Apps { apps, mode }).await?;
+    // The definition may have this number already, while autoscaling has chosen another one.
+    let scaled = changed.apps.iter().find(|one| one.app.autoscale.is_some());
+    if let Some(one) = scaled.filter(|_| only_scales && call.is_dry_run() == Ok(false)) {
+        call.ask(Request::Rescale(one.app.id.clone())).await?;
+    }
     call.deployed(&changed, changed.created.then_some(location), None)
 }
 

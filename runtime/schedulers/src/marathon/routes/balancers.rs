@@ -6,7 +6,7 @@ use crate::marathon::write;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_core::ids::TaskId;
-use tepui_services::Request;
+use tepui_services::{PathId, Request, Traffic};
 
 pub async fn list(call: &Call) -> Answer {
     let balancers = call.read(|services, _| services.balancers()).await?;
@@ -28,8 +28,25 @@ pub async fn report(call: &Call) -> Answer {
         // An invalid id names no task, like the id of a task that has ended.
         let removed = removed.iter().filter_map(|id| TaskId::new(id).ok());
         let removed = removed.collect();
-        problems.or(Request::Balancer { name, removed })
+        let traffic = root.at("traffic");
+        let apps = traffic.entries().filter_map(|(id, one)| {
+            let rate = one.object()?.at("requestsPerSecond").within(0.0, 1e12);
+            let traffic = Traffic {
+                rate_milli: (rate.unwrap_or(0.0) * 1000.0).ceil() as u64,
+                open: one.at("open").count().unwrap_or(0).into(),
+            };
+            Some((PathId::parse(id).ok()?, traffic))
+        });
+        problems.or((name, removed, apps.collect::<Vec<_>>()))
     });
-    call.ask(request.await?).await?;
+    let (name, removed, apps) = request.await?;
+    let traffic = (!apps.is_empty()).then(|| Request::Traffic {
+        name: name.clone(),
+        apps,
+    });
+    call.ask(Request::Balancer { name, removed }).await?;
+    if let Some(traffic) = traffic {
+        call.ask(traffic).await?;
+    }
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -185,9 +185,25 @@ impl Call {
         Err(Error::invalid_at("/", text))
     }
 
+    /// Refuses a request whose result an instance of the former release would ignore.
+    pub fn require_upgraded(&self) -> Result<(), Error> {
+        let text = "This needs the masters and all instances of `tepui service` to be upgraded.";
+        match self.api.instance.status().has_older_nodes {
+            true => Err(Error::invalid_at("/", text)),
+            false => Ok(()),
+        }
+    }
+
     /// Makes a change, and answers with its deployment.
     pub async fn deploy(&self, change: Change) -> Answer {
-        self.deployed(&self.change(change).await?, None, None)
+        let removes = matches!(change, Change::DeleteApp(_) | Change::DeleteGroup(_));
+        let wipes = removes && self.query.flag("wipe", false)? && !self.is_dry_run()?;
+        let changed = self.change(change).await?;
+        // Without steps nothing was removed, and the version is that of an earlier change.
+        if wipes && !changed.deployment.steps.is_empty() {
+            (self.ask(Request::WipeRemoved(changed.deployment.version))).await?;
+        }
+        self.deployed(&changed, None, None)
     }
 
     /// The answer to a change. `created` is the path of what it has created. The default `body`

@@ -8,7 +8,7 @@ use crate::marathon::write::{self, Object};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
-use tepui_services::{AppView, Change, DeploymentId, DeploymentView, Request, Services};
+use tepui_services::{AppView, Change, Control, DeploymentId, DeploymentView, Request, Services};
 
 /// All deployments that have not ended, or the one with this id.
 pub async fn list(call: &Call, id: Option<&str>) -> Answer {
@@ -49,7 +49,10 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, &Vec<AppView>)| {
             write::deployment::running(json, view);
             if embed.tepui {
-                json.object("tepui", |json| progress(json, &context, apps));
+                json.object("tepui", |json| {
+                    json.put("paused", view.is_paused);
+                    progress(json, &context, apps);
+                });
             }
         };
         let mut all = views.iter().zip(&apps);
@@ -65,7 +68,7 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
 fn progress(json: &mut Object<'_>, context: &Context, apps: &[AppView]) {
     json.objects("apps", apps, |json, view| {
         json.put("id", view.definition.app.id.as_str());
-        json.put("instances", view.definition.app.instances);
+        json.put("instances", view.instances);
         context.progress(json, view);
     });
 }
@@ -79,6 +82,19 @@ pub async fn cancel(call: &Call, id: &str) -> Answer {
     call.check_deployment(&id).await?;
     call.ask(Request::Cancel(id)).await?;
     Ok(StatusCode::ACCEPTED.into_response())
+}
+
+pub async fn control(call: &Call, id: &str, verb: &str) -> Answer {
+    call.refuse_dry_run()?;
+    let (id, force) = (DeploymentId::new(id), call.query.flag("force", false)?);
+    call.check_deployment(&id).await?;
+    let control = match verb {
+        "pause" => call.require_upgraded().map(|()| Control::Pause)?,
+        "resume" => Control::Resume,
+        _ => Control::Promote { force },
+    };
+    call.ask(Request::Control(id, control)).await?;
+    Ok(json(b"{}".to_vec()))
 }
 
 pub async fn queue(call: &Call) -> Answer {

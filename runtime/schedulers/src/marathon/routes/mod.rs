@@ -12,6 +12,7 @@ mod metrics;
 mod rights;
 mod subscriptions;
 mod tasks;
+mod volumes;
 
 pub use rights::{PATHS, need};
 
@@ -125,6 +126,12 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
         ("GET", Route::Deployments) => deployments::list(call, None).await,
         ("GET", Route::Deployment(id)) => deployments::list(call, Some(id)).await,
         ("DELETE", Route::Deployment(id)) => deployments::cancel(call, id).await,
+        ("POST", Route::Control(id, verb)) => deployments::control(call, id, verb).await,
+        ("POST", Route::Moves) => tasks::start_moves(call).await,
+        ("GET", Route::Volumes) => volumes::list(call).await,
+        ("POST", Route::Volumes) => volumes::create(call).await,
+        ("POST", Route::Attach) => volumes::attach(call).await,
+        ("DELETE", Route::Volume(id)) => volumes::wipe(call, id).await,
         ("GET", Route::Queue) => deployments::queue(call).await,
         ("DELETE", Route::Delay(id)) => deployments::reset_delay(call, id).await,
         ("GET", Route::Events) => subscriptions::stream(call),

@@ -12,7 +12,7 @@ use tepui_core::access::{Action, Object};
 use tepui_services::{Change, Group, Guard, PathId, Selection};
 
 /// A path for each [`Route`], for the list of a server's routes.
-pub const PATHS: [&str; 30] = [
+pub const PATHS: [&str; 37] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -29,6 +29,13 @@ pub const PATHS: [&str; 30] = [
     "/v2/tasks/delete",
     "/v2/deployments",
     "/v2/deployments/{id}",
+    "/v2/deployments/{id}/pause",
+    "/v2/deployments/{id}/resume",
+    "/v2/deployments/{id}/promote",
+    "/v2/moves",
+    "/v2/volumes",
+    "/v2/volumes/attach",
+    "/v2/volumes/{id}",
     "/v2/queue",
     "/v2/queue/{id}/delay",
     "/v2/events",
@@ -61,7 +68,7 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Leader
         | Route::Info
         | Route::Plugins => return None,
-        // A balancer needs all apps, and can do no more than delay kills.
+        // A balancer needs all apps, and can only delay kills, and scale within their bounds.
         Route::Balancers => Need::Whole(Action::ViewApps),
         Route::Apps
         | Route::App(_)
@@ -79,6 +86,11 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::DeleteTasks
         | Route::Deployments
         | Route::Deployment(_)
+        | Route::Control(..)
+        | Route::Moves
+        | Route::Volumes
+        | Route::Volume(_)
+        | Route::Attach
         | Route::Queue
         | Route::Delay(_)
         | Route::Events
@@ -160,6 +172,12 @@ impl Call {
         }
     }
 
+    pub fn require_volume(&self, key: &str) -> Result<(), Error> {
+        let id = PathId::of_volume(key);
+        let id = id.ok_or_else(|| Error::unknown("Volume", tepui_http::excerpt(key)))?;
+        self.require(Action::UpdateApps, &id)
+    }
+
     /// Checks the ids that a change names. This comes first, so that no error of the scheduler
     /// tells anything about the apps of others.
     pub async fn check(&self, change: &Change) -> Result<(), Error> {
@@ -174,7 +192,10 @@ impl Call {
             Change::ScaleGroup(id, _) | Change::RevertGroup(id, _) | Change::DeleteGroup(id) => {
                 self.require_group(action, id)
             }
-            Change::Rollback(id) => self.check_deployment(id).await,
+            Change::Rollback(id) | Change::Return(id) => self.check_deployment(id).await,
+            Change::Attach { volumes, replace } => {
+                (volumes.iter().chain(replace)).try_for_each(|key| self.require_volume(key))
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use crate::marathon::request::Embed;
 use crate::marathon::write::{self, task};
 use axum::response::IntoResponse;
 use tepui_core::access::Action;
-use tepui_core::ids::TaskId;
+use tepui_core::ids::{AgentId, TaskId};
 use tepui_core::model::TaskState;
 use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
 
@@ -123,4 +123,28 @@ async fn kill(call: &Call, tasks: Selection) -> Answer {
         }))
     })
     .await
+}
+
+/// `POST /v2/moves`.
+pub async fn start_moves(call: &Call) -> Answer {
+    call.refuse_dry_run()?;
+    let moves = call.body(|body| {
+        let problems = read::Problems::default();
+        let list = problems.root(body).at("moves").required();
+        let one = |item: read::Field<'_>| {
+            let (task, agent) = (item.at("taskId").required(), item.at("agentId"));
+            let task_id = TaskId::new(task.text()?).map_err(|why| task.invalid(why.to_string()));
+            let to = agent.text().map(AgentId::new).transpose();
+            Some((
+                task_id.ok()?,
+                to.map_err(|why| agent.invalid(why.to_string())).ok()?,
+            ))
+        };
+        problems.or(list.objects().filter_map(one).collect::<Vec<_>>())
+    });
+    let moves = moves.await?;
+    let tasks = moves.iter().map(|(task_id, _)| task_id.clone());
+    call.require_tasks(Action::KillTasks, &Selection::Tasks(tasks.collect()))?;
+    call.ask(Request::Move(moves)).await?;
+    Ok(json(b"{}".to_vec()))
 }

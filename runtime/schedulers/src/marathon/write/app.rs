@@ -1,6 +1,6 @@
 //! The definition of an app.
 
-use super::{Number, Object, Timestamp, container};
+use super::{Number, Object, Timestamp, adaptive, container};
 use crate::marathon::read::HEALTH_PROTOCOLS;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,7 +12,12 @@ use tepui_workload::Constraint;
 
 /// All keys of one version of an app, without its status.
 pub fn definition(json: &mut Object<'_>, definition: &Definition) {
-    queued(json, definition);
+    shown(json, definition, definition.app.instances, false);
+}
+
+/// The same with the instances that the app should have now, and with or without `embed=tepui`.
+pub fn shown(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tepui: bool) {
+    keys(json, definition, instances, with_tepui);
     if definition.app.accepted_roles.is_empty() {
         json.null("acceptedResourceRoles");
     }
@@ -20,13 +25,17 @@ pub fn definition(json: &mut Object<'_>, definition: &Definition) {
 
 /// An app in the queue. There, DC/OS' command line fails on `"acceptedResourceRoles": null`.
 pub fn queued(json: &mut Object<'_>, definition: &Definition) {
+    keys(json, definition, definition.app.instances, false);
+}
+
+fn keys(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tepui: bool) {
     let app = &*definition.app;
     json.put("id", app.id.as_str());
     json.put("cmd", &app.cmd);
     json.put("args", Some(&app.args).filter(|args| !args.is_empty()));
     json.put("user", &app.user);
     variables(json, app);
-    json.put("instances", app.instances);
+    json.put("instances", instances);
     json.put("cpus", Number(app.cpus.to_f64()));
     json.put("mem", Number(app.mem.to_f64()));
     json.put("disk", Number(app.disk.to_f64()));
@@ -47,7 +56,7 @@ pub fn queued(json: &mut Object<'_>, definition: &Definition) {
     json.objects("healthChecks", &app.health_checks, health_check);
     json.objects("readinessChecks", &app.readiness_checks, readiness_check);
     json.values("dependencies", app.dependencies.iter().map(PathId::as_str));
-    json.put("labels", &app.labels);
+    adaptive::labels_and_settings(json, app, instances, with_tepui);
     let sources = app.secrets.sources.iter();
     let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
     json.put("secrets", sources.collect::<BTreeMap<_, _>>());

@@ -3,6 +3,7 @@
 //! marathon-python fails on keys that it does not know. Check its models before you add a key
 //! outside of `tepui`.
 
+pub mod adaptive;
 pub mod app;
 mod container;
 pub mod deployment;

@@ -1,11 +1,11 @@
 //! Apps with the state of their tasks.
 
-use super::{Number, Object, Timestamp, app, task};
+use super::{Number, Object, Timestamp, adaptive, app, task};
 use crate::marathon::request::Embed;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
 use tepui_core::time::{Now, Wall};
-use tepui_services::{AppView, Failure, PathId, Services, Task};
+use tepui_services::{AppView, Failure, LoadView, PathId, RolloutView, Services, Task};
 
 /// The masters count failures for as long.
 const LATELY_MILLIS: i64 = 10 * 60 * 1000;
@@ -17,6 +17,8 @@ pub struct Context {
     now: Wall,
     /// Only the apps that are not as they are defined, and only for `embed=tepui`.
     unsettled: BTreeMap<PathId, Unsettled>,
+    /// Only for `embed=tepui`, and for apps with one of the two.
+    adaptive: BTreeMap<PathId, (Option<RolloutView>, Option<LoadView>)>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,7 +56,13 @@ impl Context {
                 }
             }
         }
+        let ids = apps.iter().map(|view| &view.definition.app.id);
+        let adaptive = ids.filter(|_| embed.tepui).filter_map(|id| {
+            let both = (services.rollout(now, id), services.load(now, id));
+            (both != (None, None)).then(|| (id.clone(), both))
+        });
         Context {
+            adaptive: adaptive.collect(),
             embed,
             now: now.wall,
             unsettled,
@@ -73,7 +81,7 @@ impl Context {
 
     pub fn app(&self, json: &mut Object<'_>, view: &AppView) {
         let embed = self.embed;
-        app::definition(json, &view.definition);
+        app::shown(json, &view.definition, view.instances, embed.tepui);
         if embed.counts {
             json.put("tasksStaged", view.counts.staged);
             json.put("tasksRunning", view.counts.running);
@@ -118,7 +126,7 @@ impl Context {
         match unsettled.and_then(|unsettled| unsettled.queued) {
             Some(queued) => queued,
             None if view.deployment.is_some() => "deploying",
-            None if view.definition.app.instances == 0 => "suspended",
+            None if view.instances == 0 => "suspended",
             None if is_short(view) => "degraded",
             None => "running",
         }
@@ -151,6 +159,8 @@ impl Context {
             current.clone().filter(|task| task.is_serving()).count(),
         );
         json.put("outdated", view.tasks.len() - current.count());
+        let (rollout, load) = self.adaptive.get(&app.id).unwrap_or(&(None, None));
+        adaptive::status(json, view, rollout.as_ref(), load.as_ref());
     }
 
     fn task_stats(&self, json: &mut Object<'_>, view: &AppView) {
@@ -210,7 +220,7 @@ fn is_short(view: &AppView) -> bool {
     let serving = view.tasks.values().filter(|task| task.is_serving()).count();
     match app.every_agent {
         true => serving < view.tasks.len(),
-        false => serving < app.instances as usize,
+        false => serving < view.instances as usize,
     }
 }
 

@@ -1,0 +1,82 @@
+//! The rules for `rollout` and `autoscale`.
+
+use super::{INSTANCES_MAX, Rules};
+use crate::definition::{Ratio, SINGLE_INSTANCE_LABEL};
+use alloc::format;
+use core::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Rules<'_> {
+    pub(super) fn rollout(&mut self) {
+        let (app, rollout) = (self.app, self.app.rollout);
+        let path = "/rollout/deadlineSeconds";
+        if let Some(deadline) = rollout.deadline {
+            self.require(deadline >= SECOND, path, "must be at least 1");
+            let trial = self.config.min_uptime;
+            let message = format!(
+                "must be above {}: without health checks, a new task serves only after that time",
+                trial.as_secs_f64()
+            );
+            let is_reachable = deadline > trial || !app.health_checks.is_empty();
+            self.require(is_reachable, path, &message);
+        }
+        self.require(
+            !rollout.auto_revert || rollout.deadline.is_some(),
+            "/rollout/autoRevert",
+            "needs deadlineSeconds, after which a deployment counts as failed",
+        );
+        self.require(
+            rollout.auto_promote.is_none() || rollout.canaries > 0,
+            "/rollout/autoPromoteSeconds",
+            "needs canaries",
+        );
+        self.require(
+            rollout.canaries == 0 || !app.every_agent,
+            "/rollout/canaries",
+            "is not possible for an app on every agent: use a deadline, or pause the deployment",
+        );
+    }
+
+    pub(super) fn autoscale(&mut self) {
+        let app = self.app;
+        let Some(scale) = app.autoscale else { return };
+        let message = "is not possible for an app on every agent";
+        self.require(!app.every_agent, "/autoscale", message);
+        let path = "/autoscale/maxInstances";
+        let message = format!("must be from {} to {INSTANCES_MAX}", scale.awake().start());
+        if !(*scale.awake().start()..=INSTANCES_MAX).contains(&scale.max) {
+            return self.require(false, path, &message);
+        }
+        let message = format!("must be 1 with the label {SINGLE_INSTANCE_LABEL}");
+        self.require(scale.max == 1 || !app.is_single_instance(), path, &message);
+        let (least, most) = scale.awake().into_inner();
+        self.require(
+            least == most || scale.cpu.or(scale.requests).is_some(),
+            "/autoscale",
+            "needs cpu or requestsPerSecond, by which the instances are chosen",
+        );
+        self.require(
+            app.instances == 0 || scale.awake().contains(&app.instances),
+            "/instances",
+            &format!("must be 0, or within the bounds of autoscale: {least} to {most}"),
+        );
+        for (target, key) in [(scale.cpu, "cpu"), (scale.requests, "requestsPerSecond")] {
+            let is_large = target.is_none_or(|target| target >= Ratio::percent(1));
+            let path = format!("/autoscale/{key}");
+            self.require(is_large, &path, "must be at least 0.01");
+        }
+        for (time, key) in [
+            (scale.down_after, "scaleDown"),
+            (scale.sleep_after, "sleep"),
+        ] {
+            let path = format!("/autoscale/{key}AfterSeconds");
+            self.require(time >= SECOND, &path, "must be at least 1");
+        }
+        self.require(
+            (scale.requests.is_none() && scale.min > 0) || !app.ports.is_empty(),
+            "/autoscale",
+            "needs a port, on which a load balancer counts requests",
+        );
+    }
+}

@@ -1,0 +1,79 @@
+//! Passes measurements and moves to their apps.
+
+use super::{Services, Turn};
+use crate::api::{Error, Task, Traffic};
+use crate::definition::PathId;
+use crate::service::Service;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use tepui_core::ids::{AgentId, TaskId};
+
+const MOVES_MAX: usize = 1_000;
+
+impl Services {
+    /// The tasks whose use of CPUs the driver reports with [`crate::Request::CpuUse`].
+    #[must_use]
+    pub fn measured_tasks(&self) -> Vec<Arc<Task>> {
+        let services = self.services.values().filter(|one| one.measures_cpu());
+        let tasks = services.flat_map(|service| service.tasks().all().values());
+        tasks.filter(|task| task.is_serving()).cloned().collect()
+    }
+
+    pub(super) fn on_cpu_use(&mut self, uses: Vec<(TaskId, u64)>, turn: &mut Turn<'_>) {
+        let mut apps = BTreeSet::new();
+        for (task_id, milli) in uses {
+            if let Some(id) = PathId::of_task(&task_id) {
+                self.with(&id, turn, |one, cx| one.on_cpu_use(task_id, milli, cx.now));
+                apps.insert(id);
+            }
+        }
+        for id in &apps {
+            self.touch(id, turn, Service::follow_load);
+        }
+    }
+
+    pub(super) fn on_traffic(
+        &mut self,
+        name: &str,
+        apps: &[(PathId, Traffic)],
+        turn: &mut Turn<'_>,
+    ) {
+        let name = Arc::from(name);
+        for (id, traffic) in apps {
+            self.touch(id, turn, |one, cx| one.on_traffic(&name, *traffic, cx));
+        }
+    }
+
+    pub(super) fn start_moves(
+        &mut self,
+        mut moves: Vec<(TaskId, Option<AgentId>)>,
+        turn: &mut Turn<'_>,
+    ) -> Result<(), Error> {
+        if moves.len() > MOVES_MAX {
+            let message = format!("must not have more than {MOVES_MAX} entries");
+            return Err(Error::invalid("/moves", message));
+        }
+        moves.retain(|(task_id, _)| self.task(task_id).is_some());
+        for (task, to) in moves
+            .iter()
+            .filter_map(|(id, to)| Some((self.task(id)?, to)))
+        {
+            let (app, id) = (&task.definition.app, &task.id);
+            let why = match to {
+                _ if app.is_resident() => "has a volume: use tepui volumes move",
+                _ if app.every_agent => "belongs to an app on every agent, and cannot move",
+                Some(to) if *to == task.agent.id => "runs on that agent already",
+                _ => continue,
+            };
+            return Err(Error::invalid("/moves", format!("{id} {why}.")));
+        }
+        for (task_id, to) in moves {
+            if let Some(id) = PathId::of_task(&task_id) {
+                self.touch(&id, turn, |one, cx| one.start_move(&task_id, to, cx));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,264 @@
+//! Resized and kept volumes, on an agent that applies operations as the master does.
+
+use super::*;
+use alloc::collections::BTreeSet;
+use tepui_core::ids::{AgentId, FrameworkId, OfferId};
+use tepui_core::model::Offer;
+use tepui_core::resources::{Attributes, Resources, Role, Scalar};
+use tepui_core::scheduler::Event as MasterEvent;
+
+const EMPTY: &str = "cpus:4;mem:1000;disk:500;ports:[31000-31009]";
+const DAY: Duration = Duration::from_secs(86_400);
+
+struct Host {
+    bench: Bench,
+    total: Resources,
+}
+
+fn agent_id() -> AgentId {
+    AgentId::new("agent-0").expect("valid")
+}
+
+impl Host {
+    fn with(app: &App) -> Host {
+        let bench = Bench::with(Config {
+            min_uptime: Duration::ZERO,
+            keep_volumes: DAY,
+            ..Config::default()
+        });
+        let total = EMPTY.parse().expect("valid");
+        let mut host = Host { bench, total };
+        host.change(put(app));
+        host
+    }
+
+    fn change(&mut self, change: Change) {
+        self.bench.try_change(change, true).expect("accepted");
+        self.run(6);
+    }
+
+    /// In each round, the agent offers what is free, and tasks start and end.
+    fn run(&mut self, rounds: usize) {
+        let role = Role::new("services").expect("valid");
+        for _ in 0..rounds {
+            let mut resources = self.total.allocated_to(&role);
+            let alive = self.bench.launched.iter();
+            for task in alive.filter(|task| self.bench.services.task(&task.task_id).is_some()) {
+                resources = resources.checked_sub(&task.resources).expect("it exists");
+            }
+            let launched = self.bench.launched.len();
+            self.bench.event(&MasterEvent::Offers(vec![Arc::new(Offer {
+                id: OfferId::new("offer").expect("valid"),
+                framework_id: FrameworkId::new("framework").expect("valid"),
+                hostname: "host".into(),
+                agent_id: agent_id(),
+                port: 5051,
+                role: role.clone(),
+                resources,
+                attributes: Attributes::default(),
+                domain: None,
+                executor_ids: Vec::new(),
+                unavailability: None,
+            })]));
+            for operation in core::mem::take(&mut self.bench.operations) {
+                let operation = operation.unmarked(Some(&role)).expect("marked");
+                operation.validate().expect("valid");
+                let steps = operation.conversions().expect("valid");
+                self.total = self.total.apply(&steps).expect("possible");
+            }
+            for task in self.bench.launched.split_at(launched).1.to_vec() {
+                self.bench.report(&task.task_id, TaskState::Running);
+            }
+            self.bench.reap();
+            // `total` has taken the place of this list.
+            self.bench.reserved.clear();
+        }
+    }
+
+    fn reserved(&self) -> [i64; 3] {
+        ["cpus", "mem", "disk"].map(|name| self.total.reserved().scalar(name).milli() / 1000)
+    }
+
+    fn keys(&self, state: VolumeState) -> BTreeSet<Arc<str>> {
+        let all = self.bench.services.volumes().into_iter();
+        all.filter(|one| one.state == state)
+            .map(|one| one.key)
+            .collect()
+    }
+
+    /// The id of the volume of the last task.
+    fn used(&self) -> String {
+        let volumes = self.bench.launched.last().expect("any").resources.volumes();
+        let volume = volumes.iter().find_map(|item| item.kind.volume());
+        volume.expect("it has one").id.to_string()
+    }
+}
+
+fn sized(id: &str, mem: u32, size_mib: u64) -> App {
+    let mut db = resident(id, 1);
+    db.mem = Scalar::from_units(mem);
+    let volumes = &mut db.container.as_mut().expect("set").volumes;
+    volumes[0].source = VolumeSource::Persistent(PersistentVolume {
+        size_mib,
+        ..PersistentVolume::default()
+    });
+    db
+}
+
+#[test]
+fn an_instance_is_resized_with_its_volume_and_its_port() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let port = |host: &Host| {
+        host.bench
+            .view("/db")
+            .tasks
+            .values()
+            .next()
+            .unwrap()
+            .host_ports[0]
+    };
+    let before = (host.used(), port(&host));
+    for (mem, size) in [(600, 300), (50, 300)] {
+        host.change(put(&sized("/db", mem, size)));
+        assert_eq!(host.reserved(), [1, mem.into(), size as i64]);
+        assert_eq!((host.used(), port(&host)), before);
+        assert_eq!(host.bench.services.deployments(), []);
+    }
+    let smaller = host.bench.try_change(put(&sized("/db", 50, 299)), false);
+    assert_eq!(
+        paths(&smaller.expect_err("refused")),
+        ["/container/volumes"]
+    );
+}
+
+#[test]
+fn no_task_is_killed_for_a_size_that_its_agent_has_no_room_for() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let tasks = host.bench.task_ids("/db");
+    host.change(put(&sized("/db", 1001, 100)));
+    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    assert!(
+        host.bench
+            .why("/db")
+            .contains("another 901 MiB of memory on host")
+    );
+    // The addition is reserved, and returned if the upgrade is undone before its next offer.
+    let larger = put(&sized("/db", 900, 200));
+    host.bench.try_change(larger, true).expect("forced");
+    host.run(1);
+    assert_eq!(host.reserved(), [1, 900, 200]);
+    host.bench.fail_over();
+    let first = *host
+        .bench
+        .services
+        .app_versions(&path("/db"))
+        .unwrap()
+        .last()
+        .unwrap();
+    let apps = vec![(path("/db"), AppChange::Revert(first))];
+    host.change(Change::Apps {
+        apps,
+        mode: Mode::Update,
+    });
+    assert_eq!(
+        (host.reserved(), host.bench.task_ids("/db")),
+        ([1, 100, 100], tasks)
+    );
+}
+
+#[test]
+fn a_return_leaves_a_grown_volume_as_it_is() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let mut broken = sized("/db", 200, 300);
+    broken.health_checks = vec![HealthCheck::default()];
+    broken.rollout.deadline = Some(20 * SECOND);
+    broken.rollout.auto_revert = true;
+    let volume = host.used();
+    host.change(put(&broken));
+    host.run(30);
+    assert_eq!((host.reserved(), host.used()), ([1, 100, 300], volume));
+    assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+}
+
+#[test]
+fn a_kept_volume_holds_only_disk_and_can_be_taken_back() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let first = host.used();
+    host.change(Change::DeleteApp(path("/db")));
+    host.bench.fail_over();
+    assert_eq!(host.reserved(), [0, 0, 100]);
+    let (volumes, replace) = (host.keys(VolumeState::Kept), BTreeSet::new());
+    host.change(Change::Attach { volumes, replace });
+    assert_eq!(
+        (host.reserved(), host.used()),
+        ([1, 100, 100], first.clone())
+    );
+
+    // A new app starts empty, and can still get the earlier volume.
+    host.bench.change(Change::DeleteApp(path("/db")));
+    host.change(put(&sized("/db", 100, 150)));
+    assert_ne!(host.used(), first);
+    let attach = |replace| Change::Attach {
+        volumes: host.keys(VolumeState::Kept),
+        replace,
+    };
+    let [unclear, clear] = [BTreeSet::new(), host.keys(VolumeState::Attached)].map(attach);
+    assert!(host.bench.try_change(unclear, false).is_err());
+    host.change(clear);
+    assert_eq!((host.reserved(), host.used()), ([1, 100, 300], first));
+    host.bench.wait(DAY);
+    host.run(1);
+    assert_eq!(host.reserved(), [1, 100, 150]);
+}
+
+#[test]
+fn a_rollback_of_a_removal_takes_the_volume_back() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let first = host.used();
+    let id = host.bench.change(Change::DeleteApp(path("/db"))).id.clone();
+    host.change(Change::Rollback(id));
+    assert_eq!((host.used(), host.bench.launched.len()), (first, 2));
+}
+
+#[test]
+fn the_oldest_kept_volume_gives_way_only_if_that_helps() {
+    let mut host = Host::with(&sized("/a", 100, 200));
+    host.change(put(&sized("/b", 100, 200)));
+    for id in ["/b", "/a"] {
+        host.change(Change::DeleteApp(path(id)));
+    }
+    host.change(put(&sized("/c", 2000, 300)));
+    host.run(60);
+    host.change(put(&sized("/c", 100, 300)));
+    assert_eq!(host.reserved(), [0, 0, 400]);
+    host.run(30);
+    assert_eq!(host.reserved(), [1, 100, 500]);
+    let kept = host.keys(VolumeState::Kept);
+    assert!(kept.len() == 1 && kept.iter().all(|key| key.starts_with("a.")));
+}
+
+#[test]
+fn a_spare_is_made_and_replaces_a_volume() {
+    let mut host = Host::with(&sized("/db", 100, 100));
+    let Ok(Reply::Spare(key)) = host.bench.request(Request::Spare(path("/db"), agent_id())) else {
+        panic!("no spare");
+    };
+    let replace = host.keys(VolumeState::Attached);
+    let attach = Change::Attach {
+        volumes: [Arc::clone(&key)].into(),
+        replace,
+    };
+    assert!(host.bench.try_change(attach.clone(), false).is_err());
+    host.bench.fail_over();
+    host.run(2);
+    host.change(attach);
+    assert_eq!(
+        (host.reserved(), host.used()),
+        ([1, 100, 200], format!("{key}.0"))
+    );
+    assert!(host.bench.request(Request::Wipe(key)).is_err());
+    let replaced = host.keys(VolumeState::Replaced).pop_first().expect("kept");
+    host.bench.request(Request::Wipe(replaced)).expect("unused");
+    host.run(1);
+    assert_eq!(host.reserved(), [1, 100, 100]);
+}

@@ -1,0 +1,196 @@
+//! Deadlines, returns, canaries and pauses.
+
+use super::*;
+use tepui_core::ids::TaskId;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn guarded(canaries: u32) -> App {
+    App {
+        rollout: Rollout {
+            deadline: Some(MINUTE),
+            auto_revert: true,
+            canaries,
+            auto_promote: None,
+        },
+        ..app("/web", 3)
+    }
+}
+
+/// An app that serves, and the deployment of its second version.
+fn upgrading(web: &App) -> (Bench, DeploymentId) {
+    let mut bench = Bench::new();
+    bench.deploy(web);
+    let id = bench.change(put(&with_cmd(web, "two"))).id.clone();
+    (bench, id)
+}
+
+fn running(bench: &Bench, cmd: &str) -> Vec<TaskId> {
+    let is_it = |task: &&Arc<Task>| task.definition.app.cmd.as_deref() == Some(cmd);
+    let tasks = bench.view("/web").tasks;
+    let serving = tasks
+        .values()
+        .filter(is_it)
+        .filter(|task| task.is_serving());
+    serving.map(|task| task.id.clone()).collect()
+}
+
+fn counts(bench: &Bench) -> [usize; 2] {
+    ["one", "two"].map(|cmd| running(bench, cmd).len())
+}
+
+fn control(bench: &mut Bench, id: &DeploymentId, control: Control) -> Answer {
+    bench.request(Request::Control(id.clone(), control))
+}
+
+fn current(bench: &Bench) -> String {
+    bench.view("/web").definition.app.cmd.clone().expect("set")
+}
+
+#[test]
+fn an_upgrade_without_progress_returns_and_keeps_the_old_tasks() {
+    let (mut bench, id) = upgrading(&guarded(0));
+    let old = running(&bench, "one");
+    bench.offer();
+    bench.wait(MINUTE - SECOND);
+    assert_eq!(current(&bench), "two");
+    bench.wait(SECOND);
+    bench.fail_over();
+    bench.settle();
+    assert_eq!(
+        (current(&bench), bench.task_ids("/web")),
+        ("one".into(), old)
+    );
+    assert_eq!(bench.services.deployments(), []);
+    let setback = bench.view("/web").setback.expect("recorded");
+    assert!(setback.deployment == id && matches!(setback.outcome, Outcome::Reverted(_)));
+    assert!(
+        bench
+            .why("/web")
+            .contains("within 60 s. 3 tasks are still starting")
+    );
+    bench.deploy(&with_cmd(&guarded(0), "three"));
+    assert_eq!(bench.why("/web"), "");
+}
+
+#[test]
+fn each_task_that_serves_begins_the_deadline_again() {
+    let (mut bench, _) = upgrading(&guarded(0));
+    for task in bench.offer() {
+        bench.wait(MINUTE - SECOND);
+        bench.report(&task.task_id, TaskState::Running);
+    }
+    // Old tasks that take long to end are no failure either.
+    bench.wait(2 * MINUTE);
+    bench.settle();
+    assert_eq!((counts(&bench), bench.view("/web").setback), ([0, 3], None));
+}
+
+#[test]
+fn a_first_deployment_fails_and_stays() {
+    let mut bench = Bench::new();
+    bench.change(put(&guarded(1)));
+    assert_eq!(bench.offer().len(), 3);
+    bench.wait(MINUTE);
+    assert_eq!(bench.services.deployments(), []);
+    assert_eq!(
+        bench.view("/web").setback.expect("set").outcome,
+        Outcome::Failed
+    );
+}
+
+#[test]
+fn canaries_wait_for_their_promotion_and_lost_tasks_return_in_the_old_version() {
+    let (mut bench, id) = upgrading(&guarded(1));
+    let promote = Control::Promote { force: false };
+    assert!(control(&mut bench, &id, promote).is_err());
+    bench.settle();
+    bench.fail_over();
+    bench.wait(10 * MINUTE);
+    assert_eq!(counts(&bench), [3, 1]);
+    assert!(bench.why("/web").contains("tepui promote /web"));
+    for task_id in running(&bench, "one") {
+        bench.report(&task_id, TaskState::Killed);
+    }
+    bench.settle();
+    assert_eq!(counts(&bench), [2, 1]);
+    control(&mut bench, &id, promote).expect("they serve");
+    bench.fail_over();
+    bench.settle();
+    assert_eq!(
+        (counts(&bench), bench.services.deployments()),
+        ([0, 3], vec![])
+    );
+}
+
+#[test]
+fn canaries_are_promoted_by_health_and_fail_if_they_flap() {
+    let mut web = guarded(1);
+    web.rollout.auto_promote = Some(30 * SECOND);
+    for (lapses, result) in [(2, [0, 3]), (3, [3, 0])] {
+        let (mut bench, _) = upgrading(&web);
+        for _ in 0..lapses {
+            let canary = bench.start().remove(0);
+            bench.wait(29 * SECOND);
+            bench.report(&canary, TaskState::Killed);
+        }
+        bench.settle();
+        bench.wait(30 * SECOND);
+        bench.settle();
+        assert_eq!(counts(&bench), result);
+    }
+}
+
+#[test]
+fn no_app_returns_to_a_version_that_was_never_promoted() {
+    let (mut bench, _) = upgrading(&guarded(1));
+    bench.settle();
+    let third = put(&with_cmd(&guarded(0), "three"));
+    bench.try_change(third, true).expect("forced");
+    bench.wait(MINUTE);
+    assert_eq!(current(&bench), "one");
+}
+
+#[test]
+fn a_pause_stops_replacements_and_the_deadline() {
+    let (mut bench, id) = upgrading(&guarded(0));
+    let new = bench.offer();
+    control(&mut bench, &id, Control::Pause).expect("runs");
+    bench.report(&new[0].task_id, TaskState::Running);
+    bench.report(&new[1].task_id, TaskState::Killed);
+    bench.fail_over();
+    bench.wait(2 * MINUTE);
+    assert_eq!((bench.offer(), counts(&bench)), (vec![], [3, 1]));
+    control(&mut bench, &id, Control::Resume).expect("runs");
+    bench.report(&new[2].task_id, TaskState::Running);
+    bench.settle();
+    assert_eq!(counts(&bench), [0, 3]);
+    assert!(
+        !bench
+            .entries
+            .keys()
+            .any(|key| key.starts_with(keys::BRAKES))
+    );
+}
+
+#[test]
+fn a_move_starts_first_on_its_target_and_ends_with_its_lease() {
+    let mut bench = Bench::new();
+    let mut web = app("/web", 1);
+    web.upgrade.minimum_health_capacity = Ratio::ZERO;
+    bench.deploy(&web);
+    let first = bench.task_ids("/web").remove(0);
+    let target = tepui_core::ids::AgentId::new("agent-3").expect("valid");
+    let request = Request::Move(vec![(first.clone(), Some(target.clone()))]);
+    bench.request(request.clone()).expect("accepted");
+    assert_eq!(bench.offer(), []);
+    bench.wait(MINUTE);
+    assert_eq!((bench.offer(), bench.why("/web")), (vec![], String::new()));
+    bench.request(request).expect("accepted");
+    bench.agents = 4;
+    let successor = bench.offer().remove(0);
+    assert_eq!((&successor.agent_id, bench.reap()), (&target, 0));
+    bench.report(&successor.task_id, TaskState::Running);
+    bench.settle();
+    assert_eq!(bench.task_ids("/web"), vec![successor.task_id.clone()]);
+}

@@ -1,0 +1,222 @@
+//! Changes the size of a reservation. No volume is shrunk or destroyed here.
+//!
+//! One `ACCEPT` unreserves all but the volumes, and reserves what is needed. If only some of its
+//! operations are applied, the next offer shows that, and the same is done again.
+
+use super::supply::{Supply, fill_ports};
+use super::volumes::{key_of, labelled, reserved_ports, with_volumes};
+use super::{Needs, Pool};
+use crate::{DiskKind, PersistentVolume};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::time::Duration;
+use tepui_core::ids::AgentId;
+use tepui_core::model::ResourceOperation;
+use tepui_core::resources::{Resource, Resources, Role, Scalar, Value};
+use tepui_core::rng::Rng;
+use tepui_core::time::Now;
+
+/// When a changed reservation is asked for. At once would be a busy loop if the master refuses.
+const SEEN_AFTER: Duration = Duration::from_secs(1);
+
+/// The result of [`Pool::fit`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fit {
+    /// The agent has sent no offer.
+    Unoffered,
+    /// The offered part of the reservation is what is needed.
+    Exact,
+    /// Operations are sent. [`Pool::reuse`] can take the result in this step.
+    Changed,
+    /// A volume grows. It cannot be used before the next offer.
+    Growing,
+    /// The agent has too little room. Nothing is sent.
+    Cramped,
+}
+
+/// What a reservation consists of after a change, apart from its volumes.
+struct Plan {
+    /// Still unreserved.
+    taken: Resources,
+    /// Each volume that grows, with reserved space for its addition.
+    grown: Vec<(Resource, Resource)>,
+    left: Resources,
+}
+
+impl Pool {
+    /// Whether the offered part of a reservation has a volume; `None` if no part is offered.
+    #[must_use]
+    pub fn offers_volume(&self, key: &str, agent_id: &AgentId) -> Option<bool> {
+        let (_, reserved, _) = self.split_reserved(key, agent_id)?;
+        Some(!reserved.volumes().is_empty())
+    }
+
+    /// Whether all volumes of `needs` are offered under `key`.
+    #[must_use]
+    pub fn has_volumes(&self, key: &str, agent_id: &AgentId, needs: &Needs) -> bool {
+        let mut paths = needs.volumes.iter().map(|(path, _)| path);
+        (self.split_reserved(key, agent_id))
+            .is_some_and(|(_, reserved, _)| paths.all(|path| volume_at(&reserved, path).is_some()))
+    }
+
+    /// Makes the offered part of the reservation `key` equal to `needs`, even if there is none.
+    /// While a task uses the reservation, that part is an addition to it.
+    pub fn fit(
+        &mut self,
+        now: Now,
+        (key, agent_id): (&str, &AgentId),
+        needs: &Needs,
+        principal: Option<&str>,
+    ) -> Fit {
+        let found = self.split_reserved(key, agent_id).or_else(|| {
+            let lot = self.lots.of_agent(agent_id, needs.role.as_ref())?;
+            Some((lot, Resources::EMPTY, self.lots.supply(lot).left().clone()))
+        });
+        let Some((lot, reserved, rest)) = found else {
+            return Fit::Unoffered;
+        };
+        if is_exact(&reserved, needs, key) {
+            return Fit::Exact;
+        }
+        let supply = self.lots.supply(lot);
+        let Some(plan) = plan(supply, &reserved, &rest, needs, &mut self.rng) else {
+            return Fit::Cramped;
+        };
+        let owner = (&supply.offer.role, &supply.offer.framework_id);
+        let mut added = labelled(&plan.taken, owner, key, principal).unwrap_or_default();
+        let volumes = reserved.volumes();
+        let usable = [&volumes, &added].into_iter().flatten();
+        // Without its volume, the reservation must not be reused in this step.
+        let usable = usable.filter(|_| plan.grown.is_empty()).chain(&plan.left);
+        let Ok(left) = Resources::new(usable.cloned().collect::<Vec<_>>()) else {
+            return Fit::Cramped;
+        };
+        self.lots.set_left(lot, left);
+        self.reserved.insert((key.into(), agent_id.clone()), lot);
+        self.interest.wake_at(now.mono + SEEN_AFTER);
+        let resources = plain(&reserved);
+        if !resources.is_empty() {
+            self.operate(lot, ResourceOperation::Unreserve { resources });
+        }
+        for (_, addition) in &plan.grown {
+            added
+                .include(addition)
+                .expect("both are parts of one offer");
+        }
+        if !added.is_empty() {
+            let (source, resources) = (Resources::EMPTY, added);
+            self.operate(lot, ResourceOperation::Reserve { source, resources });
+        }
+        let fit = match plan.grown.is_empty() {
+            true => Fit::Changed,
+            false => Fit::Growing,
+        };
+        for (volume, addition) in plan.grown {
+            let [volume, addition] =
+                [volume, addition].map(|one| Resources::new([one]).expect("part of an offer"));
+            self.operate(lot, ResourceOperation::Grow { volume, addition });
+        }
+        fit
+    }
+
+    /// Whether `needs` would fit on the agent if the offered reservations `freed` were released.
+    /// `own` is the reservation that `needs` would replace.
+    pub fn fits_without(
+        &mut self,
+        now: Now,
+        (own, agent_id): (Option<&str>, &AgentId),
+        freed: &[Arc<str>],
+        needs: &Needs,
+    ) -> bool {
+        let Some(lot) = self.lots.of_agent(agent_id, needs.role.as_ref()) else {
+            return false;
+        };
+        let supply = self.lots.supply(lot);
+        let key = |item: &Resource| key_of(item, &supply.offer.framework_id).cloned();
+        let is_own = |item: &Resource| own.is_some() && key(item).as_deref() == own;
+        let is_freed = |item: &Resource| key(item).is_some_and(|key| freed.contains(&key));
+        let all = supply.left();
+        let rest = all.filter(|item| !is_own(item) && !is_freed(item));
+        let rest = (all.filter(is_freed).without_volumes())
+            .and_then(|space| rest.checked_add(&space.without_innermost_reservation()?));
+        let fits = |rest| plan(supply, &all.filter(is_own), &rest, needs, &mut self.rng).is_some();
+        !supply.is_in_maintenance(now.wall) && rest.is_ok_and(fits)
+    }
+
+    /// Requests offers at this time, if any are wanted then.
+    pub fn wake_at(&mut self, at: tepui_core::time::Time) {
+        self.interest.wake_at(at);
+    }
+}
+
+fn plain(reserved: &Resources) -> Resources {
+    reserved.filter(|item| item.kind.volume().is_none())
+}
+
+fn volume_at<'a>(reserved: &'a Resources, path: &str) -> Option<&'a Resource> {
+    let is_there = |item: &&Resource| {
+        item.kind
+            .volume()
+            .is_some_and(|v| *v.container_path == *path)
+    };
+    reserved.iter().find(is_there)
+}
+
+/// Each volume that is too small, with the space that it lacks.
+fn additions(reserved: &Resources, needs: &Needs) -> Vec<(Resource, Resource)> {
+    let addition = |(path, space): &(String, PersistentVolume)| {
+        let volume = volume_at(reserved, path).filter(|_| space.disk != DiskKind::Mount)?;
+        let size = Scalar::from_milli(i64::try_from(space.size_mib).ok()?.checked_mul(1000)?);
+        let lacking = size.ok()?.saturating_sub(volume.value.scalar()?);
+        let under = Resources::new([volume.clone()]).ok()?.without_volumes();
+        let kind = under.ok()?.iter().next()?.kind.clone();
+        (!lacking.is_zero()).then(|| (volume.clone(), Resource::new(kind, Value::Scalar(lacking))))
+    };
+    needs.volumes.iter().filter_map(addition).collect()
+}
+
+fn is_exact(reserved: &Resources, needs: &Needs, key: &str) -> bool {
+    let Some((all, _)) = with_volumes(reserved, needs, key) else {
+        return false;
+    };
+    let plain = plain(&all);
+    let gpus = Scalar::from_units(needs.gpus);
+    let amounts = ["cpus", "mem", "disk", "gpus"].map(|name| plain.scalar(name));
+    amounts == [needs.cpus, needs.mem, needs.disk, gpus]
+        && reserved_ports(&plain).count() == needs.ports.len()
+        && additions(reserved, needs).is_empty()
+}
+
+/// `rest` has the agent's other resources. `None` if they are too few.
+fn plan(
+    supply: &Supply,
+    reserved: &Resources,
+    rest: &Resources,
+    needs: &Needs,
+    rng: &mut Rng,
+) -> Option<Plan> {
+    let freed = plain(reserved).without_innermost_reservation().ok()?;
+    let mut free = rest.checked_add(&freed).ok()?;
+    let grown = additions(reserved, needs);
+    for (_, addition) in &grown {
+        let mut space = addition.clone();
+        space.kind.reservations.pop();
+        free.exclude(&space).ok()?;
+    }
+    let mut others = needs.clone();
+    (others.volumes).retain(|(path, _)| volume_at(reserved, path).is_none());
+    // Only unreserved resources can be reserved.
+    others.accepted_roles = vec![Role::any()];
+    // Clients of a database may know its port, so it stays.
+    let held = reserved_ports(&freed).filter(|port| !needs.ports.contains(port));
+    if let Some(same) = fill_ports(&needs.ports, held) {
+        others.ports = same;
+    }
+    let mut supply = supply.clone();
+    supply.set_left(free);
+    let (taken, _) = supply.take(&others, rng)?;
+    let left = supply.left().clone();
+    Some(Plan { taken, grown, left })
+}

@@ -1,0 +1,96 @@
+//! `/v2/volumes`: the persistent volumes of apps, and those that are kept. Marathon has no such
+//! path.
+
+use super::call::{Answer, Call, aside, existing, json};
+use super::rights::sees;
+use crate::marathon::error::Error;
+use crate::marathon::read::Problems;
+use crate::marathon::write::{self, Object, Timestamp};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use std::sync::Arc;
+use tepui_core::access::Action;
+use tepui_core::ids::{AgentId, TaskId};
+use tepui_core::resources::Role;
+use tepui_services::{Change, Reply, Request, VolumeState, VolumeView};
+
+pub async fn list(call: &Call) -> Answer {
+    let mut views = call.read(|services, _| services.volumes()).await?;
+    views.retain(|view| sees(&call.caller, &view.definition.app.id));
+    let config = &call.api.settings.config;
+    let (keep, role) = (config.keep_volumes, config.role.clone());
+    aside(views.len() * 500, move || {
+        json(write::object(|json| {
+            json.put("keepSeconds", keep.as_secs());
+            json.objects("volumes", &views, |json, view| volume(json, view, &role));
+        }))
+    })
+    .await
+}
+
+fn volume(json: &mut Object<'_>, view: &VolumeView, role: &Role) {
+    let (app, agent) = (&view.definition.app, view.agent.as_deref());
+    let state = match view.state {
+        VolumeState::Attached if view.task_id.is_some() => "used",
+        VolumeState::Attached => "idle",
+        VolumeState::Kept => "kept",
+        VolumeState::Replaced => "replaced",
+        VolumeState::Spare if agent.is_none() => "creating",
+        VolumeState::Spare => "spare",
+    };
+    json.put("id", &*view.key);
+    json.put("appId", app.id.as_str());
+    json.put("state", state);
+    json.put("agentId", view.agent_id.as_str());
+    json.put("host", agent.map(|agent| &agent.hostname));
+    json.put("agentPort", agent.map(|agent| agent.port));
+    json.put("role", app.role.as_ref().unwrap_or(role).as_str());
+    json.put("taskId", view.task_id.as_ref().map(TaskId::as_str));
+    json.put("keptSince", view.kept.map(|(since, _)| Timestamp(since)));
+    json.put("keptUntil", view.kept.map(|(_, until)| Timestamp(until)));
+    let paths = app.persistent_volumes().into_iter().enumerate();
+    json.objects("paths", paths, |json, (index, (path, space))| {
+        json.put("containerPath", path);
+        json.put("sizeMiB", space.size_mib);
+        json.put("persistenceId", format!("{}.{index}", view.key));
+    });
+}
+
+pub async fn create(call: &Call) -> Answer {
+    call.refuse_dry_run()?;
+    let names = call.body(|body| {
+        let problems = Problems::default();
+        let text = |key| problems.root(body).at(key).required().string();
+        problems.or(["appId", "agentId"].map(|key| text(key).unwrap_or_default()))
+    });
+    let [app, agent] = names.await?;
+    let id = existing("App", &app)?;
+    call.require(Action::UpdateApps, &id)?;
+    call.require_upgraded()?;
+    let agent =
+        AgentId::new(&agent).map_err(|why| Error::invalid_at("/agentId", why.to_string()))?;
+    let Reply::Spare(key) = call.ask(Request::Spare(id, agent)).await? else {
+        unreachable!("the answer to Request::Spare is Reply::Spare");
+    };
+    let body = json(write::object(|json| json.put("id", &*key)));
+    Ok((StatusCode::CREATED, body).into_response())
+}
+
+pub async fn attach(call: &Call) -> Answer {
+    let change = call.body(|body| {
+        let problems = Problems::default();
+        let root = problems.root(body);
+        let [volumes, replace] = [root.at("volumes").required(), root.at("replace")]
+            .map(|list| list.strings().into_iter().map(Arc::from).collect());
+        problems.or(Change::Attach { volumes, replace })
+    });
+    call.require_upgraded()?;
+    call.deploy(change.await?).await
+}
+
+pub async fn wipe(call: &Call, key: &str) -> Answer {
+    call.refuse_dry_run()?;
+    call.require_volume(key)?;
+    call.ask(Request::Wipe(key.into())).await?;
+    Ok(json(b"{}".to_vec()))
+}

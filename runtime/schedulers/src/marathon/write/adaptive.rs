@@ -1,0 +1,124 @@
+//! `rollout` and `autoscale`: their settings, and what they are doing.
+
+use super::{Number, Object, Timestamp, object};
+use crate::marathon::read::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
+use std::time::Duration;
+use tepui_services::{
+    App, AppView, Autoscale, DeploymentId, LoadView, Outcome, Phase, Ratio, Rollout, RolloutView,
+    Setback,
+};
+
+/// The labels, and the two settings: as keys `with_tepui`, and otherwise as further labels.
+pub fn labels_and_settings(json: &mut Object<'_>, app: &App, instances: u32, with_tepui: bool) {
+    let guards = Some(&app.rollout).filter(|rules| **rules != Rollout::default());
+    if with_tepui || (guards.is_none() && app.autoscale.is_none()) {
+        json.put("labels", &app.labels);
+        if let Some(rules) = guards {
+            json.object("rollout", |json| rollout(json, rules));
+        }
+        if let Some(rules) = &app.autoscale {
+            json.object("autoscale", |json| autoscale(json, rules));
+        }
+        return;
+    }
+    let mut labels = app.labels.clone();
+    let mut add = |name: &str, text: Vec<u8>| {
+        labels.insert(name.into(), String::from_utf8_lossy(&text).into_owned());
+    };
+    if let Some(rules) = guards {
+        add(ROLLOUT_LABEL, object(|json| rollout(json, rules)));
+    }
+    if let Some(rules) = &app.autoscale {
+        let text = object(|json| {
+            autoscale(json, rules);
+            let chosen = Some(instances).filter(|count| *count != app.instances);
+            json.put_some("currentInstances", chosen);
+        });
+        add(AUTOSCALE_LABEL, text);
+    }
+    json.put("labels", labels);
+}
+
+fn rollout(json: &mut Object<'_>, rules: &Rollout) {
+    json.put_some("deadlineSeconds", rules.deadline.map(Number::seconds));
+    json.put_some("autoRevert", rules.deadline.map(|_| rules.auto_revert));
+    json.put_some("canaries", Some(rules.canaries).filter(|count| *count > 0));
+    json.put_some(
+        "autoPromoteSeconds",
+        rules.auto_promote.map(Number::seconds),
+    );
+}
+
+fn autoscale(json: &mut Object<'_>, rules: &Autoscale) {
+    let number = |ratio: Ratio| Number(ratio.to_f64());
+    json.put("minInstances", rules.min);
+    json.put("maxInstances", rules.max);
+    json.put_some("cpu", rules.cpu.map(number));
+    json.put_some("requestsPerSecond", rules.requests.map(number));
+    json.put("scaleDownAfterSeconds", Number::seconds(rules.down_after));
+    if rules.min == 0 {
+        json.put("sleepAfterSeconds", Number::seconds(rules.sleep_after));
+    }
+}
+
+/// The keys in an app's `tepui`.
+pub fn status(
+    json: &mut Object<'_>,
+    view: &AppView,
+    rollout: Option<&RolloutView>,
+    load: Option<&LoadView>,
+) {
+    if let Some(rollout) = rollout {
+        json.object("rollout", |json| progress(json, rollout));
+    }
+    if let Some(last) = &view.setback {
+        json.object("setback", |json| setback(json, view, last));
+    }
+    let Some(load) = load else { return };
+    let cpus = view.definition.app.cpus.milli() as f64;
+    let share = |milli: u64| Number((milli as f64 / cpus * 100.0).round() / 100.0);
+    json.object("autoscale", |json| {
+        json.put("instances", view.instances);
+        json.put("sleeping", load.is_sleeping);
+        json.put("cpu", load.cpu_milli.map(share));
+        let rate = load.rate_milli.map(|milli| Number(milli as f64 / 1000.0));
+        json.put("requestsPerSecond", rate);
+        json.put("why", &load.sentence);
+    });
+}
+
+fn progress(json: &mut Object<'_>, view: &RolloutView) {
+    let phase = match view.phase {
+        Phase::Canaries => "canaries",
+        Phase::AwaitingPromotion => "awaitingPromotion",
+        Phase::Paused => "paused",
+        Phase::Rolling => "rolling",
+        Phase::Returning => "returning",
+    };
+    let seconds = |time: Duration| Number(time.as_secs_f64().ceil());
+    json.put("phase", phase);
+    json.put("canaries", view.canaries);
+    json.put("canariesServing", view.canaries_serving);
+    json.put("secondsLeft", view.time_left.map(seconds));
+    json.put("promotesInSeconds", view.promotes_in.map(seconds));
+}
+
+fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
+    let (outcome, to) = match last.outcome {
+        Outcome::Failed => ("failed", None),
+        Outcome::Reverted(to) => ("reverted", Some(Timestamp::from(to))),
+        Outcome::Cancelled => ("cancelled", None),
+        Outcome::Superseded => ("superseded", None),
+    };
+    json.put("deploymentId", last.deployment.as_str());
+    json.put("version", Timestamp::from(last.version));
+    json.put("outcome", outcome);
+    json.put("reason", &last.why);
+    json.put("at", Timestamp(last.at));
+    json.put("revertedTo", to);
+    json.put(
+        "successorId",
+        last.successor.as_ref().map(DeploymentId::as_str),
+    );
+    json.put("isCurrent", view.definition.version <= last.settled);
+}
