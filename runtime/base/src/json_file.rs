@@ -19,6 +19,29 @@ pub fn parse(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
+/// Reads one JSON value, or else the documents that `yaml` finds in the text.
+///
+/// # Errors
+/// The place of the mistake, in the format that the text begins like.
+pub fn parse_or(
+    bytes: &[u8],
+    yaml: fn(&str) -> Result<Vec<Value>, String>,
+) -> Result<Vec<Value>, String> {
+    let text = decode(bytes)?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    // Broken JSON is often valid YAML with another meaning.
+    match first_line(text).is_none_or(|line| line.starts_with(['{', '[', '/', '@'])) {
+        true => parse(bytes).map(|value| vec![value]),
+        false => yaml(text),
+    }
+}
+
+/// The first line that is not empty or a comment.
+fn first_line(text: &str) -> Option<&str> {
+    let mut lines = text.split(['\n', '\r']).map(str::trim);
+    lines.find(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     // JSON begins with an ASCII character, so its zero bytes show the encoding.
     let (width, is_big_endian) = match bytes {
@@ -51,8 +74,7 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
 
 /// The usual mistakes for which the parser's own message does not help.
 fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
-    let mut lines = text.lines().map(str::trim);
-    let Some(first) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) else {
+    let Some(first) = first_line(text) else {
         return Some("the text is empty");
     };
     let is_key = |(key, _): (&str, _)| key.chars().all(|c| c.is_alphanumeric() || c == '_');

@@ -12,7 +12,7 @@ use crate::{
 };
 use clap::Subcommand;
 use tepui_page::act::Act;
-use tepui_page::schedulers::Change;
+use tepui_page::schedulers::{Change, definition_schema};
 
 /// The daily commands of operators.
 #[derive(Clone, Debug, Subcommand)]
@@ -107,6 +107,8 @@ pub enum Command {
     /// Complete the words of a command line.
     #[command(hide = true)]
     Complete(completion::Words),
+    /// Write the JSON schema of definitions, for editors.
+    Schema(scheduled::Schema),
     /// Write manual pages into a folder.
     Man(program::Manual),
 }
@@ -114,7 +116,7 @@ pub enum Command {
 /// The commands that change apps and jobs.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Scheduled {
-    /// Create or change an app, a group or a job from a file; or run a job or a command now.
+    /// Deploy apps, pods, groups or jobs from a file; or run a job or a command now.
     Run(Box<scheduled::run::Flags>),
     /// Set the number of an app's instances.
     Scale(Box<scheduled::Scale>),
@@ -122,6 +124,12 @@ pub enum Scheduled {
     Restart(Box<scheduled::OfApp>),
     /// Take back the last change of an app.
     Rollback(Box<scheduled::Rollback>),
+    /// Let an upgrade go on after its canaries.
+    Promote(Box<scheduled::Promote>),
+    /// Hold an upgrade where it is. For a job, use `disable`.
+    Pause(Box<scheduled::OfDeployment>),
+    /// Go on with an upgrade that is paused.
+    Resume(Box<scheduled::Resume>),
     /// Remove an app or a job, and end its tasks.
     Destroy(Box<scheduled::Destroy>),
     /// Start no new runs of a job.
@@ -139,6 +147,9 @@ impl Scheduled {
             Scheduled::Scale(flags) => &flags.of.common,
             Scheduled::Restart(flags) => &flags.common,
             Scheduled::Rollback(flags) => &flags.of.common,
+            Scheduled::Promote(flags) => &flags.then.of.common,
+            Scheduled::Pause(flags) => &flags.common,
+            Scheduled::Resume(flags) => &flags.of.common,
             Scheduled::Destroy(flags) => &flags.of.common,
             Scheduled::Disable(flags) | Scheduled::Enable(flags) | Scheduled::Abort(flags) => {
                 &flags.common
@@ -153,6 +164,9 @@ impl Scheduled {
             Scheduled::Scale(flags) => scheduled::scale(at, flags),
             Scheduled::Restart(flags) => scheduled::restart(at, flags),
             Scheduled::Rollback(flags) => scheduled::rollback(at, flags),
+            Scheduled::Promote(flags) => scheduled::promote(at, flags),
+            Scheduled::Pause(flags) => scheduled::pause(at, flags),
+            Scheduled::Resume(flags) => scheduled::resume(at, flags),
             Scheduled::Destroy(flags) => scheduled::destroy(at, flags),
             Scheduled::Disable(one) => scheduled::of_job(at, one, |job| Change::Disable { job }),
             Scheduled::Enable(one) => scheduled::of_job(at, one, |job| Change::Enable { job }),
@@ -241,6 +255,10 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
         Command::Context(flags) => program::context(around, flags),
         Command::Completion(flags) => completion::script(around, flags),
         Command::Complete(flags) => completion::candidates(around, flags),
+        Command::Schema(flags) => {
+            let schema = definition_schema(flags.kind.as_deref());
+            Ok(writeln!(around.out, "{schema:#}")?)
+        }
         Command::Man(flags) => program::man(around, flags),
     }
 }

@@ -16,6 +16,8 @@ pub mod code {
     pub const NO_MASTER: u8 = 4;
     /// Not allowed, or not confirmed.
     pub const REFUSED: u8 = 5;
+    /// A deployment failed, and the last version that served is back.
+    pub const REVERTED: u8 = 6;
     /// `--timeout` has passed.
     pub const TIMEOUT: u8 = 124;
     /// Ctrl-C: 128 and the number of SIGINT, as in shells.
@@ -33,6 +35,7 @@ Exit codes:
   3    there is no such thing, or there are several
   4    no master answers, or none leads
   5    not allowed, or not confirmed
+  6    a deployment failed, and the last version that served is back
   124  the time of --timeout is over
   130  ended by ctrl-C
   141  the reader of the output closed it

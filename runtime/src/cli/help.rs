@@ -8,7 +8,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs scale restart rollback destroy disable enable abort import",
+        "apps jobs scale restart rollback promote pause resume destroy disable enable abort import",
     ),
     ("Tasks", "tasks execute exec kill ls cat cp"),
     (
@@ -29,7 +29,7 @@ const GROUPS: [(&str, &str); 9] = [
         "login whoami secret principal token who-can audit hosts authority security",
     ),
     ("Plan and rehearse", "rehearse plan sim"),
-    ("Your terminal", "context completion man"),
+    ("Your terminal", "context completion schema man"),
 ];
 
 /// Words of Mesos, Marathon and other tools, and the command for each.

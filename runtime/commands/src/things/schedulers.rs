@@ -10,7 +10,9 @@ use crate::text::{Tone, command, cpus, day_clock, json_line, mib};
 use clap::Args;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use tepui_page::schedulers::{App, AppDetail, Job, JobDetail, Rows, Run, TROUBLED_JOBS, instant};
+use tepui_page::schedulers::{
+    App, AppDetail, Autoscale, Job, JobDetail, Rollout, Rows, Run, TROUBLED_JOBS, instant,
+};
 use tepui_page::time::Moment;
 
 /// How many rows are read at a time.
@@ -37,6 +39,12 @@ impl Scheduler {
     pub fn query(&self) -> String {
         let name = self.framework.as_deref().unwrap_or_default();
         format!("framework={}", encoded(name))
+    }
+
+    /// A command about one app or job of this scheduler.
+    pub fn command(&self, verb: &str, name: &str) -> String {
+        let flag = self.framework.iter().flat_map(|own| ["--framework", own]);
+        command(&Vec::from_iter([verb, name].into_iter().chain(flag)))
     }
 
     /// The path of one app or job.
@@ -214,9 +222,9 @@ pub fn task_of_job(session: &mut Session<'_, '_>, name: &str) -> Option<String> 
 fn state(word: &str) -> Cell {
     let tone = match word {
         "failed" | "delayed" => Tone::Bad,
-        "waiting" | "degraded" | "missed" => Tone::Warning,
+        "waiting" | "degraded" | "missed" | "paused" => Tone::Warning,
         "deploying" | "queued" => Tone::Coming,
-        "suspended" | "disabled" | "new" => Tone::Quiet,
+        "suspended" | "sleeping" | "disabled" | "new" => Tone::Quiet,
         _ => Tone::Plain,
     };
     Cell::new(word, tone)
@@ -230,11 +238,11 @@ fn milli(amount: f64) -> i64 {
 fn app_row(app: &App, _: Moment) -> Vec<Cell> {
     vec![
         app.id.clone().into(),
-        state(&app.progress.status),
+        state(app.word()),
         app.serving().into(),
         cpus(milli(app.cpus)).into(),
         mib(milli(app.mem)).into(),
-        app.progress.why.clone().unwrap_or_default().into(),
+        app.note().unwrap_or_default().into(),
     ]
 }
 
@@ -270,7 +278,7 @@ fn joined(parts: &[&str]) -> String {
 
 fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     let (app, now) = (&view.app, session.now());
-    let title = format!("{}  {}, {}", app.id, app.progress.status, app.summary());
+    let title = format!("{}  {}, {}", app.id, app.word(), app.summary());
     let mut facts = Facts::new(session.shown(&title));
     facts.add("why", app.progress.why.clone().unwrap_or_default());
     for (name, text) in view.settings() {
@@ -285,6 +293,12 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         let since = time(&one.version, now);
         facts.add("deployment", format!("{}, since {since}", one.title()));
     }
+    let progress = &app.progress;
+    facts.add("phase", lines(progress.rollout.iter().map(Rollout::text)));
+    facts.add(
+        "load",
+        lines(progress.autoscale.iter().map(Autoscale::text)),
+    );
     let instances = view.instances.iter().map(|one| {
         let endpoints = one.service.endpoints.join(" ");
         let place = if endpoints.is_empty() {
@@ -297,6 +311,16 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {
         facts.add("", format!("and {} more", view.instance_count - SHOWN));
+    }
+    let volumes = view.volumes.iter();
+    let volumes = volumes.map(|one| joined(&[&one.id, &one.state, &one.text()]));
+    facts.add("data", lines(volumes));
+    if let Some(last) = &progress.setback {
+        let (at, version) = (day_clock(last.at, now), &last.version);
+        facts.add(
+            "last setback",
+            format!("{at}, version {version} {}", last.text()),
+        );
     }
     if let Some(last) = &view.last_failure {
         let at = day_clock(last.at, now);
@@ -351,17 +375,20 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         let AppDetail {
             app, last_failure, ..
         } = view;
-        let state = format!(
-            "App {} is {}: {}.",
-            app.id,
-            app.progress.status,
-            app.summary()
-        );
+        let state = format!("App {} is {}: {}.", app.id, app.word(), app.summary());
         sentences.push(state);
         if app.progress.status == "waiting" {
             sentences.extend(attention::of_agents(session));
         }
         sentences.extend(app.progress.why);
+        let (rollout, load) = (app.progress.rollout, app.progress.autoscale);
+        sentences.extend(rollout.map(|one| format!("Upgrade: {}.", one.text())));
+        sentences.extend(load.map(|one| format!("It scales by load: {}", one.text())));
+        let setback = app.progress.setback.filter(|last| last.is_current);
+        sentences.extend(setback.map(|last| {
+            let at = day_clock(last.at, now);
+            format!("At {at} UTC, its last deployment {}", last.text())
+        }));
         sentences.extend(last_failure.map(|last| {
             let at = day_clock(last.at, now);
             format!(

@@ -5,6 +5,7 @@ mod exits;
 mod forms;
 mod names;
 mod program;
+mod rollouts;
 mod schedulers;
 mod sessions;
 mod top;

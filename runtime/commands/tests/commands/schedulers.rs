@@ -5,7 +5,7 @@ use tepui_page::sample::{self, Size};
 use tepui_page::schedulers::{Call, Reply};
 
 /// The made-up answer, with one text replaced.
-fn edited(call: &Call, from: &str, to: &str) -> Reply {
+pub fn edited(call: &Call, from: &str, to: &str) -> Reply {
     let reply = sample::reply(call);
     let body = String::from_utf8_lossy(&reply.body)
         .replace(from, to)

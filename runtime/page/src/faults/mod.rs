@@ -17,14 +17,19 @@ const TEXT_BYTES_MAX: usize = 290;
 
 pub const APP_FAILS: &str = "app_fails";
 pub const APP_SHORT: &str = "app_short";
+pub const APP_SETBACK: &str = "app_setback";
 pub const JOB_FAILED: &str = "job_failed";
 
 /// The id and the meaning of the conditions that only schedulers can report. The masters' metrics
 /// lack them.
-pub const SCHEDULED: [(&str, &str); 2] = [
+pub const SCHEDULED: [(&str, &str); 3] = [
     (
         APP_SHORT,
         "An app has too few instances that serve, or its deployment takes over 2 minutes.",
+    ),
+    (
+        APP_SETBACK,
+        "The last deployment of an app has failed, and the app was not changed since.",
     ),
     (
         JOB_FAILED,

@@ -21,6 +21,8 @@ pub fn status(word: impl AsRef<str>) -> Safe<Sign> {
         "killing" => ("half-disc", Family::Ending, "Ending"),
         "unreachable" => ("broken-ring", Family::Unseen, "Unreachable"),
         "suspended" => ("square", Family::Over, "Suspended"),
+        "sleeping" => ("ring", Family::Over, "Sleeping"),
+        "paused" => ("half-disc", Family::Ending, "Paused"),
         "disabled" => ("barred-ring", Family::Over, "Disabled"),
         "new" => ("ring", Family::Over, "Not run yet"),
         "succeeded" => ("tick", Family::Running, "Succeeded"),

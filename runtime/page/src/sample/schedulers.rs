@@ -12,7 +12,8 @@ const EARLIER: &str = "2026-12-09T09:30:00.000Z";
 const WHY: &str = "No agent has 2 CPUs free: 24 of 24 have too few.";
 
 /// Answers as a scheduler with the apps `/shop/web` and `/shop/search`, of which the second is
-/// being deployed, and the jobs `export`, `report` and `poll`.
+/// being deployed, and the jobs `export`, `report` and `poll`. Its lists leave out `/shop/db`, which
+/// has a volume and a setback, and `/shop/admin`, which sleeps.
 #[must_use]
 pub fn reply(call: &Call) -> Reply {
     let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
@@ -132,15 +133,49 @@ fn of_apps(parts: &[&str]) -> Option<Value> {
             earlier["labels"] = json!({ "team": "shop" });
             earlier
         }
+        ["volumes"] => json!({
+            "keepSeconds": 259_200,
+            "volumes": [volume(1, "/shop/db"), volume(2, "/old"), volume(3, "/old")],
+        }),
         ["deployments"] => json!([deployment]),
         ["deployments", _] => deployment,
         _ => return None,
     })
 }
 
+fn volume(number: u32, app: &str) -> Value {
+    let kept = |at: u64| (app == "/old").then_some(Moment(at));
+    json!({
+        "id": format!("v-{number}"), "appId": app, "host": format!("agent-000{}", number - 1),
+        "state": kept(0).map_or("used", |_| "kept"),
+        "keptSince": kept(NOW.0 - DAY), "keptUntil": kept(NOW.0 + 2 * DAY),
+        "paths": [{ "containerPath": "data", "sizeMiB": 100 }],
+    })
+}
+
 fn app(name: &str) -> Option<Value> {
+    let mut app = plain_app(name)?;
+    if name == "db" {
+        let volume = json!({ "containerPath": "data", "persistent": { "size": 100 } });
+        app["container"] = json!({ "volumes": [volume] });
+        app["rollout"] = json!({ "deadlineSeconds": 120 });
+        app["tepui"]["setback"] = json!({
+            "deploymentId": "d-0", "version": "2026-12-17T13:56:00.000Z", "outcome": "reverted",
+            "reason": "no new instance began to serve for 120 s", "at": VERSION,
+            "revertedTo": EARLIER, "isCurrent": true,
+        });
+    } else if name == "admin" {
+        (app["instances"], app["tasks"]) = (json!(0), json!([]));
+        app["autoscale"] = json!({ "minInstances": 0, "maxInstances": 4, "requestsPerSecond": 50 });
+        let autoscale = json!({ "sleeping": true, "definedInstances": 1, "requestsPerSecond": 0 });
+        app["tepui"] = json!({ "status": "suspended", "autoscale": autoscale });
+    }
+    Some(app)
+}
+
+fn plain_app(name: &str) -> Option<Value> {
     let (instances, status, why) = match name {
-        "web" => (2, "running", None),
+        "web" | "db" | "admin" => (2, "running", None),
         "search" => (4, "waiting", Some(WHY)),
         _ => return None,
     };

@@ -2,6 +2,7 @@
 
 use super::connection::unreadable;
 use super::deployments::{DEPLOYMENTS, Deployment};
+use super::{Autoscale, Rollout, Setback, Volume};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::html::link::encoded;
@@ -37,6 +38,12 @@ pub(super) const REDUNDANT: [&str; 16] = [
     "ports",
     "ipAddress",
     "residency",
+];
+
+/// Settings that answers without `embed=tepui` have as JSON text in a label.
+const IN_LABELS: [(&str, &str); 2] = [
+    ("rollout", "TEPUI_ROLLOUT"),
+    ("autoscale", "TEPUI_AUTOSCALE"),
 ];
 
 /// An app in a list.
@@ -76,9 +83,34 @@ pub struct Progress {
     /// The names of the secrets that it uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setback: Option<Setback>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
 }
 
 impl App {
+    /// Its status, or a word that is more exact: `sleeping` or `paused`.
+    #[must_use]
+    pub fn word(&self) -> &str {
+        match (&self.progress.autoscale, &self.progress.rollout) {
+            (Some(autoscale), _) if autoscale.sleeping => "sleeping",
+            (_, Some(rollout)) if rollout.phase == "paused" => "paused",
+            _ => &self.progress.status,
+        }
+    }
+
+    /// For a list: what it waits for, or else the setback that needs attention.
+    #[must_use]
+    pub fn note(&self) -> Option<String> {
+        let setback = self.progress.setback.as_ref();
+        let setback = setback.filter(|setback| setback.needs_attention());
+        let failed = setback.map(|setback| format!("Its last deployment {}", setback.text()));
+        self.progress.why.clone().or(failed)
+    }
+
     /// How many instances should serve.
     #[must_use]
     pub const fn wanted(&self) -> u32 {
@@ -238,6 +270,9 @@ pub struct AppDetail {
     #[serde(default)]
     pub rollback_to: Option<String>,
     pub definition: Value,
+    /// Only on request, with `changes=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<Volume>,
 }
 
 /// An app's id with its leading slash.
@@ -339,6 +374,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
         never_served: history.never_served,
         rollback_to: history.rollback_to,
         changes: Vec::new(),
+        volumes: Vec::new(),
         definition: definition(json),
         app,
     })
@@ -355,7 +391,7 @@ pub(crate) fn definition_at(
         let path = format!("{path}/versions/{}", encoded(version));
         return Ok(definition(to.get(path)?));
     }
-    let [reply] = to.ask([Call::get(path)])?;
+    let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;
     Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
 }
 
@@ -386,9 +422,28 @@ fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusa
     Ok((versions, history))
 }
 
+/// Moves the settings that can also be labels to their own keys.
+pub(super) fn lift_labels(app: &mut Value) {
+    for (key, label) in IN_LABELS {
+        let text = app["labels"][label].as_str();
+        let settings = text.and_then(|text| serde_json::from_str(text).ok());
+        if let Some((settings, labels)) = settings.zip(app.get_mut("labels")) {
+            labels.as_object_mut().map(|labels| labels.remove(label));
+            if app[key].is_null() {
+                app[key] = settings;
+            }
+        }
+    }
+}
+
 /// What a user would write: no status, and each setting in one spelling. With two spellings, an
 /// edit of one would contradict the other.
 pub(super) fn definition(mut app: Value) -> Value {
+    lift_labels(&mut app);
+    // `instances` is the number that the load needs now. Sending back its 0 would suspend the app.
+    if let Some(defined) = app.pointer("/tepui/autoscale/definedInstances").cloned() {
+        app["instances"] = defined;
+    }
     let has_mappings = app.pointer("/container/portMappings").is_some();
     let docker = app.pointer_mut("/container/docker");
     if let Some(docker) = docker.and_then(Value::as_object_mut) {

@@ -8,6 +8,7 @@ use crate::answer::{Context, Given, Refusal};
 use crate::model::{Cluster, Framework, FrameworkState};
 use crate::query::start;
 use crate::text::ended;
+use crate::time::Moment;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -211,6 +212,7 @@ pub(crate) struct Connection<'a> {
     scheduler: Scheduler,
     framework: &'a Framework,
     cluster: &'a Cluster,
+    now: Moment,
     /// The replies that the handler has not read yet.
     replies: &'a [Result<Reply, String>],
 }
@@ -235,6 +237,7 @@ impl<'a> Connection<'a> {
             },
             framework,
             cluster: context.cluster,
+            now: context.request.now,
             replies: match context.request.given {
                 Some(Given::Replies(replies)) => replies,
                 _ => &[],
@@ -252,6 +255,10 @@ impl<'a> Connection<'a> {
 
     pub const fn cluster(&self) -> &'a Cluster {
         self.cluster
+    }
+
+    pub const fn now(&self) -> Moment {
+        self.now
     }
 
     /// Leaves out the reply to one call that the handler has sent to another scheduler.

@@ -25,8 +25,12 @@ pub(crate) fn definitions(
         return Err(super::connection::unreadable().into());
     };
     let total = reply.total.unwrap_or(offset.saturating_add(listed.len()));
-    let items = listed.into_iter().map(|one| match api {
-        Api::Marathon => json!({ "progress": one["tepui"].clone(), "definition": definition(one) }),
+    let items = listed.into_iter().map(|mut one| match api {
+        Api::Marathon => {
+            // A rehearsal begins with the number of instances that the load needs now.
+            let progress = one.get_mut("tepui").map(Value::take);
+            json!({ "progress": progress, "definition": definition(one) })
+        }
         Api::Chronos => json!({ "definition": one }),
     });
     Ok(wanted.rows(to.scheduler(), items.collect(), total))

@@ -1,9 +1,9 @@
 //! Deployments that are under way, from Marathon's API.
 
-use super::{App, Connection, Progress, Rows, Stop};
+use super::{App, Connection, Progress, Rollout, Rows, Stop};
 use crate::query::start;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const DEPLOYMENTS: &str = "/v2/deployments?embed=tepui";
 
@@ -56,6 +56,8 @@ pub(super) struct Action {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Step {
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     pub apps: Vec<StepApp>,
 }
 
@@ -70,6 +72,8 @@ pub struct StepApp {
     pub serving: u32,
     pub outdated: u32,
     pub why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
 }
 
 impl StepApp {
@@ -99,6 +103,30 @@ impl Deployment {
             0 | 1 => self.purpose.clone(),
             count => format!("{}, step {} of {count}", self.purpose, self.step),
         }
+    }
+
+    /// Whether an app of its current step is in this phase of a rollout.
+    #[must_use]
+    pub fn has_phase(&self, phase: &str) -> bool {
+        let mut rollouts = self.current.apps.iter().flat_map(|app| &app.rollout);
+        rollouts.any(|rollout| rollout.phase == phase)
+    }
+
+    /// As in `the deployment of /shop/web`.
+    pub(super) fn subject(&self) -> String {
+        match &self.apps[..] {
+            [app] => format!("the deployment of {app}"),
+            apps => format!("the deployment of {} apps", apps.len()),
+        }
+    }
+
+    /// Its apps, without those that it removes.
+    pub(super) fn remaining(&self) -> impl Iterator<Item = String> {
+        let actions = self.steps.iter().flat_map(|step| &step.actions);
+        let removals = actions.filter(|one| one.action == "StopApplication");
+        let removed: BTreeSet<&String> = removals.map(|one| &one.app).collect();
+        let apps = self.apps.iter();
+        apps.filter(move |app| !removed.contains(app)).cloned()
     }
 
     /// Bounds what the scheduler has sent, and names its purpose.

@@ -54,6 +54,17 @@ fn volume(volume: &Value) -> String {
     }
 }
 
+/// As in `canaries 1, deadlineSeconds 120`.
+fn keys(settings: &Value) -> String {
+    let all = settings.as_object().into_iter().flatten();
+    let all = all.filter(|(_, value)| !value.is_null());
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
+    joined(
+        all.map(|(key, value)| format!("{key} {}", text(value))),
+        ", ",
+    )
+}
+
 fn secrets(definition: &Value) -> String {
     let all = definition["secrets"].as_object().into_iter().flatten();
     joined(all.map(|(_, secret)| word(&secret["source"])), ", ")
@@ -83,6 +94,9 @@ impl AppDetail {
             ("image", word(&container["docker"]["image"])),
             ("service ports", joined(ports.into_iter(), ", ")),
             ("health checks", each(&app["healthChecks"], health_check)),
+            ("rollout", keys(&app["rollout"])),
+            ("autoscale", keys(&app["autoscale"])),
+            ("limits", keys(&app["resourceLimits"])),
             ("constraints", each(&app["constraints"], constraint)),
             ("volumes", each(&container["volumes"], volume)),
             ("starts after", each(&app["dependencies"], word)),

@@ -3,7 +3,7 @@
 use super::{Api, App, Calls, Connection, Job, Rows, Stop, Wanted, apps, counted, instant, jobs};
 use crate::answer::{Context, Refusal};
 use crate::faults::notes::APP_HINT;
-use crate::faults::{self, APP_FAILS, APP_SHORT, Fault, JOB_FAILED};
+use crate::faults::{self, APP_FAILS, APP_SETBACK, APP_SHORT, Fault, JOB_FAILED};
 use crate::query::start;
 use crate::rights::{Object, Verb};
 use crate::text::shortened;
@@ -11,7 +11,7 @@ use crate::time::{MINUTE, Moment};
 use crate::view::Overview;
 
 /// The value of `status` for apps that may need an operator.
-pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded";
+pub const TROUBLED_APPS: &str = "waiting,delayed,deploying,degraded,setback";
 
 /// The value of `status` for jobs that may need an operator.
 pub const TROUBLED_JOBS: &str = "failure,missed";
@@ -132,7 +132,9 @@ impl Rows<App> {
         let found = self.items.iter().filter_map(|app| {
             let (id, status) = (start(&app.id, 100), start(&app.progress.status, 20));
             let since = instant(&app.version).filter(|_| status == "deploying");
-            if since.is_some_and(|since| now.since(since) < DEPLOYING_MAX) {
+            // One that runs or is suspended is only listed for its setback.
+            let is_settled = ["running", "suspended"].contains(&status);
+            if is_settled || since.is_some_and(|since| now.since(since) < DEPLOYING_MAX) {
                 return None;
             }
             let why = app.progress.why.clone().unwrap_or_else(|| app.summary());
@@ -148,6 +150,16 @@ impl Rows<App> {
         let rest = (APP_SHORT, "apps", "with missing instances");
         view.faults
             .extend(listed(found.collect(), self.unread(), rest));
+        let setbacks = self.items.iter().filter_map(|app| {
+            let setback = app.progress.setback.as_ref()?;
+            let text = format!("The last deployment of {} {}", app.id, setback.text());
+            setback.needs_attention().then(|| Fault {
+                since: Some(setback.at),
+                ..warning(APP_SETBACK, &text, &app.id)
+            })
+        });
+        let rest = (APP_SETBACK, "apps", "whose last deployment failed");
+        view.faults.extend(listed(setbacks.collect(), 0, rest));
         let hints = self
             .hints
             .iter()

@@ -5,6 +5,7 @@ mod data;
 mod forms;
 mod html;
 mod rights;
+mod rollouts;
 mod schedulers;
 
 use tepui_page::model::Cluster;

@@ -11,7 +11,7 @@ use tepui_page::schedulers::{Call, Graph, Reply, instant};
 use tepui_page::time::Moment;
 use tepui_page::{Answer, Given, Need, Response};
 
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 17] = [
     "/ui/apps",
     "/ui/apps/shop%2Fsearch",
     "/ui/deployments",
@@ -25,6 +25,10 @@ const PAGES: [&str; 13] = [
     "/ui/graph",
     "/ui/define/job?job=export",
     "/ui/change?do=delete-job&job=export",
+    "/ui/apps/shop%2Fdb",
+    "/ui/apps/shop%2Fadmin",
+    "/ui/change?do=destroy&app=/shop/db",
+    "/ui/define/app?app=/shop/admin",
 ];
 
 const REVERT: &str = "/ui/change?do=revert&app=/shop/web&version=2026-12-09T09:30:00.000Z";
@@ -52,16 +56,16 @@ pub fn exchange(
     panic!("{} has no end", asked.address)
 }
 
-fn send(asked: Asked<'_>) -> (Response, Vec<Call>) {
+pub fn send(asked: Asked<'_>) -> (Response, Vec<Call>) {
     exchange(asked, &sample::cluster(Size::Well), sample::reply)
 }
 
-fn encoded(text: &str) -> String {
+pub fn encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
 /// What a browser sends for the hidden fields of a page.
-fn hidden(page: &Response) -> String {
+pub fn hidden(page: &Response) -> String {
     let tags = read(&text(page));
     let fields = tags.iter().filter(|tag| tag.get("type") == "hidden");
     let fields = fields.map(|tag| format!("{}={}&", tag.get("name"), encoded(tag.get("value"))));
@@ -76,6 +80,10 @@ fn pages_show_what_the_scheduler_reports() {
         ("/ui/apps/shop%2Fsearch", "status 500"),
         ("/ui/apps/shop%2Fweb", "href=\"http://agent-0001:31007/\""),
         ("/ui/apps/shop%2Fweb", "version=2026-12-09T09:30:00.000Z"),
+        ("/ui/apps/shop%2Fdb", "data (100 MiB) on agent-0000"),
+        ("/ui/apps/shop%2Fdb", "failed, and was reverted"),
+        ("/ui/apps/shop%2Fadmin", "Sleeping"),
+        ("/ui/deployments", "do=pause&amp;app=%2Fshop%2Fsearch"),
         ("/ui/deployments", "step 1 of 2"),
         ("/ui/jobs", "2026-12-18T01:30:00Z"),
         ("/ui/jobs/report", "exit status 3"),

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::time::Duration;
-use tepui_page::schedulers::{AppDetail, Change, Done, Planned};
+use tepui_page::schedulers::{AppDetail, Change, DEFINITION_KINDS, Done, Planned};
 
 /// Flags of every change of an app or a job.
 #[derive(Clone, Debug, Default, Args)]
@@ -35,6 +35,14 @@ pub struct Patience {
     /// Replace a deployment of the same app that is under way.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+/// Flags that limit the wait for a change.
+#[derive(Clone, Copy, Debug, Default, Args)]
+#[command(next_help_heading = "Change")]
+pub struct Waiting {
     /// Return once the scheduler has accepted the change.
     #[arg(long)]
     no_wait: bool,
@@ -88,8 +96,48 @@ pub struct Destroy {
     /// The name is that of a job.
     #[arg(long)]
     job: bool,
+    /// Delete the app's persistent volumes, also if its scheduler would keep them for a while.
+    #[arg(long, conflicts_with = "job")]
+    wipe: bool,
     #[command(flatten)]
     pub of: OfApp,
+}
+
+/// Flags of `tepui pause`, and of other changes of a deployment that is under way.
+#[derive(Clone, Debug, Default, Args)]
+pub struct OfDeployment {
+    /// The whole id of an app, a pod or a group, or the id of the deployment.
+    #[arg(value_name = "ID")]
+    name: String,
+    #[command(flatten)]
+    pub common: Common,
+}
+
+/// Flags of `tepui resume`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Resume {
+    #[command(flatten)]
+    pub of: OfDeployment,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+/// Flags of `tepui promote`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Promote {
+    /// Promote also if not all canaries serve.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    pub then: Resume,
+}
+
+/// Flags of `tepui schema`.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Schema {
+    /// Only for this kind of definition [default: the keys of a file decide].
+    #[arg(value_parser = DEFINITION_KINDS)]
+    pub kind: Option<String>,
 }
 
 /// Flags of changes of one job.
@@ -153,9 +201,37 @@ pub fn destroy(session: &mut Session<'_, '_>, flags: &Destroy) -> Result<(), Fai
     let name = flags.of.app.clone();
     let change = match flags.job {
         true => Change::DeleteJob { job: name },
-        false => Change::Destroy { app: name },
+        false => Change::Destroy {
+            app: name,
+            wipe: flags.wipe,
+        },
     };
     of_app(session, &flags.of, &change)
+}
+
+pub fn promote(session: &mut Session<'_, '_>, flags: &Promote) -> Result<(), Failure> {
+    let (app, early) = (flags.then.of.name.clone(), flags.force);
+    go_on(session, &flags.then, &Change::Promote { app, early })
+}
+
+pub fn pause(session: &mut Session<'_, '_>, flags: &OfDeployment) -> Result<(), Failure> {
+    let app = flags.name.clone();
+    make(session, &Change::Pause { app }, &flags.common, false).map(drop)
+}
+
+pub fn resume(session: &mut Session<'_, '_>, flags: &Resume) -> Result<(), Failure> {
+    let app = flags.of.name.clone();
+    go_on(session, flags, &Change::Resume { app })
+}
+
+fn go_on(session: &mut Session<'_, '_>, flags: &Resume, change: &Change) -> Result<(), Failure> {
+    let (force, waiting) = (false, flags.waiting);
+    deploy(
+        session,
+        change,
+        &flags.of.common,
+        Patience { force, waiting },
+    )
 }
 
 pub fn of_job(
@@ -176,10 +252,10 @@ fn deploy(
     session: &mut Session<'_, '_>,
     change: &Change,
     common: &Common,
-    patience: Patience,
+    Patience { force, waiting }: Patience,
 ) -> Result<(), Failure> {
-    match make(session, change, common, patience.force)? {
-        Some(done) if !patience.no_wait => wait::deployment(session, &common.of, &done, patience),
+    match make(session, change, common, force)? {
+        Some(done) if !waiting.no_wait => wait::deployment(session, &common.of, &done, waiting),
         _ => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 //! `tepui run`: a definition from a file, a job that exists, or one command.
 
-use super::{Common, Patience, deploy, make, report, send, wait};
+use super::{Common, Patience, Waiting, deploy, make, report, send, wait};
 use crate::failure::{Failure, code};
 use crate::files;
 use crate::session::{API, Session, encoded};
@@ -12,7 +12,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use tepui_core::access::covers;
 use tepui_http::secure;
-use tepui_page::schedulers::{Change, Done};
+use tepui_page::schedulers::{Change, Done, Planned, read_yaml};
 use tepui_security::api::{self, Whoami};
 
 /// The most bytes of a definition. Masters accept no longer requests.
@@ -25,8 +25,8 @@ const ERROR_BYTES_MAX: u64 = 1 << 20;
 #[derive(Clone, Debug, Default, Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["file", "job", "words"])))]
 pub struct Flags {
-    /// JSON with Marathon's definition of an app or a group, or with Chronos' definition of a job.
-    /// One that exists is replaced. /dev/stdin reads standard input.
+    /// JSON or YAML with definitions of apps, pods, groups or jobs. They are deployed in their
+    /// order, and one that exists is replaced. - reads standard input.
     file: Option<PathBuf>,
     /// Run this job now, show its output, and end with its exit code.
     #[arg(long, value_name = "NAME")]
@@ -52,17 +52,30 @@ pub struct Flags {
 
 pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     match (&flags.file, &flags.job) {
-        (Some(file), _) => {
-            let change = with_user(read(file)?, flags);
-            let common = Common {
-                source: Some(file.display().to_string()),
-                ..flags.common.clone()
-            };
-            deploy(session, &change, &common, flags.patience)
-        }
-        (None, Some(job)) => run_job(session, job, &flags.common, flags.patience),
+        (Some(file), _) => run_file(session, file, flags),
+        (None, Some(job)) => run_job(session, job, &flags.common, flags.patience.waiting),
         (None, None) => once(session, flags),
     }
+}
+
+/// Ends at the first definition that fails.
+fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result<(), Failure> {
+    let changes = read(file)?.into_iter().map(|one| with_user(one, flags));
+    let changes: Vec<Change> = changes.collect();
+    let common = Common {
+        source: Some(file.display().to_string()),
+        ..flags.common.clone()
+    };
+    // A mistake in a later definition must not leave half of the file deployed.
+    for later in &changes[1..] {
+        let beside = json!({ "force": flags.patience.force, "dry_run": true });
+        send::<Planned>(session, later, &common.of, beside).map_err(|failure| {
+            let name = session.shown(later.name());
+            Failure::new(failure.code, format!("{name}: {}", failure.message))
+        })?;
+    }
+    let mut changes = changes.iter();
+    changes.try_for_each(|change| deploy(session, change, &common, flags.patience))
 }
 
 fn with_user(mut change: Change, flags: &Flags) -> Change {
@@ -71,7 +84,9 @@ fn with_user(mut change: Change, flags: &Flags) -> Change {
     };
     match &mut change {
         Change::PutJob { definition } => definition["runAsUser"] = json!(user),
-        Change::PutApp { definition } => definition["user"] = json!(user),
+        Change::PutApp { definition } | Change::PutPod { definition } => {
+            definition["user"] = json!(user);
+        }
         Change::PutGroup { definition } => set_user_of_apps(definition, user),
         _ => unreachable!("only a definition has a user"),
     }
@@ -80,34 +95,44 @@ fn with_user(mut change: Change, flags: &Flags) -> Change {
 
 /// Values of other types are left for the scheduler, which names them.
 fn set_user_of_apps(group: &mut Value, user: &str) {
-    for key in ["apps", "groups"] {
+    for key in ["apps", "pods", "groups"] {
         let members = group.get_mut(key).and_then(Value::as_array_mut);
         for member in members.into_iter().flatten().filter(|one| one.is_object()) {
             match key {
-                "apps" => member["user"] = json!(user),
+                "apps" | "pods" => member["user"] = json!(user),
                 _ => set_user_of_apps(member, user),
             }
         }
     }
 }
 
-fn read(file: &Path) -> Result<Change, Failure> {
+/// At least one change.
+fn read(file: &Path) -> Result<Vec<Change>, Failure> {
     let invalid = |why: String| Failure::usage(format!("cannot read {}: {why}", file.display()));
     let mut bytes = Vec::new();
-    let opened = std::fs::File::open(file);
+    let opened = match std::fs::File::open(file) {
+        Err(_) if file == "-" => Ok(Box::new(std::io::stdin()) as Box<dyn Read>),
+        opened => opened.map(|file| Box::new(file) as Box<dyn Read>),
+    };
     let read = opened.and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     if read.map_err(|error| invalid(error.to_string()))? as u64 == FILE_BYTES_MAX {
         return Err(invalid(
             "it has 1 MiB or more; post it to the scheduler's API".into(),
         ));
     }
-    let definition = tepui_base::json_file::parse(&bytes).map_err(invalid)?;
-    match (definition.get("id"), definition.get("name")) {
-        (Some(_), _) => Ok(Change::put_app_or_group(definition)),
-        (None, Some(_)) => Ok(Change::PutJob { definition }),
-        (None, None) => Err(invalid(
-            "an app or a group needs an \"id\", a job a \"name\"".into(),
-        )),
+    let documents = tepui_base::json_file::parse_or(&bytes, read_yaml).map_err(invalid)?;
+    let definitions = documents.into_iter().flat_map(|document| match document {
+        Value::Array(several) => several,
+        one => vec![one],
+    });
+    let changes: Vec<_> = definitions.map(Change::of_definition).collect();
+    let rule = "an app, a pod or a group needs an \"id\", a job a \"name\"";
+    match changes.iter().position(Option::is_none) {
+        None if !changes.is_empty() => Ok(changes.into_iter().flatten().collect()),
+        Some(index) if changes.len() > 1 => {
+            Err(invalid(format!("definition {}: {rule}", index + 1)))
+        }
+        _ => Err(invalid(rule.into())),
     }
 }
 
@@ -160,7 +185,12 @@ fn once(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
     let start = Change::RunJob { job: job.clone() };
     let ended = send(session, &start, of, json!({})).and_then(|done: Done| {
         session.hint(format_args!("{}", session.shown(&done.done)));
-        follow(session, (&job, &done), &flags.common, flags.patience)
+        follow(
+            session,
+            (&job, &done),
+            &flags.common,
+            flags.patience.waiting,
+        )
     });
     // After --timeout the run goes on, as the flag promises.
     if ended
@@ -179,11 +209,11 @@ fn run_job(
     session: &mut Session<'_, '_>,
     job: &str,
     common: &Common,
-    patience: Patience,
+    waiting: Waiting,
 ) -> Result<(), Failure> {
     let change = Change::RunJob { job: job.into() };
     match make(session, &change, common, false)? {
-        Some(done) if !patience.no_wait => follow(session, (job, &done), common, patience),
+        Some(done) if !waiting.no_wait => follow(session, (job, &done), common, waiting),
         _ => Ok(()),
     }
 }
@@ -193,9 +223,9 @@ fn follow(
     session: &mut Session<'_, '_>,
     started: (&str, &Done),
     common: &Common,
-    patience: Patience,
+    waiting: Waiting,
 ) -> Result<(), Failure> {
-    let (run, framework) = wait::run(session, &common.of, started, patience)?;
+    let (run, framework) = wait::run(session, &common.of, started, waiting)?;
     let last = run.attempts.last();
     if common.consent.json {
         report(session, common.consent, &run, "")?;

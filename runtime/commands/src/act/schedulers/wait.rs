@@ -1,13 +1,13 @@
 //! Waits for a deployment or a run, and reports progress on standard error.
 
-use super::Patience;
+use super::Waiting;
 use crate::failure::{Failure, code};
 use crate::session::{Session, encoded};
 use crate::text::command;
 use crate::things::schedulers::Scheduler;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tepui_page::schedulers::{AppDetail, Deployment, Done, JobDetail, Rows, Run};
+use tepui_page::schedulers::{AppDetail, Deployment, Done, JobDetail, Rollout, Rows, Run, Setback};
 use tepui_page::time::{Moment, SECOND};
 
 /// The time between two questions.
@@ -35,11 +35,11 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(now: Moment, patience: Patience) -> Watch {
+    fn new(now: Moment, waiting: Waiting) -> Watch {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let end = |time| Moment(now.0.saturating_add(millis(time)));
         Watch {
-            end: patience.timeout.map(end),
+            end: waiting.timeout.map(end),
             progress: String::new(),
             why: String::new(),
             why_at: Moment(now.0 + QUIET),
@@ -103,35 +103,30 @@ pub fn deployment(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
     done: &Done,
-    patience: Patience,
+    waiting: Waiting,
 ) -> Result<(), Failure> {
     let Some(id) = &done.deployment else {
         return Ok(());
     };
-    let mut watch = Watch::new(session.now(), patience);
-    let path = format!("deployments?id={}&{}", encoded(id), of.query());
-    while let Some(one) = watch
-        .read::<Rows<Deployment>>(session, &path)?
-        .items
-        .first()
-    {
-        let apps = one.current.apps.iter().take(NAMED);
-        let apps = apps.map(|app| format!("{}: {}", app.id, app.summary()));
-        let apps = apps.collect::<Vec<_>>().join("; ");
-        let progress = match one.step_count {
-            0 | 1 => apps,
-            count => format!("Step {} of {count}. {apps}", one.step),
-        };
-        let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
-        watch.show(session, progress, why);
-        watch.pause(session)?;
+    let mut watch = Watch::new(session.now(), waiting);
+    if let Some(app) = until_ended(session, of, id, &mut watch)? {
+        let [promote, back] = ["promote", "rollback"].map(|verb| of.command(verb, &app));
+        let text = format!("The canaries serve. Go on with `{promote}`, or back with `{back}`.");
+        session.hint(format_args!("{}", session.shown(&text)));
+        return Ok(());
     }
-    // The scheduler does not store how a deployment ended, so the apps must show it.
-    for id in &done.apps {
-        let AppDetail { app, .. } = watch.read(session, &of.path("apps", id))?;
+    // The scheduler stores how a deployment ended only in its apps, and only if it did not succeed.
+    for name in &done.apps {
+        let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
+        let setback = app.progress.setback.as_ref();
+        if let Some(setback) = setback.filter(|setback| setback.deployment_id == *id) {
+            return Err(outcome(session, of, (name, setback), &mut watch)?);
+        }
         let is_replaced = done.version.as_ref().is_some_and(|own| app.version > *own);
-        let is_short = !app.progress.every_agent && app.progress.serving < app.instances;
-        let state = session.shown(&format!("{id}: {}", app.summary()));
+        // The load can have raised the number a moment ago.
+        let is_fixed = !app.progress.every_agent && app.progress.autoscale.is_none();
+        let is_short = is_fixed && app.progress.serving < app.instances;
+        let state = session.shown(&format!("{name}: {}", app.summary()));
         let problem = match () {
             () if is_replaced => "a later change has replaced this one",
             () if is_short => "the deployment has ended, but instances are missing",
@@ -140,10 +135,74 @@ pub fn deployment(
                 continue;
             }
         };
-        let text = format!("{problem} ({state}): see `{}`", command(&["apps", id]));
+        let text = format!("{problem} ({state}): see `{}`", of.command("apps", name));
         return Err(Failure::new(code::FAILED, text));
     }
     Ok(())
+}
+
+/// Returns early, with the id of an app, if nothing more happens without a promotion.
+fn until_ended(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    id: &str,
+    watch: &mut Watch,
+) -> Result<Option<String>, Failure> {
+    let path = format!("deployments?id={}&{}", encoded(id), of.query());
+    loop {
+        let rows: Rows<Deployment> = watch.read(session, &path)?;
+        let Some(one) = rows.items.first() else {
+            return Ok(None);
+        };
+        let apps = one.current.apps.iter().take(NAMED).map(|app| {
+            let rollout = app.rollout.as_ref().filter(|one| one.phase != "rolling");
+            let stage = rollout.map(|rollout| format!(" ({})", rollout.stage()));
+            format!("{}: {}{}", app.id, app.summary(), stage.unwrap_or_default())
+        });
+        let apps = apps.collect::<Vec<_>>().join("; ");
+        let progress = match one.step_count {
+            0 | 1 => apps,
+            count => format!("Step {} of {count}. {apps}", one.step),
+        };
+        let why = one.current.apps.iter().find_map(|app| app.why.as_deref());
+        watch.show(session, progress, why);
+        let mut apps = one.current.apps.iter();
+        let held = apps.find(|app| app.rollout.iter().any(Rollout::needs_promotion));
+        // Other apps of the step can still fail it.
+        if let Some(app) = held.filter(|_| !one.has_phase("canaries") && !one.has_phase("rolling"))
+        {
+            return Ok(Some(app.id.clone()));
+        }
+        watch.pause(session)?;
+    }
+}
+
+/// How the command ends after a deployment that did not succeed. Waits for a return.
+fn outcome(
+    session: &mut Session<'_, '_>,
+    of: &Scheduler,
+    (name, setback): (&str, &Setback),
+    watch: &mut Watch,
+) -> Result<Failure, Failure> {
+    let (mut code, mut text) = (code::FAILED, setback.text());
+    let successor = setback.successor_id.as_ref();
+    if let Some(id) = successor.filter(|_| setback.outcome == "reverted") {
+        session.hint(format_args!(
+            "The deployment has failed, and is being reverted."
+        ));
+        until_ended(session, of, id, watch)?;
+        let AppDetail { app, .. } = watch.read(session, &of.path("apps", name))?;
+        match app.progress.setback.as_ref() {
+            Some(last) if last.deployment_id == *id => {
+                text += &format!(" The return {}", last.text());
+            }
+            _ => code = code::REVERTED,
+        }
+        text += &format!(" Now {}.", app.summary());
+    }
+    let see = of.command("apps", name);
+    let text = format!("the deployment of {name} {text} See `{see}`");
+    Ok(Failure::new(code, session.shown(&text)))
 }
 
 /// Returns the run once it has ended, and the id of its scheduler's framework.
@@ -151,9 +210,9 @@ pub fn run(
     session: &mut Session<'_, '_>,
     of: &Scheduler,
     (job, done): (&str, &Done),
-    patience: Patience,
+    waiting: Waiting,
 ) -> Result<(Run, String), Failure> {
-    let mut watch = Watch::new(session.now(), patience);
+    let mut watch = Watch::new(session.now(), waiting);
     loop {
         let view: JobDetail = watch.read(session, &of.path("jobs", job))?;
         if let Some(run) = view.history.into_iter().find(|run| run.id == done.run) {

@@ -5,6 +5,7 @@ use crate::answer::{Answer, Context, Refusal};
 use crate::html as h;
 use crate::pages::{Button, Frame};
 use crate::rights::{Object, Verb};
+use crate::schedulers::volumes::{Removal, Volumes, persistent};
 use crate::schedulers::{self, Api, App, AppDetail, Deployment, Rows, StepApp, Wanted};
 use askama::Template;
 use askama::filters::Safe;
@@ -20,6 +21,7 @@ struct ListPage<'a> {
     links: Links<'a>,
     view: &'a Rows<App>,
     wanted: Wanted<'a>,
+    removals: Vec<Removal>,
     buttons: Vec<Button>,
 }
 
@@ -80,17 +82,32 @@ fn milli(amount: impl h::Plain<f64>) -> i64 {
 }
 
 impl Links<'_> {
-    fn of_deployment(&self, id: &str) -> Vec<Button> {
-        let button = |label, act| {
-            let parameters = [("do", act), ("deployment", id)];
-            self.button(
-                label,
-                (Verb::UpdateApps, &Object::All),
-                &["change"],
-                &parameters,
-            )
+    fn of_deployment(&self, one: &Deployment) -> Vec<Button> {
+        let button = |label, act, key, name: &str, object: &Object| {
+            let (right, parameters) = ((Verb::UpdateApps, object), [("do", act), (key, name)]);
+            self.button(label, right, &["change"], &parameters)
         };
-        vec![button("Roll back…", "rollback"), button("Stop…", "cancel")]
+        let app = one.apps.first().map_or("", String::as_str);
+        let of_app = |label, act| button(label, act, "app", app, &Object::App(app.to_string()));
+        let of_all = |label, act| button(label, act, "deployment", &one.id, &Object::All);
+        let promote = one.has_phase("awaitingPromotion");
+        let mut buttons = Vec::from_iter(promote.then(|| of_app("Promote…", "promote")));
+        buttons.push(match one.current.paused {
+            true => of_app("Resume…", "resume"),
+            false => of_app("Pause…", "pause"),
+        });
+        buttons.extend([of_all("Roll back…", "rollback"), of_all("Stop…", "cancel")]);
+        buttons
+    }
+
+    fn of_volumes(&self, app: &str, ids: &str) -> Vec<Button> {
+        let right = (Verb::UpdateApps, &Object::App(app.to_string()));
+        let buttons = [("Take back…", "take-back"), ("Delete…", "delete-volumes")];
+        let buttons = buttons.map(|(label, act)| {
+            let parameters = [("do", act), ("app", app), ("volumes", ids)];
+            self.button(label, right, &["change"], &parameters)
+        });
+        buttons.into()
     }
 }
 
@@ -144,6 +161,10 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             return Ok(crate::answer::json(200, &rows).into());
         }
         let view = schedulers::apps(to, &wanted)?;
+        let removals = match context.is_json || !wanted.status.is_empty() || wanted.offset > 0 {
+            true => Vec::new(),
+            false => Volumes::read(to)?.removals(wanted.name),
+        };
         let links = Links::new(context, &view.scheduler);
         let buttons = vec![
             links.button(
@@ -164,6 +185,7 @@ pub fn list(context: &Context<'_>) -> Result<Answer, Refusal> {
             links,
             view: &view,
             wanted,
+            removals,
             buttons,
         })?)
     })
@@ -174,6 +196,9 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         let mut view = schedulers::app(to, context.name(0))?;
         if !context.is_json || context.parameters.get("changes") == "true" {
             schedulers::describe_versions(to, &mut view)?;
+            if !persistent(&view.definition).is_empty() {
+                view.volumes = Volumes::read(to)?.of_app(&view.app.id);
+            }
         }
         let links = Links::new(context, &view.scheduler);
         let (id, object) = (view.app.id.as_str(), Object::App(view.app.id.clone()));
@@ -186,7 +211,7 @@ pub fn one(context: &Context<'_>) -> Result<Answer, Refusal> {
         if view.app.progress.status == "delayed" {
             buttons.push(change("Try now…", "reset-delay", ""));
         }
-        if view.app.instances > 0 {
+        if view.app.instances > 0 || view.app.word() == "sleeping" {
             buttons.push(change("Restart…", "restart", ""));
             buttons.push(change("Suspend…", "scale", "0"));
         }

@@ -45,7 +45,8 @@ fn from_form(context: &Context<'_>) -> Result<(Change, Sent), serde_json::Error>
     let mut fields = Map::new();
     for (name, text) in context.parameters.iter() {
         let value = match name {
-            "do" | "app" | "job" | "version" | "deployment" => text.into(),
+            "do" | "app" | "job" | "version" | "deployment" | "volumes" => text.into(),
+            "wipe" | "early" => (text == "true").into(),
             "instances" => text.trim().parse::<u32>().map_or(text.into(), Value::from),
             "definition" => serde_json::from_str(text)?,
             _ => continue,
@@ -113,6 +114,8 @@ pub(super) fn page(links: &Links<'_>, change: &Change, may_be_absent: bool) -> S
         (Change::Rollback { .. } | Change::Cancel { .. }, _) => {
             links.address(&["deployments"], &[])
         }
+        // The app may not exist.
+        (Change::TakeBack { .. } | Change::DeleteVolumes { .. }, _) => links.address(&[list], &[]),
         (Change::PutGroup { .. }, _) => links.address(&[list], &[("q", name)]),
         (Change::RunJob { .. }, _) => links.address(&[list, name], &[]),
         _ if may_be_absent => links.address(&[list], &[]),

@@ -1,14 +1,27 @@
 //! Changes of apps. Their effects come from a dry run by the scheduler.
 
-use super::{Change, NAMED, Plan, REPLACES};
+use super::{Change, NAMED, Plan, REPLACES, rollout, volumes};
 use crate::answer::Refusal;
 use crate::html as h;
-use crate::schedulers::apps::{absolute, definition, definition_at, found, path, unknown};
+use crate::schedulers::apps::{
+    absolute, definition, definition_at, found, lift_labels, path, unknown,
+};
 use crate::schedulers::deployments::{Action, Actions};
+use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+
+/// Settings inside others that are absent unless a definition has them.
+const INNER_WITHOUT_DEFAULT: [(&str, &[&str]); 3] = [
+    (
+        "rollout",
+        &["deadlineSeconds", "canaries", "autoPromoteSeconds"],
+    ),
+    ("autoscale", &["cpu", "requestsPerSecond"]),
+    ("resourceLimits", &["cpus", "mem"]),
+];
 
 #[derive(Deserialize)]
 struct DryRun {
@@ -30,6 +43,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         Change::Scale { instances, .. } => put(own.clone(), &json!({ "instances": instances })),
         Change::Revert { version, .. } => put(own.clone(), &json!({ "version": version })),
         Change::Restart { .. } => Call::new("POST", format!("{own}/restart"), None),
+        Change::Destroy { wipe: true, .. } => Call::new("DELETE", format!("{own}?wipe=true"), None),
         Change::Destroy { .. } => Call::new("DELETE", own.clone(), None),
         Change::ResetDelay { .. } => return Ok(reset_delay(&id)),
         _ => return of_deployment(change, to),
@@ -40,7 +54,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     };
     let current = match change {
         Change::PutGroup { .. } => format!("{}?embed=group.groups", path("groups", &id)),
-        _ => own,
+        _ => format!("{own}?embed=tepui"),
     };
     let [current, running, forced] = to.ask([
         Call::get(current),
@@ -62,26 +76,79 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
         return Err(Refusal::Invalid(text).into());
     }
     let call = with(if is_locked { "true" } else { "false" }, "");
+    let change = &comparable(change, current.as_ref());
     let mut plan = describe(change, &id, current.as_ref(), call);
     plan.warn(&forced.parse::<Value>()?["tepui"]["hints"]);
     if is_locked {
         plan.say("A deployment is under way. It ends where it is, and this one takes over.");
     }
     let current = current.unwrap_or_default();
-    if let Change::Revert { version, .. } = change {
-        let earlier = definition_at(to, &id, version)?;
-        plan.say_all_differences(&definition(current.clone()), &earlier);
-        let same = Change::PutApp {
-            definition: earlier,
-        };
-        say_steps(&mut plan, forced, &same, &current)?;
-    } else {
-        say_steps(&mut plan, forced, change, &current)?;
-        super::fit::of_app(&mut plan, to, change, (&current, replaces(forced)?));
-    }
+    say_effects(&mut plan, to, change, (&current, forced))?;
     plan.planned.only_adds &= !is_locked && plan.planned.preview.ends == 0;
     plan.expect(&(current["version"].as_str(), is_locked));
     Ok(plan)
+}
+
+/// `current` is the app that the change names, or null.
+fn say_effects(
+    plan: &mut Plan,
+    to: &mut Connection<'_>,
+    change: &Change,
+    (current, dry_run): (&Value, &Reply),
+) -> Result<(), Stop> {
+    let (id, old) = (absolute(change.name()), definition(current.clone()));
+    let mut reverted = None;
+    if let Change::Revert { version, .. } = change {
+        let definition = definition_at(to, &id, version)?;
+        plan.say_all_differences(&old, &definition);
+        reverted = Some(comparable(&Change::PutApp { definition }, Some(current)));
+    }
+    let same = reverted.as_ref().unwrap_or(change);
+    say_steps(plan, dry_run, same, current)?;
+    let replaces = replaces(dry_run)?;
+    match same {
+        Change::PutApp { definition } if replaces => {
+            volumes::say_resizing(plan, &old, definition);
+            rollout::say_course(plan, &id, definition);
+        }
+        Change::Restart { .. } => rollout::say_course(plan, &id, &old),
+        Change::Scale { instances: 1.., .. } if old["autoscale"].is_object() => {
+            plan.say("It scales by load, so this is only the number that it starts from.");
+        }
+        Change::Destroy { wipe, .. } if !persistent(&old).is_empty() => {
+            volumes::say_fate(plan, to, *wipe)?;
+        }
+        _ => {}
+    }
+    super::fit::of_app(plan, to, change, (current, replaces));
+    Ok(())
+}
+
+/// The change, with a definition that differs from `current` only where something changes.
+fn comparable(change: &Change, current: Option<&Value>) -> Change {
+    let mut change = change.clone();
+    let (Change::PutApp { definition: new }, Some(current)) = (&mut change, current) else {
+        return change;
+    };
+    lift_labels(new);
+    for (outer, keys) in INNER_WITHOUT_DEFAULT {
+        match new.get_mut(outer) {
+            Some(given) if *given == json!({}) => *given = Value::Null,
+            Some(Value::Object(given)) => {
+                for key in keys.iter().filter(|key| !current[outer][**key].is_null()) {
+                    given.entry(*key).or_insert(Value::Null);
+                }
+            }
+            _ => {}
+        }
+    }
+    // The scheduler keeps the number that the load needs, unless the file has another one now.
+    let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
+    let given = new["instances"].as_u64().unwrap_or(1);
+    if new["autoscale"].is_object() && defined == Some(given) {
+        new["instances"] = current["instances"].clone();
+    }
+    change
 }
 
 /// Whether a dry run replaces instances.
@@ -151,12 +218,16 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
             {
                 old[key] = current[key].clone();
             }
+            // Only a number that is neither the defined one nor the current one is a change.
+            if new["instances"] == current["instances"] {
+                old["instances"] = current["instances"].clone();
+            }
             plan.say(REPLACES);
             plan.say_differences(&old, new);
         }
         Change::Destroy { .. } => {
             plan.planned.preview.typed = Some(id.to_string());
-            plan.say("Its definition, its versions and its persistent volumes are removed.");
+            plan.say("Its definition and its versions are removed.");
         }
         _ => {}
     }
@@ -259,10 +330,7 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     let delete = |query: &str| Call::new("DELETE", format!("{own}{query}"), None);
     let [current, dry_run] = to.ask([Call::get(own.clone()), delete("?dryRun=true")])?;
     let current: Deployment = current.read()?;
-    let what = match &current.apps[..] {
-        [app] => format!("the deployment of {app}"),
-        apps => format!("the deployment of {} apps", apps.len()),
-    };
+    let what = current.subject();
     if matches!(change, Change::Cancel { .. }) {
         let mut plan = Plan::new(["Stop", "Stopped"], &what, delete("?force=true"));
         plan.say("The new definitions stay. Instances of the old ones are no longer replaced.");

@@ -3,6 +3,7 @@
 use super::{Change, Plan};
 use crate::act::fit::{NewTasks, Part, TASKS_MAX};
 use crate::model::{Amounts, Task, app_of};
+use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Connection, absolute, counted};
 use serde_json::Value;
 
@@ -27,8 +28,7 @@ pub(super) fn of_app(
     };
     rehearse(plan, to, arguments);
     // The arithmetic cannot place persistent volumes.
-    let volumes = app["container"]["volumes"].as_array().into_iter();
-    if volumes.flatten().any(|one| one["persistent"].is_object()) {
+    if !persistent(app).is_empty() {
         return;
     }
     let count = count.or(app["instances"].as_u64()).unwrap_or(1);

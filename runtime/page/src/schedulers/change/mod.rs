@@ -4,9 +4,12 @@ mod apps;
 mod fit;
 mod jobs;
 mod keys;
+mod rollout;
+mod volumes;
 
 use super::apps::absolute;
 use super::differences::{Difference, below, different_keys, is_within};
+use super::keys::Type;
 use super::{Api, Call, Connection, Stop};
 use crate::act::Preview;
 use crate::answer::{Context, Refusal};
@@ -20,8 +23,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const NAMED: usize = 10;
 
 /// Settings that are absent unless a definition has them.
-const WITHOUT_DEFAULT: [&str; 11] = [
+const WITHOUT_DEFAULT: [&str; 15] = [
     "args",
+    "autoscale",
+    "check",
     "cmd",
     "constraints",
     "container",
@@ -31,6 +36,8 @@ const WITHOUT_DEFAULT: [&str; 11] = [
     "fetch",
     "healthChecks",
     "labels",
+    "resourceLimits",
+    "rollout",
     "secrets",
 ];
 
@@ -43,6 +50,10 @@ const REPLACES: &str = "It exists already. Its whole definition is replaced, and
 pub enum Change {
     /// Create an app, or replace its whole definition.
     PutApp {
+        definition: Value,
+    },
+    /// Create a pod, or replace its whole definition.
+    PutPod {
         definition: Value,
     },
     /// Create a group of apps, or replace it.
@@ -66,6 +77,32 @@ pub enum Change {
     /// End all instances, and remove the app.
     Destroy {
         app: String,
+        /// Delete its volumes, also if the scheduler would keep them.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        wipe: bool,
+    },
+    /// Let a deployment go on after its canaries. As in the next two, `app` can also be a group or
+    /// the id of the deployment.
+    Promote {
+        app: String,
+        /// Also if not all canaries serve.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        early: bool,
+    },
+    Pause {
+        app: String,
+    },
+    Resume {
+        app: String,
+    },
+    /// Give volumes back to their app. As in the next one, commas separate their ids.
+    TakeBack {
+        app: String,
+        volumes: String,
+    },
+    DeleteVolumes {
+        app: String,
+        volumes: String,
     },
     /// End the delay after failures.
     ResetDelay {
@@ -138,7 +175,11 @@ pub struct Done {
 pub(crate) struct Plan {
     pub planned: Planned,
     call: Call,
+    /// Requests that follow `call`.
+    further: Vec<Call>,
     apps: Vec<String>,
+    /// The deployment that goes on, if the change starts none.
+    continued: Done,
 }
 
 impl Change {
@@ -148,12 +189,23 @@ impl Change {
         keys::ignored(self)
     }
 
-    /// A definition with `apps` or `groups` is that of a group.
+    /// A definition with `apps` or `groups` is that of a group, one with `containers` of a pod.
     #[must_use]
     pub fn put_app_or_group(definition: Value) -> Change {
-        match definition.get("apps").or(definition.get("groups")) {
-            Some(_) => Change::PutGroup { definition },
-            None => Change::PutApp { definition },
+        match Type::of_definition(|key| key == "id" || definition.get(key).is_some()) {
+            Type("group") => Change::PutGroup { definition },
+            Type("pod") => Change::PutPod { definition },
+            _ => Change::PutApp { definition },
+        }
+    }
+
+    /// The change that a file asks for. `None` if it has neither an id nor a job's name.
+    #[must_use]
+    pub fn of_definition(definition: Value) -> Option<Change> {
+        match (definition.get("id"), definition.get("name")) {
+            (Some(_), _) => Some(Change::put_app_or_group(definition)),
+            (None, Some(_)) => Some(Change::PutJob { definition }),
+            (None, None) => None,
         }
     }
 
@@ -194,14 +246,19 @@ impl Change {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Change::PutApp { definition } | Change::PutGroup { definition } => {
-                definition["id"].as_str().unwrap_or_default()
-            }
+            Change::PutApp { definition }
+            | Change::PutPod { definition }
+            | Change::PutGroup { definition } => definition["id"].as_str().unwrap_or_default(),
             Change::PutJob { definition } => definition["name"].as_str().unwrap_or_default(),
             Change::Scale { app, .. }
             | Change::Restart { app }
             | Change::Revert { app, .. }
-            | Change::Destroy { app }
+            | Change::Destroy { app, .. }
+            | Change::Promote { app, .. }
+            | Change::Pause { app }
+            | Change::Resume { app }
+            | Change::TakeBack { app, .. }
+            | Change::DeleteVolumes { app, .. }
             | Change::ResetDelay { app } => app,
             Change::Rollback { deployment } | Change::Cancel { deployment } => deployment,
             Change::RunJob { job }
@@ -232,9 +289,15 @@ impl Change {
             };
             return Err(Refusal::Invalid(format!("The {key} is missing.")).into());
         }
-        let mut plan = match self.api() {
-            Api::Marathon => apps::plan(self, to, may_force),
-            Api::Chronos => jobs::plan(self, to),
+        let mut plan = match self {
+            Change::Promote { .. } | Change::Pause { .. } | Change::Resume { .. } => {
+                rollout::plan(self, to)
+            }
+            Change::TakeBack { volumes, .. } | Change::DeleteVolumes { volumes, .. } => {
+                volumes::plan(self, volumes, to)
+            }
+            _ if self.api() == Api::Marathon => apps::plan(self, to, may_force),
+            _ => jobs::plan(self, to),
         }?;
         plan.planned.warning = keys::ignored(self);
         Ok(plan)
@@ -258,7 +321,9 @@ impl Plan {
                 ..Planned::default()
             },
             call,
+            further: Vec::new(),
             apps: Vec::new(),
+            continued: Done::default(),
         }
     }
 
@@ -322,17 +387,17 @@ impl Plan {
     /// Sends the change.
     pub fn carry_out(self, to: &mut Connection<'_>) -> Result<Done, Stop> {
         let done = self.call.done.clone().unwrap_or_default();
-        let [reply] = to.ask([self.call])?;
-        reply.check()?;
+        let replies = to.ask_all([vec![self.call], self.further].concat())?;
+        replies.iter().try_for_each(|reply| reply.check())?;
         // Several changes are answered without a body.
-        let body: Value = reply.parse().unwrap_or_default();
+        let body: Value = replies[0].parse().unwrap_or_default();
         let text = |key: &str| body[key].as_str().map(str::to_string);
         let deployment = text("deploymentId");
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
         Ok(Done {
             done,
-            deployment: deployment.or(first),
-            version: text("version"),
+            deployment: deployment.or(first).or(self.continued.deployment),
+            version: text("version").or(self.continued.version),
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
         })

@@ -130,6 +130,47 @@ const APP: &[Field] = &[
         "/upgradeStrategy/maximumOverCapacity",
         Number,
     ),
+    field(
+        ["deadline", "Upgrade fails after, s", "never"],
+        "/rollout/deadlineSeconds",
+        Number,
+    ),
+    field(["canaries", "Canaries", "0"], "/rollout/canaries", Number),
+    field(
+        ["promote", "Promote after, s", "by command"],
+        "/rollout/autoPromoteSeconds",
+        Number,
+    ),
+    field(
+        ["fewest", "Autoscale: fewest", "1; 0 sleeps"],
+        "/autoscale/minInstances",
+        Number,
+    ),
+    field(
+        ["most", "Autoscale: most", "off"],
+        "/autoscale/maxInstances",
+        Number,
+    ),
+    field(
+        ["load", "Wanted share of CPU", "e.g. 0.7"],
+        "/autoscale/cpu",
+        Number,
+    ),
+    field(
+        ["rate", "Wanted requests a second", "e.g. 50"],
+        "/autoscale/requestsPerSecond",
+        Number,
+    ),
+    field(
+        ["cpus-limit", "Limit of CPUs", "as requested"],
+        "/resourceLimits/cpus",
+        Number,
+    ),
+    field(
+        ["mem-limit", "Limit of memory, MiB", "as requested"],
+        "/resourceLimits/mem",
+        Number,
+    ),
 ];
 
 const JOB: &[Field] = &[

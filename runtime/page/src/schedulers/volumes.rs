@@ -1,0 +1,101 @@
+//! The persistent volumes of apps, also of those that were destroyed.
+
+use super::{Call, Connection, Stop};
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The most volumes on one page.
+const LISTED_MAX: usize = 100;
+
+/// The volumes of a scheduler.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Volumes {
+    /// How long those of a destroyed app are kept.
+    pub keep_seconds: f64,
+    pub volumes: Vec<Volume>,
+}
+
+/// All volumes of one instance.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    pub id: String,
+    #[serde(alias = "appId")]
+    pub app: String,
+    /// `used`, `idle`, `kept`, `replaced`, `creating` or `spare`.
+    pub state: String,
+    pub host: Option<String>,
+    #[serde(alias = "keptSince")]
+    pub kept_since: Option<Moment>,
+    #[serde(alias = "keptUntil")]
+    pub kept_until: Option<Moment>,
+    pub paths: Vec<VolumePath>,
+}
+
+/// One folder of a [`Volume`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumePath {
+    #[serde(alias = "containerPath")]
+    pub container_path: String,
+    #[serde(alias = "sizeMiB")]
+    pub size_mib: f64,
+}
+
+impl Volume {
+    /// As in `data (100 MiB) on host-7`.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let paths = self.paths.iter().take(10);
+        let paths = paths.map(|path| format!("{} ({} MiB)", path.container_path, path.size_mib));
+        let host = self.host.as_ref().map(|host| format!(" on {host}"));
+        paths.collect::<Vec<_>>().join(", ") + &host.unwrap_or_default()
+    }
+}
+
+/// The volumes that one removal of an app has left.
+pub(crate) struct Removal(pub Vec<Volume>);
+
+impl Removal {
+    pub fn ids(&self) -> String {
+        let ids = self.0.iter().map(|one| one.id.as_str());
+        ids.collect::<Vec<_>>().join(",")
+    }
+}
+
+impl Volumes {
+    pub fn read(to: &mut Connection<'_>) -> Result<Volumes, Stop> {
+        let [reply] = to.ask([Call::get("/v2/volumes".to_string())])?;
+        // A former release has no such route, and keeps no volume.
+        match reply.status {
+            404 => Ok(Volumes::default()),
+            _ => Ok(reply.read()?),
+        }
+    }
+
+    pub fn of_app(mut self, id: &str) -> Vec<Volume> {
+        self.volumes.retain(|one| one.app == id);
+        self.volumes.truncate(LISTED_MAX);
+        self.volumes
+    }
+
+    /// The kept volumes of apps whose ids have this part, the newest removal first.
+    pub fn removals(mut self, part: &str) -> Vec<Removal> {
+        let key = |one: &Volume| (std::cmp::Reverse(one.kept_since), one.app.clone());
+        (self.volumes).retain(|one| one.state == "kept" && one.app.contains(part));
+        self.volumes.sort_by_cached_key(key);
+        let removals = self.volumes.chunk_by(|a, b| key(a) == key(b));
+        let removals = removals.take(LISTED_MAX).map(|all| Removal(all.to_vec()));
+        removals.collect()
+    }
+}
+
+/// The settings of the persistent volumes in the definition of an app or a pod.
+pub(crate) fn persistent(definition: &Value) -> Vec<&Value> {
+    let lists = [&definition["container"]["volumes"], &definition["volumes"]];
+    let all = lists.into_iter().filter_map(Value::as_array).flatten();
+    let all = all.map(|volume| &volume["persistent"]);
+    all.filter(|settings| settings.is_object()).collect()
+}
