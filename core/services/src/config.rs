@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+use tepui_core::model::FrameworkInfo;
 use tepui_core::resources::Role;
 use tepui_workload::DefaultUser;
 
 /// The settings. Marathon's names for them are given in brackets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Config {
     /// The framework's role (`mesos_role`). Persistent volumes need another one than `*`.
     pub role: Role,
@@ -41,6 +42,13 @@ pub struct Config {
     /// For how long the volumes of a removed app can be taken back. Zero destroys them at once.
     #[serde(default)]
     pub keep_volumes: Duration,
+    /// The framework as it subscribes, to which the roles of groups are added. Without it, every
+    /// app uses the offers of every role.
+    #[serde(default)]
+    pub framework: Option<FrameworkInfo>,
+    /// Whether new top-level groups enforce their roles (`new_group_enforce_role`).
+    #[serde(default)]
+    pub new_groups_enforce_roles: bool,
 }
 
 impl Default for Config {
@@ -59,6 +67,8 @@ impl Default for Config {
             deployments_max: 20_000,
             user: DefaultUser::Framework,
             keep_volumes: Duration::ZERO,
+            framework: None,
+            new_groups_enforce_roles: false,
         }
     }
 }

@@ -27,6 +27,8 @@ pub const KEPT: &str = "kept:";
 pub const RESERVATION: &str = "reservation:";
 /// What one change replaced.
 pub const REVISION: &str = "revision:";
+/// The roles of groups that the framework needs.
+pub const ROLES: &str = "roles";
 /// The version from which an app's tasks are launched, and its last failure.
 pub const SERVICE: &str = "service:";
 /// The current step of a deployment, unless it is the first.

@@ -11,6 +11,9 @@
 //!   continues an upgrade from the stored tasks alone.
 //! - `scheduler`: [`Services`], which passes requests, events and timeouts to these parts.
 //!
+//! A pod is an [`App`] with a [`Pod`], and each of its instances is one [`Task`]. Only the launch,
+//! the statuses and the kills have its containers as tasks of their own.
+//!
 //! # Where it differs from Marathon
 //!
 //! - Labels, dependencies, readiness checks and the rules for upgrades, back-off and kills change

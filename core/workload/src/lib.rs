@@ -41,12 +41,13 @@ mod why;
 pub use agent::Agent;
 pub use constraint::{Census, Condition, Constraint, ConstraintError, Operator};
 pub use definition::{
-    ARGUMENT_BYTES_MAX, CheckPort, Container, ContainerKind, DefaultUser, Discovery, DiskKind,
-    Fetch, HealthCheck, LinuxInfo, NamedNetwork, Network, PersistentVolume, Port, Probe, Protocol,
-    SERVICE_PORT_LABEL, SecretVersions, Secrets, TaskSpec, Volume, VolumeSource, command,
-    port_variables, variable_name,
+    ARGUMENT_BYTES_MAX, CheckPort, CheckResult, Container, ContainerKind, DefaultUser, Discovery,
+    DiskKind, Fetch, GroupMember, GroupSpec, HealthCheck, Limit, LinuxInfo, NamedNetwork, Network,
+    PersistentVolume, Port, Probe, Protocol, ResourceLimits, SERVICE_PORT_LABEL, SecretVersions,
+    Secrets, SharedFolder, TaskAmounts, TaskSpec, Volume, VolumeSource, command, port_variables,
+    variable_name,
 };
 pub use kills::Kills;
-pub use messages::ip_addresses;
+pub use messages::{check_result, ip_addresses, with_roles};
 pub use pool::{Demand, Fit, GROUP_PATIENCE, Needs, Placement, Pool};
 pub use why::{Explanation, FunnelRow, Reason, UnusedOffer, Waiting};

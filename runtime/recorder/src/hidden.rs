@@ -56,7 +56,7 @@ pub fn of_field(owner: &str, field: &str) -> Hidden {
         (b"arguments", b"Run") => Hidden::Logins,
         (b"uri", _) => Hidden::Uri,
         (b"environment" | b"env" | b"parameters", _) => Hidden::Values,
-        (b"labels", b"App" | b"Port" | b"NamedNetwork") => Hidden::Labels,
+        (b"labels", b"App" | b"PodContainer" | b"Port" | b"NamedNetwork") => Hidden::Labels,
         (b"arguments" | b"args" | b"cmd" | b"executor_flags" | b"task_data", _)
         | (b"uris" | b"webui_url" | b"callbacks" | b"body" | b"hints", _)
         | (b"value", b"CommandInfo" | b"Label")
@@ -140,7 +140,8 @@ pub fn without_query(path: &str, key: Key) -> Vec<u8> {
     start.bytes().chain(hidden).collect()
 }
 
-/// An encoded status with nothing but the IP addresses of `status`, which schedulers read.
+/// An encoded status with nothing but the IP addresses and the check's result, which schedulers
+/// read.
 pub fn addresses_only(status: &[u8]) -> Vec<u8> {
     let status = protobuf::decode::<v1::TaskStatus>(status).unwrap_or_default();
     let networks = status.container_status.unwrap_or_default().network_infos;
@@ -157,6 +158,7 @@ pub fn addresses_only(status: &[u8]) -> Vec<u8> {
         task_id: status.task_id,
         state: status.state,
         container_status: Some(container.into()),
+        check_status: status.check_status,
         ..v1::TaskStatus::default()
     })
 }

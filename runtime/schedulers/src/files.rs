@@ -9,15 +9,24 @@ use tepui_core::time::Wall;
 use tepui_jobs::Job;
 use tepui_services::{Change, Mode, PathId};
 
-/// Reads an app or a group as the change that creates or replaces it. Also returns the API's hints.
+/// Reads an app, a pod or a group as the change that creates or replaces it. Also returns the
+/// API's hints.
 ///
 /// # Errors
 /// Each invalid field, with its path.
 pub fn app_or_group(definition: &Value) -> Result<(Change, Vec<String>), String> {
     let (hints, mode) = (Hints::default(), Mode::Put);
-    let change = match definition.get("apps").or(definition.get("groups")) {
+    let one = |body: &Value, hints: &Hints| match body.get("containers") {
+        Some(_) => marathon::new_pod(body, None, hints),
+        None => marathon::new_app(body, hints),
+    };
+    let change = match definition
+        .get("apps")
+        .or(definition.get("groups"))
+        .or(definition.get("pods"))
+    {
         Some(_) => marathon::group_change(definition, &PathId::root(), mode, &hints),
-        None => marathon::new_app(definition, &hints).map(|app| Change::Apps {
+        None => one(definition, &hints).map(|app| Change::Apps {
             apps: vec![app],
             mode,
         }),

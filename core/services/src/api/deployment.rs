@@ -55,6 +55,14 @@ pub struct AppDifference {
     pub after: Option<Arc<Definition>>,
 }
 
+impl AppDifference {
+    /// Whether the app is a pod. No change turns one kind into the other.
+    #[must_use]
+    pub fn is_pod(&self) -> bool {
+        (self.before.iter().chain(&self.after)).any(|one| one.app.pod.is_some())
+    }
+}
+
 /// What a step does to one app.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {

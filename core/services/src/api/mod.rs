@@ -4,6 +4,7 @@ mod adaptive;
 mod deployment;
 mod error;
 mod output;
+mod pod;
 mod probe;
 mod request;
 mod task;
@@ -14,6 +15,7 @@ pub use adaptive::{Control, LoadView, Outcome, Phase, RolloutView, Setback, Traf
 pub use deployment::{Action, ActionKind, AppDifference, Deployment, DeploymentId, DeploymentView};
 pub use error::{Error, Problem};
 pub use output::{Event, Output};
+pub use pod::ContainerStatus;
 pub use probe::{
     CheckId, Probe, ProbeId, ProbeOutcome, ProbeProtocol, ProbeResult, ReadinessResult, Response,
 };

@@ -195,6 +195,10 @@ pub struct GroupUpdate {
     pub groups: Option<Vec<GroupUpdate>>,
     /// Apps and groups that are deployed before everything in this group.
     pub dependencies: Option<Vec<PathId>>,
+    /// Like `apps`, for the pods. Each of the two lists removes only its own kind.
+    pub pods: Option<Vec<App>>,
+    /// See [`crate::Group::enforce_role`]. Apps that exist keep their role.
+    pub enforce_role: Option<bool>,
 }
 
 /// Tasks to kill.
@@ -247,7 +251,8 @@ pub struct Changed {
 type GuardFunction = dyn Fn(&PathId, Option<TaskSpec>) -> Result<(), String> + Send + Sync;
 
 /// Decides whether a caller may change an app. It receives each app that a change affects, and, if
-/// more than the number of instances changes, the outline of its new tasks.
+/// more than the number of instances changes, the outline of its new tasks: of each container,
+/// for a pod. It receives the root group for a change that chooses roles.
 #[derive(Clone)]
 pub struct Guard(pub Arc<GuardFunction>);
 

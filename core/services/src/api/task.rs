@@ -1,6 +1,6 @@
 //! A task of an app.
 
-use super::ReadinessResult;
+use super::{ContainerStatus, ReadinessResult};
 use crate::definition::{Definition, PathId};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
-use tepui_workload::{Agent, Network, Port};
+use tepui_workload::{Agent, CheckResult, Network, Port};
 
 /// The tasks of one app. A clone is a snapshot.
 pub type Tasks = Arc<BTreeMap<TaskId, Arc<Task>>>;
 
-/// A task, from the moment before its launch until it has ended.
+/// A task, or an instance of a pod, from the moment before its launch until it has ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Task {
     /// `shop_db.UUID` for the app `/shop/db`.
@@ -58,6 +58,10 @@ pub struct Task {
     pub is_misplaced: bool,
     /// The key of the reservation with its persistent volumes.
     pub reservation: Option<Arc<str>>,
+    /// The last result of the app's `check`.
+    pub check: Option<CheckResult>,
+    /// One for each container of a pod. `reported` then sums up their states.
+    pub containers: Vec<ContainerStatus>,
 }
 
 /// Why a task is killed.
@@ -152,7 +156,12 @@ impl Task {
         let ports = &self.definition.app.ports;
         match *Port::assigned(ports, &self.host_ports).get(index)? {
             Some(port) => Some((&self.agent.hostname, port)),
-            None => Some((self.ip_addresses.first()?, ports[index].container_port)),
+            None => {
+                // The addresses are in the order of the networks, and most networks give one.
+                let own = ports[index].network_index(&self.definition.app.network);
+                let address = self.ip_addresses.get(own).or(self.ip_addresses.first())?;
+                Some((address, ports[index].container_port))
+            }
         }
     }
 

@@ -19,11 +19,13 @@ const PATTERN_BYTES_MAX: usize = 24 << 20;
 /// Changes on top of the catalog. `None` removes an app or a group.
 pub struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
-    config: &'a Config,
+    pub(super) config: &'a Config,
     pub(super) version: Version,
     pub(super) apps: BTreeMap<PathId, Option<Wanted>>,
     /// The dependencies of groups.
     pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
+    /// The groups for which the request sets whether they enforce their role.
+    pub(super) enforced: BTreeMap<PathId, bool>,
     pub(super) problems: Vec<Problem>,
     pub(super) hints: Vec<String>,
     pattern_bytes: usize,
@@ -49,6 +51,7 @@ impl<'a> Draft<'a> {
             version,
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
+            enforced: BTreeMap::new(),
             problems: Vec::new(),
             hints: Vec::new(),
             pattern_bytes: 0,
@@ -65,9 +68,13 @@ impl<'a> Draft<'a> {
     }
 
     fn recall_group(&mut self, group: &Group) -> GroupUpdate {
+        let all = group.apps.iter().map(|app| self.recall(app));
+        let (pods, apps) = all.partition(|app| app.pod.is_some());
         GroupUpdate {
             id: group.id.clone(),
-            apps: Some(group.apps.iter().map(|app| self.recall(app)).collect()),
+            apps: Some(apps),
+            pods: Some(pods),
+            enforce_role: None,
             groups: Some(group.groups.iter().map(|g| self.recall_group(g)).collect()),
             dependencies: Some(group.dependencies.clone()),
         }
@@ -85,17 +92,21 @@ impl<'a> Draft<'a> {
 
     fn put(&mut self, mut app: App, restarted_at: Option<Version>, place: &str) {
         app.normalise();
-        self.replace_foreign_roles(&mut app, &self.config.role);
+        self.choose_role(&mut app, place);
+        let role = app.group_role().unwrap_or(&self.config.role).clone();
+        self.replace_foreign_roles(&mut app, &role);
         let before = self.catalog.app(&app.id).map(|before| &*before.app);
         let stored = before.map_or(&[][..], |before| &before.constraints);
         let new = app.constraints.iter().filter(|one| !stored.contains(one));
-        let cost: usize = new.map(Constraint::cost).sum();
+        let of_disks = app.disk_constraints.iter().map(|(_, one)| one);
+        let cost: usize = new.chain(of_disks).map(Constraint::cost).sum();
         self.pattern_bytes += cost;
         if cost > 0 && self.pattern_bytes > PATTERN_BYTES_MAX {
             let message = "The request has too many regular expressions. Use fewer or simpler \
                            ones, or send it in several parts.";
             self.report(Problem::new("/constraints", message), place);
             app.constraints.clear();
+            app.disk_constraints.clear();
         }
         for problem in app.problems(before, self.config) {
             self.report(problem, place);
@@ -253,10 +264,13 @@ impl<'a> Draft<'a> {
             let message = format!("'{id}' occurs more than once");
             self.report(Problem::new("/id", message), place);
         }
-        for (index, app) in group.apps.iter().flatten().enumerate() {
-            let place = format!("{place}/apps({index})");
-            if self.is_member(id, &app.id, &place) {
-                self.put(app.clone(), None, &place);
+        self.set_enforcement(group, place);
+        for (key, list) in [("apps", &group.apps), ("pods", &group.pods)] {
+            for (index, app) in list.iter().flatten().enumerate() {
+                let place = format!("{place}/{key}({index})");
+                if self.is_member(id, &app.id, &place) {
+                    self.put(app.clone(), None, &place);
+                }
             }
         }
         for (index, inner) in group.groups.iter().flatten().enumerate() {
@@ -280,8 +294,10 @@ impl<'a> Draft<'a> {
     fn remove_unlisted(&mut self, group: &GroupUpdate) {
         let id = &group.id;
         let is_child = |other: &PathId| other.ancestors().next() == Some(id.as_str());
-        if group.apps.is_some() {
-            for (app, _) in id.within(&self.catalog.apps).filter(|(a, _)| is_child(a)) {
+        for (app, stored) in id.within(&self.catalog.apps).filter(|(a, _)| is_child(a)) {
+            let is_pod = stored.definition.app.pod.is_some();
+            let list = if is_pod { &group.pods } else { &group.apps };
+            if list.is_some() {
                 self.apps.entry(app.clone()).or_insert(None);
             }
         }

@@ -86,6 +86,7 @@ fn empty_group(id: &PathId, info: &GroupInfo) -> Group {
         id: id.clone(),
         dependencies: info.dependencies.clone(),
         version: info.version,
+        enforce_role: info.enforce_role,
         apps: Vec::new(),
         groups: Vec::new(),
     }

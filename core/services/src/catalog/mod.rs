@@ -11,6 +11,7 @@ mod groups;
 mod hints;
 mod ports;
 mod proposal;
+mod roles;
 
 pub use archive::Archive;
 pub use draft::Draft;

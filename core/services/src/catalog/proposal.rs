@@ -33,6 +33,8 @@ pub struct Proposal {
     pub groups_before: Vec<(PathId, Option<Vec<PathId>>)>,
     /// Those groups, and all groups whose version changes because a member differs.
     pub(super) groups: BTreeMap<PathId, Option<GroupInfo>>,
+    /// Whether it changes the enforcement of a role, or gives an app a role that is not enforced.
+    pub chooses_roles: bool,
 }
 
 impl Proposal {
@@ -53,18 +55,23 @@ impl Draft<'_> {
         let mut proposal = Proposal {
             version,
             hints: self.take_hints(),
-            apps: differences(catalog, self.apps, version)?,
+            apps: differences(catalog, core::mem::take(&mut self.apps), version)?,
             ranks: Vec::new(),
             groups_before: Vec::new(),
             groups: BTreeMap::new(),
+            chooses_roles: false,
         };
-        for (id, after) in self.groups {
-            let before = catalog.groups.get(&id).map(|info| &info.dependencies);
-            if before != after.as_ref() {
+        for (id, after) in core::mem::take(&mut self.groups) {
+            let (stored, enforce_role) = (catalog.groups.get(&id), self.enforces_role(&id));
+            let before = stored.map(|info| &info.dependencies);
+            if before != after.as_ref()
+                || stored.is_some_and(|info| info.enforce_role != enforce_role)
+            {
                 proposal.groups_before.push((id.clone(), before.cloned()));
                 let info = after.map(|dependencies| GroupInfo {
                     dependencies,
                     version,
+                    enforce_role,
                 });
                 proposal.groups.insert(id, info);
             }
@@ -83,6 +90,7 @@ impl Draft<'_> {
             }
         }
         check_size(catalog, &proposal)?;
+        proposal.chooses_roles = self.chooses_roles(&proposal);
         proposal.ranks = dependencies::ranks(catalog, &proposal)?;
         Ok(proposal)
     }

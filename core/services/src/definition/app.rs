@@ -1,9 +1,10 @@
 //! The definition of an app.
 
 use super::{
-    Autoscale, Backoff, HealthCheck, KillSelection, PathId, ReadinessCheck, Rollout,
+    Autoscale, Backoff, HealthCheck, KillSelection, PathId, Pod, ReadinessCheck, Rollout,
     UnreachableStrategy, UpgradeStrategy,
 };
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::resources::{Role, Scalar};
 use tepui_workload::{
     Constraint, Container, DiskKind, Fetch, LinuxInfo, Network, PersistentVolume, Port, Protocol,
-    Secrets, VolumeSource,
+    ResourceLimits, Secrets, VolumeSource,
 };
 
 /// With the value `true`, a task of the app starts only after the previous one has ended.
@@ -26,7 +27,7 @@ pub const SECRET_RESTART_LABEL: &str = "TEPUI_RESTART_ON_SECRET_CHANGE";
 pub(crate) const LABEL_BYTES_MAX: usize = 512;
 
 /// An app. A change of a field up to `every_agent` replaces the tasks, and so does one of `linux`,
-/// `tty` or `secrets`.
+/// `tty`, `secrets`, `check`, `limits`, `has_group_role` or `pod`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct App {
     /// The id.
@@ -71,7 +72,7 @@ pub struct App {
     pub every_agent: bool,
     /// The wanted number of tasks.
     pub instances: u32,
-    /// If given, it must be the scheduler's role.
+    /// If given, it must be the scheduler's role or the name of the app's top-level group.
     pub role: Option<Role>,
     /// At most one.
     pub readiness_checks: Vec<ReadinessCheck>,
@@ -104,6 +105,21 @@ pub struct App {
     /// With it, `instances` is only the number to start with, or 0 for a suspended app.
     #[serde(default)]
     pub autoscale: Option<Autoscale>,
+    /// A check by the agent whose result is only shown, in [`crate::Task::check`].
+    #[serde(default)]
+    pub check: Option<HealthCheck>,
+    /// How much a task may use beyond `cpus` and `mem`.
+    #[serde(default)]
+    pub limits: ResourceLimits,
+    /// Constraints on the disks of new persistent volumes, each with the path of its volume.
+    #[serde(default)]
+    pub disk_constraints: Vec<(String, Constraint)>,
+    /// Whether `role` is that of the top-level group. The scheduler sets it.
+    #[serde(default)]
+    pub has_group_role: bool,
+    /// Set if each instance consists of several containers.
+    #[serde(default)]
+    pub pod: Option<Box<Pod>>,
 }
 
 impl App {
@@ -125,6 +141,15 @@ impl App {
     #[must_use]
     pub fn newest_setting(&self) -> Option<&'static str> {
         let settings = [
+            ("containers", self.pod.is_some()),
+            ("check", self.check.is_some()),
+            ("resourceLimits", self.limits != ResourceLimits::default()),
+            ("constraints of volumes", !self.disk_constraints.is_empty()),
+            ("the role of its group", self.has_group_role),
+            (
+                "networkNames",
+                self.ports.iter().any(|port| !port.networks.is_empty()),
+            ),
             ("secrets", !self.secrets.is_empty()),
             ("rollout", self.rollout != Rollout::default()),
             ("autoscale", self.autoscale.is_some()),
@@ -178,6 +203,11 @@ impl App {
             secrets: Secrets::default(),
             rollout: Rollout::default(),
             autoscale: None,
+            check: None,
+            limits: ResourceLimits::default(),
+            disk_constraints: Vec::new(),
+            has_group_role: false,
+            pod: None,
         }
     }
 
@@ -239,6 +269,12 @@ impl App {
         self.container.as_ref()?.image.as_deref()
     }
 
+    /// The role to which tasks are allocated, if that is not the scheduler's.
+    #[must_use]
+    pub fn group_role(&self) -> Option<&Role> {
+        self.role.as_ref().filter(|_| self.has_group_role)
+    }
+
     /// The path of the custom executor.
     pub(crate) fn custom_executor(&self) -> Option<&str> {
         Some(&*self.executor).filter(|path| !matches!(*path, "" | "//cmd"))
@@ -251,14 +287,19 @@ impl App {
         for port in &mut self.ports {
             port.name.take_if(|name| name.is_empty());
             match self.network {
+                // An endpoint of a pod names its host port itself.
+                Network::Host if self.pod.is_some() => {
+                    (port.container_port, port.host_port) = (0, port.host_port.or(Some(0)));
+                }
                 Network::Host => (port.container_port, port.host_port) = (0, Some(0)),
                 Network::Bridge => port.host_port = port.host_port.or(Some(0)),
                 Network::Named(_) | Network::None => {}
             }
         }
-        for check in &mut self.health_checks {
+        for check in self.health_checks.iter_mut().chain(&mut self.check) {
             check.normalise(self.ports.len());
         }
+        self.normalise_pod();
         self.dependencies.sort();
         self.dependencies.dedup();
         self.accepted_roles.sort();
@@ -304,12 +345,19 @@ impl App {
             secrets,
             rollout: _,
             autoscale: _,
+            check,
+            limits,
+            disk_constraints: _,
+            has_group_role,
+            pod,
         } = other;
         (id, cmd, args, user, env) == (&self.id, &self.cmd, &self.args, &self.user, &self.env)
             && (*cpus, *mem, *disk, *gpus) == (self.cpus, self.mem, self.disk, self.gpus)
             && (container, network, fetch) == (&self.container, &self.network, &self.fetch)
             && (accepted_roles, *every_agent) == (&self.accepted_roles, self.every_agent)
             && (linux, *tty, secrets) == (&self.linux, self.tty, &self.secrets)
+            && (check, limits, pod) == (&self.check, &self.limits, &self.pod)
+            && *has_group_role == self.has_group_role
             && same_members(constraints, &self.constraints)
             && *health_checks == self.health_checks
             && other.custom_executor() == self.custom_executor()

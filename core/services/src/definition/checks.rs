@@ -68,6 +68,9 @@ pub struct HealthCheck {
     /// Whether the agent connects by IPv6. Only for checks that agents run.
     #[serde(default)]
     pub ipv6: bool,
+    /// The program of a `Command` check and its arguments, in place of `command`.
+    #[serde(default)]
+    pub arguments: Vec<String>,
 }
 
 impl Default for HealthCheck {
@@ -85,6 +88,7 @@ impl Default for HealthCheck {
             delay: Duration::from_secs(15),
             ignore_http_1xx: false,
             ipv6: false,
+            arguments: Vec::new(),
         }
     }
 }
@@ -103,6 +107,7 @@ impl HealthCheck {
             return;
         }
         self.command = None;
+        self.arguments.clear();
         if self.port.is_none() && ports > 0 {
             self.port_index.get_or_insert(0);
         }

@@ -64,6 +64,9 @@ pub struct GroupInfo {
     pub dependencies: Vec<PathId>,
     /// The last change of the group or of anything in it.
     pub version: Version,
+    /// See [`Group::enforce_role`].
+    #[serde(default)]
+    pub enforce_role: bool,
 }
 
 /// A group with everything in it.
@@ -75,7 +78,9 @@ pub struct Group {
     pub dependencies: Vec<PathId>,
     /// The last change of the group or of anything in it.
     pub version: Version,
-    /// The apps directly in the group, ordered by id.
+    /// Whether new apps in this top-level group must have the role with its name.
+    pub enforce_role: bool,
+    /// The apps and pods directly in the group, ordered by id.
     pub apps: Vec<Arc<Definition>>,
     /// The groups directly in the group, ordered by id.
     pub groups: Vec<Group>,

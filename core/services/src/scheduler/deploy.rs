@@ -18,6 +18,7 @@ impl Services {
     ) {
         if !proposal.is_empty() {
             self.catalog.commit(&proposal, turn.step);
+            self.note_roles(&proposal, turn.step);
         }
         if plan.steps.is_empty() {
             turn.emit(Event::DeploymentSucceeded(Arc::clone(plan)));

@@ -1,7 +1,7 @@
 //! Handles the master's events, and timeouts.
 
 use super::{Services, Turn};
-use crate::api;
+use crate::api::{self, Task};
 use crate::definition::PathId;
 use crate::service::{Service, Timer};
 use alloc::sync::Arc;
@@ -36,7 +36,8 @@ impl Services {
                 self.shared.is_informed = false;
                 let end = turn.now.mono + RECONCILIATION_PATIENCE;
                 self.shared.timers.set(Timer::Informed, end);
-                if !self.shared.config.role.is_any() {
+                self.roles.announce();
+                if !self.shared.config.role.is_any() || self.roles.have_volumes() {
                     self.shared.sweep(turn.now);
                 }
                 turn.emit(api::Event::Registered {
@@ -57,7 +58,12 @@ impl Services {
                 for task_id in task_ids {
                     if let Some(id) = PathId::of_task(task_id) {
                         self.touch(&id, turn, |service, cx| {
-                            service.give_up(task_id, TaskState::Dropped, why, cx);
+                            service.give_up(
+                                &Task::instance_of(task_id),
+                                TaskState::Dropped,
+                                why,
+                                cx,
+                            );
                         });
                     }
                 }
@@ -91,8 +97,12 @@ impl Services {
 
     fn on_status(&mut self, status: &TaskStatus, turn: &mut Turn<'_>) {
         let task_id = &status.task_id;
-        if let Some(id) = self.task(task_id).map(|task| task.app_id().clone()) {
-            self.touch(&id, turn, |service, cx| service.on_status(status, cx));
+        let instance = Task::instance_of(task_id);
+        if let Some(id) = self.task(&instance).map(|task| task.app_id().clone()) {
+            self.touch(&id, turn, |service, cx| match instance == *task_id {
+                true => service.on_status(status, cx),
+                false => service.on_container_status(&instance, status, cx),
+            });
         } else if status.state.is_terminal() {
             turn.emit(api::Event::UnknownTaskEnded(task_id.clone(), status.state));
         } else if !matches!(status.state, TaskState::Unreachable | TaskState::Unknown) {

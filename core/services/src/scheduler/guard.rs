@@ -2,8 +2,9 @@
 
 use super::Services;
 use crate::api::{Change, Error, Guard};
-use crate::definition::App;
-use crate::service::outline;
+use crate::definition::{App, PathId};
+use crate::service::outlines;
+use alloc::format;
 use tepui_core::time::Now;
 
 impl Services {
@@ -15,7 +16,13 @@ impl Services {
         now: Now,
     ) -> Result<(), Error> {
         let cancels = force || matches!(change, Change::Rollback(_));
-        for app in self.propose(change, now)?.apps {
+        let proposal = self.propose(change, now)?;
+        if proposal.chooses_roles {
+            // A role has quotas and reservations, which a team must not be able to pick or leave.
+            let why = |why| format!("Choosing roles needs the right to change all apps: {why}");
+            guard.0(&PathId::root(), None).map_err(|text| Error::Forbidden(why(text)))?;
+        }
+        for app in proposal.apps {
             let before = app.before.as_ref().map(|definition| &*definition.app);
             let is_new = |after: &&App| {
                 let instances = after.instances;
@@ -27,10 +34,12 @@ impl Services {
                 })
             };
             let after = app.after.as_ref().map(|definition| &*definition.app);
-            let new = after
-                .filter(is_new)
-                .map(|after| outline(after, &self.shared.config));
-            guard.0(&app.id, new).map_err(Error::Forbidden)?;
+            match after.filter(is_new) {
+                Some(after) => (outlines(after, &self.shared.config).into_iter())
+                    .try_for_each(|outline| guard.0(&app.id, Some(outline))),
+                None => guard.0(&app.id, None),
+            }
+            .map_err(Error::Forbidden)?;
             // The deployment that is cancelled may have apps of other teams too.
             let locking = self.deployments.locking(&app.id).filter(|_| cancels);
             for other in locking.iter().flat_map(|running| &running.plan.apps) {

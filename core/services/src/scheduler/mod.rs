@@ -9,8 +9,10 @@ mod guard;
 mod invariants;
 mod kept;
 mod load;
+mod pods;
 mod read;
 mod requests;
+mod roles;
 mod rollout;
 mod secrets;
 
@@ -58,6 +60,7 @@ pub struct Services {
     failure: Option<String>,
     callbacks: BTreeSet<String>,
     framework_id: Option<FrameworkId>,
+    roles: roles::Roles,
     shared: Shared,
     /// See [`Context::budget`].
     budget: usize,
@@ -119,6 +122,7 @@ impl Services {
             self.steer(turn);
         }
         self.restart_for_secrets(turn);
+        self.update_framework(&mut turn.step.calls);
         let (shared, calls) = (&mut self.shared, &mut turn.step.calls);
         let wants_offers = !shared.queue.is_empty() || shared.is_sweeping;
         shared.pool.settle(turn.now, wants_offers, calls);
@@ -131,6 +135,8 @@ impl Services {
                 *grace = service.and_then(|service| service.active()?.app.kill_grace);
             }
         }
+        self.kill_containers(first_kill, calls);
+        self.revive_by_role(calls);
         self.budget = TASKS_PER_STEP_MAX;
     }
 
@@ -265,6 +271,7 @@ impl Replicated for Services {
             failure: None,
             callbacks: callbacks.transpose()?.unwrap_or_default(),
             framework_id: None,
+            roles: roles::Roles::restore(entries)?,
             shared,
             budget: TASKS_PER_STEP_MAX,
         })
@@ -316,11 +323,9 @@ impl Replicated for Services {
     fn tasks(&self) -> Vec<(TaskId, Option<AgentId>)> {
         let mut tasks = Vec::new();
         for (agent_id, on_agent) in &self.shared.by_agent {
-            tasks.extend(
-                on_agent
-                    .iter()
-                    .map(|id| (id.clone(), Some(agent_id.clone()))),
-            );
+            let ids = on_agent.iter().filter_map(|id| self.task(id));
+            let ids = ids.flat_map(|task| task.mesos_ids());
+            tasks.extend(ids.map(|id| (id, Some(agent_id.clone()))));
         }
         let kills = self.shared.kills.tasks();
         tasks.extend(kills.filter(|(task_id, _)| self.task(task_id).is_none()));

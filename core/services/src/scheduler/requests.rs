@@ -226,6 +226,7 @@ impl Services {
             }
         }
         let mut proposal = draft.propose()?;
+        self.roles.check(&proposal)?;
         if matches!(change, Change::KillAndScale(_)) {
             // The tasks are killed at once. An app that waited for its step would replace them.
             proposal.ranks.fill(0);

@@ -54,7 +54,8 @@ impl Services {
     pub(super) fn missing_secrets(&self, proposal: &Proposal) -> impl Iterator<Item = String> {
         let apps = proposal.apps.iter().filter_map(|app| app.after.as_ref());
         let known = &self.shared.secrets;
-        let hints = apps.filter_map(|one| known.hint(one.app.id.as_str(), &one.app.secrets));
+        let hints =
+            apps.filter_map(|one| known.hint_for(one.app.id.as_str(), one.app.secret_names()));
         hints.take(HINTS_MAX)
     }
 }

@@ -224,12 +224,23 @@ impl Service {
         let Some(index) = checks.position(|check| check.protocol.is_by_agent()) else {
             return;
         };
+        self.on_agent_result(&task, index, (status, passed), cx);
+    }
+
+    /// The result of the health check with this index.
+    pub(super) fn on_agent_result(
+        &mut self,
+        task: &Task,
+        index: usize,
+        (status, passed): (&TaskStatus, bool),
+        cx: &mut Context<'_>,
+    ) {
         let is_repeated = passed || status.reason == Some(Reason::Reconciliation);
         if !(is_repeated && task.health[index].alive == Some(passed)) {
             // Reconciliations, older agents and other executors do not name the cause.
             let cause = status.message.strip_prefix(HEALTH_CHECK_FAILED);
             let cause = cause.unwrap_or("the agent has reported a failure");
-            self.record_health(&task, index, (!passed).then_some(cause), cx);
+            self.record_health(task, index, (!passed).then_some(cause), cx);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Places the missing tasks of an app on offers.
 
 use super::tasks::{Class, empty_census};
-use super::{Context, Service, Shared, record, spec};
+use super::{Context, Service, Shared, pod, record, spec};
 use crate::Config;
 use crate::api::{ActionKind, Event, Health, Task};
 use crate::definition::{App, Definition, Version};
@@ -245,6 +245,8 @@ impl Service {
             is_evacuating: false,
             is_misplaced: false,
             reservation,
+            check: None,
+            containers: pod::staged(app, cx.now.wall),
         });
         record::store_task(&task, cx.step);
         cx.archive.retain(&self.id, definition.version);
@@ -253,8 +255,12 @@ impl Service {
         }
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);
-        let info = spec::task(&task, &cx.shared.config).into_task(task_id, placement);
-        cx.shared.pool.launch(placement, info);
+        if let Some(group) = pod::group(&task, &cx.shared.config) {
+            (cx.shared.pool).launch_group(placement, group.into_tasks(placement));
+        } else {
+            let info = spec::task(&task, &cx.shared.config).into_task(task_id, placement);
+            cx.shared.pool.launch(placement, info);
+        }
         cx.shared.launched += 1;
         *cx.budget = cx.budget.saturating_sub(1);
         let message = String::new();

@@ -11,7 +11,7 @@ use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::{Reason, TaskState, TaskStatus};
 use tepui_core::time::Now;
-use tepui_workload::ip_addresses;
+use tepui_workload::{check_result, ip_addresses};
 
 /// The most addresses that are stored for a task.
 const ADDRESSES_MAX: usize = 16;
@@ -77,6 +77,12 @@ impl Service {
             if let Some(task) = self.update(&status.task_id, cx, change) {
                 self.on_change(&before, task, &status.message, cx);
             }
+        }
+        if before.definition.app.check.is_some()
+            && let Some(seen) = check_result(status).filter(|seen| *seen != before.check)
+            && !is_stale
+        {
+            self.update(&status.task_id, cx, |task| task.check = seen);
         }
         if let Some(is_healthy) = status.healthy.filter(|_| !is_stale) {
             self.on_agent_check(status, is_healthy, cx);

@@ -11,6 +11,7 @@ mod every_agent;
 mod launch;
 mod lifecycle;
 mod moves;
+mod pod;
 mod record;
 mod resize;
 mod rollout;
@@ -23,11 +24,12 @@ mod volumes;
 mod why;
 
 pub use context::{Context, Shared, Timer};
+pub use pod::outlines;
 pub use record::restore;
 #[cfg(test)]
 pub use record::trace;
 pub use rollout::{Rolling, Verdict};
-pub use spec::{outline, spare_needs};
+pub use spec::spare_needs;
 
 use crate::api::{ActionKind, Event, Failure, Setback, Task};
 use crate::definition::{Definition, PathId, Version};

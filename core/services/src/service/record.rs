@@ -2,7 +2,7 @@
 
 use super::backoff::Delay;
 use super::{Context, Service, Shared};
-use crate::api::{Failure, Health, KillCause, Setback, Task};
+use crate::api::{ContainerStatus, Failure, Health, KillCause, Setback, Task};
 use crate::catalog::Archive;
 use crate::definition::{Definition, PathId, Version};
 use crate::keys::{self, RESERVATION, SERVICE, TASK, VACANCY, key};
@@ -18,7 +18,7 @@ use tepui_core::model::TaskState;
 use tepui_core::scheduler::replicated::Entries;
 use tepui_core::time::{Now, Wall};
 use tepui_core::wire::{self, DecodeError};
-use tepui_workload::Agent;
+use tepui_workload::{Agent, CheckResult};
 
 #[derive(Serialize, Deserialize)]
 struct ServiceRecord {
@@ -57,6 +57,10 @@ struct TaskRecord<'a> {
     reservation: Option<Arc<str>>,
     #[serde(default)]
     is_on_trial: bool,
+    #[serde(default)]
+    check: Option<CheckResult>,
+    #[serde(default)]
+    containers: Cow<'a, [ContainerStatus]>,
 }
 
 #[cfg(test)]
@@ -85,6 +89,8 @@ pub(super) fn store_task(task: &Task, writes: &mut Writes) {
         is_misplaced: task.is_misplaced,
         reservation: task.reservation.clone(),
         is_on_trial: task.is_on_trial,
+        check: task.check,
+        containers: Cow::Borrowed(&task.containers),
     };
     writes.put(key(TASK, &task.id), wire::encode(&record));
 }
@@ -119,6 +125,8 @@ impl TaskRecord<'_> {
             is_evacuating: false,
             is_misplaced: self.is_misplaced,
             reservation: self.reservation,
+            check: self.check,
+            containers: self.containers.into_owned(),
         }
     }
 }

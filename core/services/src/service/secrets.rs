@@ -8,7 +8,7 @@ use tepui_workload::SecretVersions;
 impl Service {
     pub(super) fn secret_names(&self) -> BTreeSet<&str> {
         let active = self.active.as_ref();
-        active.map_or_else(BTreeSet::new, |active| active.app.secrets.names())
+        active.map_or_else(BTreeSet::new, |active| active.app.secret_names())
     }
 
     pub fn uses_secrets(&self) -> bool {

@@ -36,7 +36,8 @@ pub(super) fn needs(definition: &Definition, config: &Config) -> Needs {
         gpus: app.gpus,
         ports,
         volumes: app.persistent_volumes(),
-        role: None,
+        role: (config.framework.as_ref()).map(|_| app.group_role().unwrap_or(&config.role).clone()),
+        disk_constraints: app.disk_constraints.clone(),
         accepted_roles: match app.accepted_roles.is_empty() {
             true => config.accepted_roles.clone(),
             false => app.accepted_roles.clone(),
@@ -59,7 +60,8 @@ pub fn spare_needs(definition: &Definition, config: &Config) -> Needs {
 pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
     let app = &task.definition.app;
     let mut spec = bare(app);
-    spec.command.environment = environment(task, config).into_iter().collect();
+    let variables = environment(app, &task.host_ports, task, config);
+    spec.command.environment = variables.into_iter().collect();
     let executor = app.custom_executor();
     spec.executor = executor.and_then(|_| ExecutorId::new(&format!("marathon-{}", task.id)).ok());
     config.user.apply(&mut spec);
@@ -67,7 +69,7 @@ pub(super) fn task(task: &Task, config: &Config) -> TaskSpec {
 }
 
 /// What all tasks of an app have in common. Rights are checked on it.
-pub fn outline(app: &App, config: &Config) -> TaskSpec {
+pub(super) fn outline(app: &App, config: &Config) -> TaskSpec {
     let mut spec = bare(app);
     spec.command.environment = app.env.clone().into_iter().collect();
     spec.executor = app
@@ -77,7 +79,7 @@ pub fn outline(app: &App, config: &Config) -> TaskSpec {
     spec
 }
 
-fn bare(app: &App) -> TaskSpec {
+pub(super) fn bare(app: &App) -> TaskSpec {
     let command = match app.custom_executor() {
         Some(path) => executor_command(path, app),
         None => workload::command(app.cmd.as_deref(), &app.args, app.image().is_some()),
@@ -100,6 +102,8 @@ fn bare(app: &App) -> TaskSpec {
         network: app.network.clone(),
         ports: app.ports.clone(),
         health_check: app.health_checks.iter().find_map(agent_check),
+        check: app.check.as_ref().and_then(agent_check),
+        limits: app.limits,
         discovery: Some(Discovery {
             name: app.id.reversed(),
         }),
@@ -120,15 +124,21 @@ fn executor_command(path: &str, app: &App) -> CommandInfo {
     ))
 }
 
-fn environment(task: &Task, config: &Config) -> BTreeMap<String, String> {
-    let (app, prefix) = (&task.definition.app, &config.env_prefix);
+/// `app` and `host_ports` are those of the task, or of one of its containers.
+pub(super) fn environment(
+    app: &App,
+    host_ports: &[u16],
+    task: &Task,
+    config: &Config,
+) -> BTreeMap<String, String> {
+    let prefix = &config.env_prefix;
     let mut variables = BTreeMap::new();
     // A task on the host's network that requested any port finds it under its own number too.
     let is_host = app.network == Network::Host;
-    let own = task.host_ports.iter().filter(|_| is_host);
+    let own = host_ports.iter().filter(|_| is_host);
     let own = own.map(|port| (format!("PORT_{port}"), port.to_string()));
     let host = [("HOST".into(), task.agent.hostname.clone())];
-    let ports = port_variables(&app.ports, &task.host_ports);
+    let ports = port_variables(&app.ports, host_ports);
     for (name, value) in own.chain(ports).chain(host) {
         variables.insert(format!("{prefix}{name}"), value);
     }
@@ -166,7 +176,10 @@ fn agent_check(check: &HealthCheck) -> Option<workload::HealthCheck> {
     let path = check.path.as_deref().unwrap_or_default();
     let probe = match check.protocol {
         HealthProtocol::Http | HealthProtocol::Https | HealthProtocol::Tcp => return None,
-        HealthProtocol::Command => Probe::Command(check.command.clone()?),
+        HealthProtocol::Command => match &check.command {
+            Some(line) => Probe::Command(line.clone()),
+            None => Probe::Program(check.arguments.clone()),
+        },
         HealthProtocol::MesosTcp => Probe::Tcp(port),
         HealthProtocol::MesosHttp | HealthProtocol::MesosHttps => Probe::Http {
             https: check.protocol == HealthProtocol::MesosHttps,

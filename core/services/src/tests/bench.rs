@@ -6,7 +6,8 @@ use tepui_core::ids::{AgentId, FrameworkId, MasterId, OfferId, TaskId};
 use tepui_core::invariant::{Cost, check};
 use tepui_core::message::scheduler::Call;
 use tepui_core::model::{
-    MasterInfo, Offer, OfferOperation, Reason, ResourceOperation, Source, TaskInfo, TaskStatus,
+    ExecutorInfo, MasterInfo, Offer, OfferOperation, Reason, ResourceOperation, Source, TaskInfo,
+    TaskStatus,
 };
 use tepui_core::resources::{Attributes, Resources, Role};
 use tepui_core::rng::Rng;
@@ -25,6 +26,11 @@ pub struct Bench {
     pub reserved: BTreeMap<AgentId, Resources>,
     pub launched: Vec<Arc<TaskInfo>>,
     pub operations: Vec<ResourceOperation>,
+    pub executors: Vec<Arc<ExecutorInfo>>,
+    /// The calls apart from those for offers and kills.
+    pub calls: Vec<Call>,
+    /// The role of the next offers, if it is not the scheduler's.
+    pub role: Option<Role>,
     pub signalled: BTreeSet<TaskId>,
     /// The message of the next statuses.
     pub message: &'static str,
@@ -70,6 +76,9 @@ impl Bench {
             reserved: BTreeMap::new(),
             launched: Vec::new(),
             operations: Vec::new(),
+            executors: Vec::new(),
+            calls: Vec::new(),
+            role: None,
             signalled: BTreeSet::new(),
             message: "the message",
             probes: Vec::new(),
@@ -120,7 +129,8 @@ impl Bench {
                     operations.into_iter().for_each(|o| self.apply(o));
                 }
                 Call::Kill { task_id, .. } => self.signalled.extend([task_id]),
-                _ => {}
+                Call::Decline { .. } => {}
+                other => self.calls.push(other),
             }
         }
         for output in step.outputs {
@@ -134,11 +144,14 @@ impl Bench {
 
     fn apply(&mut self, operation: OfferOperation) {
         for task in operation.tasks() {
-            assert!(self.entries.contains_key(&format!("task:{}", task.task_id)));
+            let instance = Task::instance_of(&task.task_id);
+            assert!(self.entries.contains_key(&format!("task:{instance}")));
             self.launched.push(Arc::clone(task));
         }
-        if let OfferOperation::Resources { operation, .. } = operation {
-            self.operations.push(operation);
+        match operation {
+            OfferOperation::Resources { operation, .. } => self.operations.push(operation),
+            OfferOperation::LaunchGroup { executor, .. } => self.executors.push(executor),
+            _ => {}
         }
     }
 
@@ -193,7 +206,7 @@ impl Bench {
 
     /// Every agent offers room for many tasks. Agents are in the racks 0, 1, 2, 0 and so on.
     pub fn offer(&mut self) -> Vec<Arc<TaskInfo>> {
-        let role = self.config.role.clone();
+        let role = self.role.clone().unwrap_or(self.config.role.clone());
         let free = "cpus:100;mem:100000;disk:1000;ports:[31000-32000]".parse::<Resources>();
         let free = free.expect("valid").allocated_to(&role);
         let offer = |number: usize| {

@@ -8,6 +8,8 @@ fn group(id: &str, apps: &[App], groups: Vec<GroupUpdate>, needs: &[&str]) -> Gr
         apps: Some(apps.to_vec()),
         groups: Some(groups),
         dependencies: Some(needs.iter().map(|text| path(text)).collect()),
+        pods: None,
+        enforce_role: None,
     }
 }
 

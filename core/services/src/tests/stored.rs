@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::keys::{CALLBACKS, DEPLOYMENT};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use tepui_core::resources::Role;
 use tepui_core::wire;
 use tepui_schema::Tracer;
 
@@ -16,6 +17,7 @@ fn the_schema_only_grows() {
     tracer.trace::<()>(keys::BALANCER);
     tracer.trace::<deployments::Brakes>(keys::BRAKES);
     scheduler::trace(&mut tracer);
+    tracer.trace::<BTreeMap<Role, bool>>(keys::ROLES);
     let schema = tracer.schema(Some(wire::VERSION));
     let text = schema.to_string();
     let constants = include_str!("../keys.rs").lines();

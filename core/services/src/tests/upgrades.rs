@@ -223,6 +223,8 @@ fn a_forced_change_keeps_the_new_tasks_of_the_upgrade_that_it_continues() {
         }]),
         groups: None,
         dependencies: None,
+        pods: None,
+        enforce_role: None,
     };
     let mode = Mode::Put;
     (bench.try_change(Change::Group { group, mode }, true)).expect("forced");

@@ -1,6 +1,7 @@
 //! Health checks that the agent runs.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,8 @@ pub enum Probe {
     },
     /// A connection, which must be accepted.
     Tcp(CheckPort),
+    /// A program and its arguments, which must exit with 0. It needs no shell.
+    Program(Vec<String>),
 }
 
 /// The port of a health check.
@@ -48,4 +51,15 @@ pub enum CheckPort {
     Index(u32),
     /// A number within the task's network.
     Number(u16),
+}
+
+/// What the agent saw when it last ran [`crate::TaskSpec::check`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckResult {
+    /// The status of the response.
+    Http(u32),
+    /// Whether the connection was accepted.
+    Tcp(bool),
+    /// The exit code.
+    Command(i32),
 }

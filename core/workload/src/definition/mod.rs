@@ -3,17 +3,21 @@
 mod check;
 mod container;
 mod fetch;
+mod group;
+mod limits;
 mod ports;
 mod secrets;
 mod task;
 mod user;
 
-pub use check::{CheckPort, HealthCheck, Probe};
+pub use check::{CheckPort, CheckResult, HealthCheck, Probe};
 pub use container::{
     Container, ContainerKind, DiskKind, LinuxInfo, NamedNetwork, Network, PersistentVolume, Volume,
     VolumeSource,
 };
 pub use fetch::Fetch;
+pub use group::{GroupMember, GroupSpec, SharedFolder, TaskAmounts};
+pub use limits::{Limit, ResourceLimits};
 pub use ports::{Port, Protocol, SERVICE_PORT_LABEL, port_variables, variable_name};
 pub use secrets::{SecretVersions, Secrets};
 pub use task::{ARGUMENT_BYTES_MAX, Discovery, TaskSpec, command};

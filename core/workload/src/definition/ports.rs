@@ -1,5 +1,6 @@
 //! The ports of a task, and the variables in which it finds them.
 
+use super::Network;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -26,6 +27,10 @@ pub struct Port {
     pub name: Option<String>,
     /// For load balancers and other tools.
     pub labels: BTreeMap<String, String>,
+    /// Those of several named networks in which the port is served; empty for all. A host port
+    /// leads to the first of them.
+    #[serde(default)]
+    pub networks: Vec<String>,
 }
 
 /// The transport protocols of a port.
@@ -76,6 +81,16 @@ impl Port {
         let mut taken = host_ports.iter().copied();
         let next = |port: &Port| port.host_port.and_then(|_| taken.next());
         ports.iter().map(next).collect()
+    }
+
+    /// The index of the network to which the host port leads.
+    #[must_use]
+    pub fn network_index(&self, network: &Network) -> usize {
+        let Network::Named(all) = network else {
+            return 0;
+        };
+        let index = all.iter().position(|one| self.networks.contains(&one.name));
+        index.unwrap_or(0)
     }
 
     /// The number on which the task listens in a network of its own.

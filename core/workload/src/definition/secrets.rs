@@ -142,7 +142,13 @@ impl SecretVersions {
     /// The warning for a definition that is accepted with a missing secret.
     #[must_use]
     pub fn hint(&self, owner: &str, secrets: &Secrets) -> Option<String> {
-        let why = self.0.as_ref().and(self.why_waiting(secrets.names()))?;
+        self.hint_for(owner, secrets.names())
+    }
+
+    /// Like [`Self::hint`], for the names of the secrets.
+    #[must_use]
+    pub fn hint_for(&self, owner: &str, names: BTreeSet<&str>) -> Option<String> {
+        let why = self.0.as_ref().and(self.why_waiting(names))?;
         Some(format!("{owner}: i{}", &why[1..]))
     }
 }

@@ -1,6 +1,6 @@
 //! The description of one task, and its translation to `TaskInfo`.
 
-use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port, Secrets};
+use super::{Container, Fetch, HealthCheck, LinuxInfo, Network, Port, ResourceLimits, Secrets};
 use crate::{Placement, messages};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tepui_core::ids::{ExecutorId, TaskId};
 use tepui_core::model::{CommandInfo, ExecutorInfo, Label, TaskInfo};
 use tepui_core::resources::Resources;
-use tepui_mesos_v1::protobuf;
+use tepui_mesos_v1::{protobuf, v1};
 
 /// The longest argument that Linux passes to a program, and the longest `NAME=VALUE`. A line for
 /// the shell is one argument.
@@ -52,6 +52,12 @@ pub struct TaskSpec {
     pub data: Vec<u8>,
     /// Its variables replace those of the command. Files need a container.
     pub secrets: Secrets,
+    /// A check whose result is only reported. Its grace period and its failures do not count.
+    #[serde(default)]
+    pub check: Option<HealthCheck>,
+    /// How much it may use beyond its resources.
+    #[serde(default)]
+    pub limits: ResourceLimits,
 }
 
 /// How a task is found.
@@ -79,10 +85,20 @@ pub fn command(line: Option<&str>, arguments: &[String], has_image: bool) -> Com
 impl TaskSpec {
     /// The task as it is sent to the master.
     #[must_use]
-    pub fn into_task(mut self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
+    pub fn into_task(self, task_id: TaskId, placement: &Placement) -> Arc<TaskInfo> {
+        self.into_adjusted(task_id, placement, |_| {})
+    }
+
+    pub(super) fn into_adjusted(
+        mut self,
+        task_id: TaskId,
+        placement: &Placement,
+        adjust: impl FnOnce(&mut v1::TaskInfo),
+    ) -> Arc<TaskInfo> {
         let secret = &self.secrets.variables;
         (self.command.environment).retain(|(name, _)| !secret.contains_key(name));
-        let message = messages::task(&self, &task_id, placement);
+        let mut message = messages::task(&self, &task_id, placement);
+        adjust(&mut message);
         let executor = self.executor.as_ref().zip(message.executor.as_deref());
         let executor = executor.map(|(executor_id, message)| {
             Arc::new(ExecutorInfo {

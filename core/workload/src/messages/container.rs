@@ -4,7 +4,6 @@ use super::{labels, pairs, secrets, text, volume};
 use crate::{Container, ContainerKind, LinuxInfo, Network, Port, Protocol, TaskSpec, VolumeSource};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::mem::take;
 use tepui_mesos_v1::v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
 use tepui_mesos_v1::v1::{self, network_info::PortMapping};
 
@@ -20,14 +19,14 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         None if spec.network == Network::Host && !spec.tty && linux.is_none() => return None,
         None => &plain,
     };
-    let mut mappings = match spec.network {
-        Network::Bridge | Network::Named(_) => mappings(&spec.ports, host_ports),
+    let mapped = |index: usize| match spec.network {
+        Network::Bridge | Network::Named(_) => mappings(spec, host_ports, index),
         Network::Host | Network::None => Vec::new(),
     };
     let mut out = Box::<v1::ContainerInfo>::default();
     if container.kind == ContainerKind::Docker {
         out.r#type = Some(Type::Docker);
-        out.docker = Some(docker(container, &spec.network, take(&mut mappings)));
+        out.docker = Some(docker(container, &spec.network, mapped(0)));
     } else {
         out.r#type = Some(Type::Mesos);
         out.mesos = image(container);
@@ -35,11 +34,15 @@ pub(super) fn container(spec: &TaskSpec, host_ports: &[u16]) -> Option<Box<v1::C
         out.tty_info = spec.tty.then(v1::TtyInfo::default);
     }
     let mut join = |name: &str, own| {
+        let index = out.network_infos.len();
         out.network_infos.push(v1::NetworkInfo {
             name: text(name),
             labels: labels(own),
-            // A port of the host can lead to one address only.
-            port_mappings: take(&mut mappings),
+            // Docker Engine has received the mappings above.
+            port_mappings: match container.kind {
+                ContainerKind::Docker => Vec::new(),
+                ContainerKind::Mesos => mapped(index),
+            },
             ..Default::default()
         });
     };
@@ -124,10 +127,13 @@ fn image(container: &Container) -> Option<Box<MesosInfo>> {
     Some(Box::new(MesosInfo { image }))
 }
 
-fn mappings(ports: &[Port], host_ports: &[u16]) -> Vec<PortMapping> {
-    let mut out = Vec::new();
+/// The mappings of the network with this index. A port of the host can lead to one address only.
+fn mappings(spec: &TaskSpec, host_ports: &[u16], network: usize) -> Vec<PortMapping> {
+    let (mut out, ports) = (Vec::new(), &spec.ports);
     for (port, host) in ports.iter().zip(Port::assigned(ports, host_ports)) {
-        let Some(host) = host else { continue };
+        let Some(host) = host.filter(|_| port.network_index(&spec.network) == network) else {
+            continue;
+        };
         out.extend(protocols(port.protocol).iter().map(|name| PortMapping {
             host_port: Some(host.into()),
             container_port: Some(port.inside(Some(host)).into()),

@@ -4,15 +4,19 @@
 //! receive it as it is.
 
 mod container;
+mod group;
 mod resources;
 mod secrets;
 mod task;
 
+pub(crate) use group::{group_executor, nest};
 pub(crate) use task::task;
 
+use crate::CheckResult;
 use alloc::string::String;
 use alloc::vec::Vec;
-use tepui_core::model::TaskStatus;
+use tepui_core::model::{FrameworkInfo, TaskStatus};
+use tepui_core::resources::Role;
 use tepui_mesos_v1::{protobuf, v1};
 
 /// The IP addresses of the task's container. Only some statuses contain them, such as the first
@@ -27,6 +31,35 @@ pub fn ip_addresses(status: &TaskStatus) -> Vec<String> {
     let networks = container.network_infos.into_iter();
     let addresses = networks.flat_map(|network| network.ip_addresses);
     addresses.filter_map(|one| one.ip_address).collect()
+}
+
+/// The result of the task's check. The outer `None` stands for a status that is not about the
+/// check, and the inner one for a check that has not run yet or has timed out.
+#[must_use]
+pub fn check_result(status: &TaskStatus) -> Option<Option<CheckResult>> {
+    let message = protobuf::decode::<v1::TaskStatus>(&status.verbatim).ok()?;
+    let seen = message.check_status?;
+    let http = (seen.http.as_ref()).and_then(|own| own.status_code.map(CheckResult::Http));
+    let tcp = (seen.tcp.as_ref()).and_then(|own| own.succeeded.map(CheckResult::Tcp));
+    let command = (seen.command.as_ref()).and_then(|own| own.exit_code.map(CheckResult::Command));
+    Some(http.or(tcp).or(command))
+}
+
+/// The description of a framework with further roles, which it must not have yet.
+#[must_use]
+pub fn with_roles(info: &FrameworkInfo, roles: &[Role]) -> FrameworkInfo {
+    let mut out = info.clone();
+    out.roles.extend_from_slice(roles);
+    if !info.verbatim.is_empty() {
+        // Protobuf joins the lists of two messages that follow each other. The first one is not
+        // decoded, because a recording has a placeholder for it.
+        let more = protobuf::encode(&v1::FrameworkInfo {
+            roles: roles.iter().map(|role| role.as_str().into()).collect(),
+            ..Default::default()
+        });
+        out.verbatim = [&info.verbatim[..], &more].concat().into();
+    }
+    out
 }
 
 fn text(value: &str) -> Option<String> {

@@ -4,15 +4,16 @@ use super::container::{container, protocols};
 use super::resources::resource;
 use super::{label, labels, pairs, secrets, text};
 use crate::{
-    CheckPort, Fetch, HealthCheck, Network, Placement, Port, Probe, SERVICE_PORT_LABEL, TaskSpec,
+    CheckPort, Fetch, HealthCheck, Limit, Network, Placement, Port, Probe, SERVICE_PORT_LABEL,
+    TaskSpec,
 };
 use alloc::boxed::Box;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use tepui_core::ids::TaskId;
 use tepui_core::model::CommandInfo;
-use tepui_mesos_v1::v1::{self, health_check};
+use tepui_mesos_v1::v1::{self, check_info, health_check};
 
 impl TaskSpec {
     /// The command and the container, as an agent receives them.
@@ -60,6 +61,8 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
         command,
         container,
         health_check: check.map(|check| health_check(check, spec, host_ports)),
+        check: (spec.check.as_ref()).map(|check| reported_check(check, spec, host_ports)),
+        limits: spec.limits.named().map(limit).collect(),
         kill_policy: spec.kill_grace.map(|grace| v1::KillPolicy {
             grace_period: Some(duration(grace)),
         }),
@@ -67,8 +70,15 @@ pub(crate) fn task(spec: &TaskSpec, task_id: &TaskId, placement: &Placement) -> 
         labels: labels(own.collect()),
         discovery: discovery.map(Box::new),
         max_completion_time: spec.time_limit.map(duration),
-        ..Default::default()
     }
+}
+
+fn limit((name, limit): (&str, Limit)) -> (String, v1::value::Scalar) {
+    let value = Some(match limit {
+        Limit::Unlimited => f64::INFINITY,
+        Limit::AtMost(amount) => amount.to_f64(),
+    });
+    (name.into(), v1::value::Scalar { value })
 }
 
 fn duration(span: Duration) -> v1::DurationInfo {
@@ -117,13 +127,17 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
     });
     let number = |port: &CheckPort| Some(checked_port(*port, spec, host_ports).into());
     let protocol = check.ipv6.then_some(v1::network_info::Protocol::Ipv6);
+    let run = |mut probe: CommandInfo| {
+        probe.environment.clone_from(&spec.command.environment);
+        command(&probe, &[])
+    };
     out.r#type = Some(match &check.probe {
         Probe::Command(line) => {
-            let probe = CommandInfo {
-                environment: spec.command.environment.clone(),
-                ..CommandInfo::shell(line)
-            };
-            out.command = Some(command(&probe, &[]));
+            out.command = Some(run(CommandInfo::shell(line)));
+            health_check::Type::Command
+        }
+        Probe::Program(arguments) => {
+            out.command = Some(run(crate::command(None, arguments, false)));
             health_check::Type::Command
         }
         Probe::Http { https, port, path } => {
@@ -143,6 +157,29 @@ fn health_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box
         }
     });
     out
+}
+
+/// Mesos' check is its health check without a verdict, without TLS and without IPv6.
+fn reported_check(check: &HealthCheck, spec: &TaskSpec, host_ports: &[u16]) -> Box<v1::CheckInfo> {
+    let same = *health_check(check, spec, host_ports);
+    Box::new(v1::CheckInfo {
+        r#type: Some(match check.probe {
+            Probe::Command(_) | Probe::Program(_) => check_info::Type::Command,
+            Probe::Http { .. } => check_info::Type::Http,
+            Probe::Tcp(_) => check_info::Type::Tcp,
+        }),
+        command: same
+            .command
+            .map(|own| check_info::Command { command: Some(own) }),
+        http: same.http.map(|own| check_info::Http {
+            port: own.port,
+            path: own.path,
+        }),
+        tcp: same.tcp.map(|own| check_info::Tcp { port: own.port }),
+        delay_seconds: same.delay_seconds,
+        interval_seconds: same.interval_seconds,
+        timeout_seconds: same.timeout_seconds,
+    })
 }
 
 /// The agent checks from within the task's network, so the container's own port counts there. An

@@ -42,7 +42,6 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
         value: value.map(String::from),
     };
     TaskSpec {
-        secrets: Secrets::default(),
         name: "web".into(),
         command,
         fetch: vec![Fetch {
@@ -67,8 +66,6 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
             named,
             port(0, Some(0), Protocol::Udp),
         ],
-        linux: LinuxInfo::default(),
-        tty: false,
         health_check: Some(HealthCheck {
             consecutive_failures: if kind == ContainerKind::Docker { 4 } else { 0 },
             probe,
@@ -84,6 +81,7 @@ fn every_field(kind: ContainerKind, network: Network, probe: Probe) -> TaskSpec 
         time_limit: Some(Duration::MAX),
         executor: None,
         data: vec![1, 2],
+        ..TaskSpec::default()
     }
 }
 
@@ -147,4 +145,25 @@ fn tasks_have_the_fields_that_the_release_wrote() {
         let executor = task.executor.as_ref().map(|own| own.verbatim.to_vec());
         assert_eq!(executor, decoded.executor.as_deref().map(protobuf::encode));
     }
+}
+
+#[test]
+fn a_host_port_leads_to_the_network_that_its_mapping_names() {
+    let named = |name: &str| NamedNetwork {
+        name: name.into(),
+        ..NamedNetwork::default()
+    };
+    let port = |networks| Port {
+        host_port: Some(0),
+        networks,
+        ..Port::default()
+    };
+    let spec = TaskSpec {
+        network: Network::Named(vec![named("one"), named("two")]),
+        ports: vec![port(vec!["two".into()]), port(Vec::new())],
+        ..TaskSpec::default()
+    };
+    let networks = spec.parts(&[7, 8]).1.unwrap().network_infos;
+    let mapped = networks.iter().map(|one| one.port_mappings[0].host_port);
+    assert_eq!(mapped.collect::<Vec<_>>(), [Some(8), Some(7)]);
 }

@@ -29,7 +29,7 @@ use search::Search;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::message::scheduler::Call;
-use tepui_core::model::{OfferOperation, TaskInfo};
+use tepui_core::model::{ExecutorInfo, OfferOperation, TaskInfo};
 use tepui_core::rng::Rng;
 use tepui_core::scheduler::Event;
 use tepui_core::time::{Now, Time};
@@ -180,6 +180,23 @@ impl Pool {
             Some(OfferOperation::Launch(tasks)) => tasks.push(task),
             _ => operations.push(OfferOperation::Launch(vec![task])),
         }
+    }
+
+    /// Like [`Self::launch`], for the result of [`crate::GroupSpec::into_tasks`].
+    ///
+    /// # Panics
+    /// May panic if the placement is from an earlier step.
+    pub fn launch_group(
+        &mut self,
+        placement: &Placement,
+        (executor, tasks): (Arc<ExecutorInfo>, Vec<Arc<TaskInfo>>),
+    ) {
+        let group = OfferOperation::LaunchGroup { executor, tasks };
+        self.launched_bytes += wire::encoded_len(&group);
+        if self.is_spent() {
+            self.wake();
+        }
+        self.lots.operations(placement.lot).push(group);
     }
 
     /// Ends a step: sends one `ACCEPT` for each agent that is used, declines all other offers, and

@@ -1,6 +1,6 @@
 //! What is asked of the pool, and what it returns.
 
-use crate::{Agent, PersistentVolume, Reason};
+use crate::{Agent, Condition, Constraint, PersistentVolume, Reason};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -29,9 +29,19 @@ pub struct Needs {
     /// Only resources that are reserved for these roles are used, and `*` stands for unreserved
     /// ones. An empty list allows all.
     pub accepted_roles: Vec<Role>,
+    /// Constraints on the folder of a volume's disk, each with the path of its volume.
+    #[serde(default)]
+    pub disk_constraints: Vec<(String, Constraint)>,
 }
 
 impl Needs {
+    /// The constraints on the disk of the volume with this path.
+    pub(super) fn disk_conditions(&self, path: &str) -> Vec<Condition> {
+        let own = self.disk_constraints.iter().filter(|(of, _)| of == path);
+        let compiled = own.map(|(_, one)| Condition::of(one).unwrap_or(Condition::Never));
+        compiled.collect()
+    }
+
     /// The amounts without the volumes, rounded up.
     pub(super) fn shape(&self) -> Shape {
         let whole = |amount: Scalar| (amount.milli() + 999) / 1000;

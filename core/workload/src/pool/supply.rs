@@ -2,7 +2,7 @@
 
 use super::Needs;
 use crate::why::Reasons;
-use crate::{Agent, DiskKind, PersistentVolume, Reason};
+use crate::{Agent, Condition, DiskKind, PersistentVolume, Reason, TaskAmounts};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ impl Supply {
         let is_other_role = (needs.role.as_ref()).is_some_and(|role| *role != self.offer.role);
         let cannot_reserve = !needs.volumes.is_empty() && self.offer.role.is_any();
         let fits_other_roles = !reasons.is_empty() && shortages(&self.capacity, shape).is_empty();
-        if is_other_role || cannot_reserve || fits_other_roles {
+        if cannot_reserve || fits_other_roles {
             reasons.add(Reason::UnfulfilledRole);
         }
         if self.is_in_maintenance(now) {
@@ -78,6 +78,10 @@ impl Supply {
             if rest.is_none_or(|rest| rest.scalar("disk") < needs.disk) {
                 reasons.add(Reason::InsufficientDisk);
             }
+        }
+        // An offer to another role of the framework still shows what the agent lacks.
+        if is_other_role && reasons.is_empty() {
+            reasons.add(Reason::UnfulfilledRole);
         }
         reasons
     }
@@ -112,16 +116,13 @@ impl Supply {
     pub(super) fn take(&mut self, needs: &Needs, rng: &mut Rng) -> Option<(Resources, Vec<u16>)> {
         let (disks, rest) = split_disks(&self.usable(needs), needs)?;
         let mut room = Room::new(&rest.filter(is_general));
-        let amounts = [
-            ("cpus", needs.cpus),
-            ("mem", needs.mem),
-            ("disk", needs.disk),
-            ("gpus", Scalar::from_units(needs.gpus)),
-        ];
-        let amounts = amounts.into_iter().filter(|(_, amount)| !amount.is_zero());
-        let plain =
-            |(name, amount)| Resource::new(ResourceKind::plain(name), Value::Scalar(amount));
-        let mut taken = room.take(&Resources::new(amounts.map(plain)).ok()?)?;
+        let amounts = TaskAmounts {
+            cpus: needs.cpus,
+            mem: needs.mem,
+            disk: needs.disk,
+            gpus: needs.gpus,
+        };
+        let mut taken = room.take(&amounts.plain()?)?;
         for disk in &disks {
             taken.include(disk).ok()?;
         }
@@ -186,16 +187,21 @@ fn is_general(item: &Resource) -> bool {
 pub(super) fn split_disks(usable: &Resources, needs: &Needs) -> Option<(Vec<Resource>, Resources)> {
     let mut rest = usable.clone();
     let mut disks = Vec::new();
-    for (_, volume) in &needs.volumes {
-        let disk = disk_for(&rest, volume)?;
+    for (path, volume) in &needs.volumes {
+        let disk = disk_for(&rest, volume, &needs.disk_conditions(path))?;
         rest.exclude(&disk).ok()?;
         disks.push(disk);
     }
     Some((disks, rest))
 }
 
-/// The space for a volume on the smallest disk that is large enough.
-pub(super) fn disk_for(resources: &Resources, volume: &PersistentVolume) -> Option<Resource> {
+/// The space for a volume on the smallest disk that is large enough, and whose folder satisfies
+/// the conditions.
+pub(super) fn disk_for(
+    resources: &Resources,
+    volume: &PersistentVolume,
+    conditions: &[Condition],
+) -> Option<Resource> {
     let scalar = |mib: u64| Scalar::from_milli(i64::try_from(mib).ok()?.checked_mul(1000)?).ok();
     let size = scalar(volume.size_mib)?;
     let size_max = volume.size_max_mib.and_then(scalar).unwrap_or(Scalar::MAX);
@@ -211,7 +217,13 @@ pub(super) fn disk_for(resources: &Resources, volume: &PersistentVolume) -> Opti
             (DiskKind::Mount, Some(DiskSourceKind::Mount)) => free <= size_max,
             _ => false,
         };
-        item.name() == "disk" && item.kind.volume().is_none() && is_kind && free >= size
+        let folder = source.and_then(|source| source.root.as_deref());
+        let is_allowed = conditions.iter().all(|one| one.accepts(folder));
+        item.name() == "disk"
+            && item.kind.volume().is_none()
+            && is_kind
+            && free >= size
+            && is_allowed
     };
     let disks = resources.iter().filter(suits);
     let disk = disks.min_by_key(|item| item.value.scalar())?;

@@ -179,7 +179,7 @@ pub(super) fn with_volumes(
         if existing.any(|volume| *volume.container_path == **path) {
             continue;
         }
-        let mut disk = disk_for(&all, space)?;
+        let mut disk = disk_for(&all, space, &needs.disk_conditions(path))?;
         all.exclude(&disk).ok()?;
         let volume = Volume {
             principal: disk.kind.reservations.last()?.principal.clone(),

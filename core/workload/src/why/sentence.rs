@@ -106,6 +106,10 @@ impl<'a> Findings<'a> {
             format!("{what} on {agents} ({needed}{unit} needed, at most {most}{unit} free)")
         };
         match reason {
+            Reason::UnfulfilledRole if needs.role.is_some() => format!(
+                "resources of another role on {agents} (a quota or a reservation may keep them \
+                 from this one)"
+            ),
             Reason::UnfulfilledRole if !needs.volumes.is_empty() => format!(
                 "nothing can be reserved on {agents} (persistent volumes need unreserved \
                  resources, and a scheduler with a role other than *)"

@@ -120,7 +120,7 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     super::run::<Jobs>(
         &flags.instance,
         CRON,
-        config,
+        |_| config,
         crate::chronos::refuse,
         router,
     )

@@ -19,6 +19,7 @@ use tepui_base::cli::process::{self, Signals};
 use tepui_base::cli::{Failure, logging};
 use tepui_base::driver::{Clock, Ended};
 use tepui_base::node::fresh_rng;
+use tepui_core::model::FrameworkInfo;
 use tepui_core::scheduler::replicated::{Config, Input, ReplicatedNode};
 use tokio::net::TcpListener;
 
@@ -53,7 +54,7 @@ const ANSWERS_PAUSE: Duration = Duration::from_millis(50);
 fn run<L: HostedRecordable>(
     flags: &InstanceFlags,
     kind: Kind,
-    config: L::Config,
+    config: impl FnOnce(&FrameworkInfo) -> L::Config,
     refuse: Refuse,
     router: impl FnOnce(Instance<L>) -> Router,
 ) -> Result<ExitCode, Failure> {
@@ -71,6 +72,7 @@ fn run<L: HostedRecordable>(
     let listener = api::listen(flags, kind)?;
     let address = flags.advertised(listener.local_addr().map_err(failed)?.port());
     let info = flags.framework(kind, &address)?;
+    let config = config(&info);
     let node = Config::new(&flags.stored_name(kind), &address);
     node.validate()
         .map_err(|error| Failure::usage(format!("--framework_name or --hostname: {error}")))?;

@@ -74,6 +74,10 @@ pub struct Flags {
     #[arg(long, env = "TEPUI_KEEP_VOLUMES", default_value = "0secs", 
           value_parser = tepui_mesos::duration::parse)]
     keep_volumes: Duration,
+    /// With top, the apps in each new top-level group get the role with the group's name.
+    #[arg(long, env = "TEPUI_NEW_GROUP_ENFORCE_ROLE", default_value = "off",
+          value_parser = ["off", "top"], ignore_case = true)]
+    new_group_enforce_role: String,
     #[command(flatten)]
     unneeded: Unneeded,
 }
@@ -107,6 +111,7 @@ impl Flags {
             deployments_max: self.max_running_deployments as usize,
             user: self.instance.default_user()?,
             keep_volumes: self.keep_volumes,
+            new_groups_enforce_roles: self.new_group_enforce_role.eq_ignore_ascii_case("top"),
             ..Config::default()
         })
     }
@@ -152,7 +157,10 @@ pub fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     super::run::<Services>(
         &flags.instance,
         SERVICE,
-        config,
+        |info| Config {
+            framework: Some(info.clone()),
+            ..config
+        },
         crate::marathon::refuse,
         router,
     )

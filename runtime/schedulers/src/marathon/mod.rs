@@ -23,7 +23,7 @@ mod request;
 mod routes;
 mod write;
 
-pub(crate) use read::{group_change, new_app};
+pub(crate) use read::{group_change, new_app, new_pod};
 pub use routes::{PATHS, need};
 
 use crate::instance::Instance;

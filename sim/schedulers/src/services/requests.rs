@@ -138,6 +138,8 @@ impl Requests {
             apps: Some(ids.iter().map(|id| self.changed(id, leader)).collect()),
             groups: None,
             dependencies: None,
+            pods: None,
+            enforce_role: None,
         };
         let mode = Mode::Put;
         Change::Group { group, mode }

@@ -17,6 +17,16 @@ fn is_http_path(path: &str) -> bool {
 
 impl Rules<'_> {
     pub(super) fn health_checks(&mut self) {
+        if let Some(check) = &self.app.check {
+            use HealthProtocol::{Command, MesosHttp, MesosTcp};
+            let is_plain = matches!(check.protocol, Command | MesosHttp | MesosTcp) && !check.ipv6;
+            self.require(
+                is_plain,
+                "/check",
+                "must use HTTP, TCP or a command: HTTPS is not supported",
+            );
+            self.health_check(check, "/check");
+        }
         let checks = &self.app.health_checks;
         if !self.at_most(checks.len(), HEALTH_CHECKS_MAX, "/healthChecks") {
             return;
@@ -46,7 +56,8 @@ impl Rules<'_> {
         if check.protocol == HealthProtocol::Command {
             let command = check.command.as_deref().unwrap_or_default();
             let message = "A COMMAND health check must have a command.";
-            self.require(!command.trim().is_empty(), &path("command"), message);
+            let has_one = command.trim().is_empty() != check.arguments.is_empty();
+            self.require(has_one, &path("command"), message);
             return;
         }
         match (check.port, check.port_index) {

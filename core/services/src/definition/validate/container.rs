@@ -96,16 +96,45 @@ impl Rules<'_> {
         );
     }
 
+    pub(super) fn disk_constraints(&mut self, before: Option<&App>) {
+        let (all, path) = (&self.app.disk_constraints, "/container/volumes");
+        if all.is_empty() || !self.at_most(all.len(), VOLUMES_MAX, path) {
+            return;
+        }
+        let volumes = self.app.persistent_volumes();
+        for entry @ (name, constraint) in all {
+            let mut own = volumes.iter().filter(|(path, _)| path == name);
+            let has_folder = own.any(|(_, space)| space.disk != DiskKind::Root);
+            let message = "constraints of a volume need the type path or mount";
+            self.require(has_folder, path, message);
+            let message = "constraints of a volume must have the field path, and LIKE or UNLIKE";
+            self.require(
+                constraint.field == "path" && constraint.is_pattern(),
+                path,
+                message,
+            );
+            let is_stored = before.is_some_and(|app| app.disk_constraints.contains(entry));
+            if !is_stored && let Err(error) = constraint.validate() {
+                self.require(false, path, &format!("{error}"));
+            }
+        }
+    }
+
     pub(super) fn residency(&mut self, before: Option<&App>) {
         let app = self.app;
         if let Some(before) = before.filter(|before| before.is_resident() || app.is_resident()) {
             self.same_reservation(before);
+            self.require(
+                app.has_group_role == before.has_group_role,
+                "/role",
+                "cannot change, because the persistent volumes are reserved for the former role",
+            );
         }
         if !app.is_resident() {
             return;
         }
         self.require(
-            !self.config.role.is_any(),
+            !self.config.role.is_any() || app.has_group_role,
             "/container/volumes",
             "Persistent volumes need a role: start the scheduler with --mesos_role.",
         );

@@ -55,6 +55,10 @@ fn problems(app: &App) -> Vec<Problem> {
         let path = || format!("/healthChecks({index})/command");
         limit(length(&check.command), "has", &path);
     }
+    let check = app.check.as_ref();
+    limit(check.map_or(0, |own| length(&own.command)), "has", &|| {
+        "/check/exec".into()
+    });
     let passed = app.labels.iter();
     let passed = passed.filter(|(key, value)| key.len().max(value.len()) < LABEL_BYTES_MAX);
     let names: usize = passed.map(|(key, _)| key.chars().count() + 1).sum();

@@ -5,6 +5,7 @@ mod checks;
 mod container;
 mod launch;
 mod network;
+mod pod;
 
 use super::{App, Ratio, SINGLE_INSTANCE_LABEL, UnreachableStrategy};
 use crate::Config;
@@ -13,6 +14,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use tepui_core::wire;
+use tepui_workload::Limit;
 
 /// The most dependencies of one app or group.
 pub const DEPENDENCIES_MAX: usize = 1_000;
@@ -43,9 +45,13 @@ impl App {
             return alloc::vec![Problem::new("/", message)];
         }
         rules.identity();
-        rules.command();
-        rules.launch(before);
+        rules.same_kind(before);
+        if self.pod.is_none() {
+            rules.command();
+            rules.launch(before);
+        }
         rules.resources();
+        rules.limits();
         rules.constraints(before);
         rules.policies();
         rules.rollout();
@@ -55,7 +61,11 @@ impl App {
         rules.container();
         rules.secrets();
         rules.residency(before);
-        rules.health_checks();
+        rules.disk_constraints(before);
+        match &self.pod {
+            Some(pod) => rules.pod(pod),
+            None => rules.health_checks(),
+        }
         rules.readiness_checks();
         rules.problems
     }
@@ -103,8 +113,15 @@ impl Rules<'_> {
         );
         self.at_most(app.dependencies.len(), DEPENDENCIES_MAX, "/dependencies");
         let role = &self.config.role;
-        if let Some(other) = app.role.as_ref().filter(|other| *other != role) {
-            let message = format!("got {other}, expected the scheduler's role {role}");
+        if let Some(other) = app
+            .role
+            .as_ref()
+            .filter(|other| *other != role && !app.has_group_role)
+        {
+            let message = format!(
+                "got {other}, expected the scheduler's role {role}, or the name of the app's \
+                 top-level group"
+            );
             self.problems.push(Problem::new("/role", message));
         }
     }
@@ -163,6 +180,21 @@ impl Rules<'_> {
             "/instances",
             "must be 1 (run) or 0 (suspend) for an app on every agent",
         );
+    }
+
+    fn limits(&mut self) {
+        let app = self.app;
+        for (name, limit) in app.limits.named() {
+            let amount = if name == "cpus" { app.cpus } else { app.mem };
+            let is_above = match limit {
+                Limit::Unlimited => true,
+                Limit::AtMost(most) => most >= amount,
+            };
+            let message = format!("must not be less than {name}, and needs {name} above 0");
+            let path = format!("/resourceLimits/{name}");
+            // Masters reject the limit of a resource that the task does not have.
+            self.require(is_above && !amount.is_zero(), &path, &message);
+        }
     }
 
     fn constraints(&mut self, before: Option<&App>) {

@@ -3,11 +3,12 @@
 use super::Rules;
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::string::String;
 use tepui_workload::{ContainerKind, Network, Port, Protocol};
 
 const PORTS_MAX: usize = 1_000;
 
-fn are_unique<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
+pub(super) fn are_unique<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
     let mut seen = BTreeSet::new();
     items.all(|item| seen.insert(item))
 }
@@ -73,6 +74,19 @@ impl Rules<'_> {
             let is_name = port.name.iter().all(|name| name.chars().all(allowed));
             let message = "must consist of lower-case letters, digits, hyphens and underscores";
             self.require(is_name, &format!("{path}({index})/name"), message);
+            let is_joined = |name: &String| match &app.network {
+                Network::Named(all) => all.iter().any(|one| one.name == *name),
+                Network::Host | Network::Bridge | Network::None => false,
+            };
+            let place = format!("{path}({index})/networkNames");
+            let message = "must name only networks that are listed in networks";
+            self.require(port.networks.iter().all(is_joined), &place, message);
+            let is_clear = port.host_port.is_none() || port.networks.len() <= 1;
+            self.require(
+                is_clear,
+                &place,
+                "must name one network, to which the hostPort leads",
+            );
         }
     }
 }

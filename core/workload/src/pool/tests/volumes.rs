@@ -65,7 +65,7 @@ fn apply(pool: &mut Pool, offer: &mut Offer, count: usize) -> Vec<&'static str> 
 fn a_volume_is_created_reused_and_destroyed() {
     let mut agent = offer("a", AGENT, "");
     let (id, needs) = (agent.agent_id.clone(), resident(60, DiskKind::Root));
-    let mut pool = pool(&[agent.clone()]);
+    let mut pool = pool(core::slice::from_ref(&agent));
     let placed = place(&mut pool, &needs, 1, "").remove(0);
     let first = pool.reserve(placed, &needs, "db.1", Some("ops")).unwrap();
     assert_eq!(apply(&mut pool, &mut agent, 9), ["RESERVE", "CREATE"]);
@@ -121,4 +121,17 @@ fn volumes_and_the_sandbox_need_disk_together() {
     assert_eq!(disk(200, DiskKind::Mount), Some(310));
     assert_eq!(disk(501, DiskKind::Mount), None);
     assert_eq!(disk(1, DiskKind::Path), None);
+}
+
+#[test]
+fn constraints_choose_the_disk_of_a_volume() {
+    let mut agent = offer("a", "cpus:1;disk:10;ports:[1-9]", "");
+    add_mount(&mut agent, 100);
+    for (operator, count) in [("LIKE", 1), ("UNLIKE", 0)] {
+        let mut needs = resident(50, DiskKind::Mount);
+        let constraint = Constraint::parse(&["path", operator, "/.+"]).unwrap();
+        needs.disk_constraints = vec![(needs.volumes[0].0.clone(), constraint)];
+        let placed = place(&mut pool(&[agent.clone()]), &needs, 1, "");
+        assert_eq!(placed.len(), count);
+    }
 }

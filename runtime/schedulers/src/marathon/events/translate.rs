@@ -2,9 +2,11 @@
 //! there are no types of our own.
 
 use super::hub::{Hub, PlanFormat};
+use crate::marathon::write::task::condition;
 use crate::marathon::write::{Object, Timestamp, app, deployment, task};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_core::time::Wall;
 use tepui_services::{Definition, Deployment, Event, PathId, Task};
@@ -109,17 +111,25 @@ impl Publisher<'_> {
     }
 
     fn status(&self, task: &Task, message: &str) {
-        self.send("status_update_event", |json| {
-            json.put("slaveId", task.agent.id.as_str());
-            json.put("taskId", task.id.as_str());
-            json.put("taskStatus", task.state().name());
-            json.put("message", message);
-            json.put("appId", task.app_id().as_str());
-            json.put("host", &task.agent.hostname);
-            task::ip_addresses(json, task);
-            json.put("ports", &task.host_ports);
-            json.put("version", Timestamp::from(task.definition.version));
-        });
+        let update = |task_id: &TaskId, state: TaskState| {
+            self.send("status_update_event", |json| {
+                json.put("slaveId", task.agent.id.as_str());
+                json.put("taskId", task_id.as_str());
+                json.put("taskStatus", state.name());
+                json.put("message", message);
+                json.put("appId", task.app_id().as_str());
+                json.put("host", &task.agent.hostname);
+                task::ip_addresses(json, task);
+                json.put("ports", &task.host_ports);
+                json.put("version", Timestamp::from(task.definition.version));
+            })
+        };
+        if task.containers.is_empty() {
+            update(&task.id, task.state());
+        }
+        for ((_, task_id), own) in task.members().zip(&task.containers) {
+            update(&task_id, task.container_state(own));
+        }
         self.send("instance_changed_event", |json| {
             instance(json, task);
             match task.state() {
@@ -157,7 +167,9 @@ impl Publisher<'_> {
     fn step(&self, kind: &str, plan: &Deployment, step: usize) {
         let actions = plan.steps.get(step).map_or(&[][..], Vec::as_slice);
         self.with_plan(kind, plan, |json| {
-            json.object("currentStep", |json| deployment::step(json, actions));
+            json.object("currentStep", |json| {
+                deployment::step(json, plan, actions, false)
+            });
         });
     }
 
@@ -183,29 +195,12 @@ impl Publisher<'_> {
 fn ids(json: &mut Object<'_>, task: &Task) {
     json.put("appId", task.app_id().as_str());
     json.put("taskId", task.id.as_str());
-    json.put("instanceId", task::instance_id(&task.id));
+    json.put("instanceId", task::instance_of(task));
     json.put("version", Timestamp::from(task.definition.version));
 }
 
 fn instance(json: &mut Object<'_>, task: &Task) {
-    json.put("instanceId", task::instance_id(&task.id));
+    json.put("instanceId", task::instance_of(task));
     json.put("runSpecId", task.app_id().as_str());
     json.put("runSpecVersion", Timestamp::from(task.definition.version));
-}
-
-fn condition(state: TaskState) -> &'static str {
-    match state {
-        TaskState::Staging => "Staging",
-        TaskState::Starting => "Starting",
-        TaskState::Running => "Running",
-        TaskState::Killing => "Killing",
-        TaskState::Finished => "Finished",
-        TaskState::Failed => "Failed",
-        TaskState::Killed => "Killed",
-        TaskState::Error => "Error",
-        TaskState::Dropped => "Dropped",
-        TaskState::Unreachable => "Unreachable",
-        TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator => "Gone",
-        TaskState::Unknown => "Unknown",
-    }
 }

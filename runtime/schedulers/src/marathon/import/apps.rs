@@ -8,6 +8,7 @@ use super::table::{Row, Verdict};
 use axum::http::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use tepui_core::words::counted;
 
 /// Keys that are not a part of the definition. Marathon 1.9 adds its own role to every app.
 const STATUS_KEYS: [&str; 6] = [
@@ -56,12 +57,9 @@ impl<'a> Import<'a> {
     }
 
     pub async fn apply(&self, rows: &mut Vec<Row>) -> Result<(), String> {
-        for id in self.source.pods.iter().filter(|id| self.is_chosen(id)) {
-            let note = "pods are not supported; define an application for each container";
-            rows.push(Row::new("pod", id, Verdict::Refused, note));
-        }
         // Groups come first, because their dependencies order the start of their applications.
         self.create_groups(rows).await?;
+        self.create_pods(rows).await?;
         let mut changes = Vec::new();
         for (id, app) in self.source.apps.iter().filter(|(id, _)| self.is_chosen(id)) {
             match self.change_of(id, app) {
@@ -178,6 +176,38 @@ impl<'a> Import<'a> {
             rows.push(match self.target.change(Method::PUT, &path, &body).await? {
                 Ok(_) => Row::new("group", id, Verdict::Created, note),
                 Err(reason) => Row::new("group", id, Verdict::Refused, reason),
+            });
+        }
+        Ok(())
+    }
+
+    async fn create_pods(&self, rows: &mut Vec<Row>) -> Result<(), String> {
+        let instances = |pod: &Value| instances_of(&pod["scaling"]);
+        for (id, pod) in self.source.pods.iter().filter(|(id, _)| self.is_chosen(id)) {
+            let verdict = match self.here.pods.get(id) {
+                None => Verdict::Created,
+                Some(here) if self.flags.resume && instances(here) == 0 && instances(pod) > 0 => {
+                    Verdict::Resumed
+                }
+                Some(_) => {
+                    rows.push(Row::new("pod", id, Verdict::Exists, "exists here"));
+                    continue;
+                }
+            };
+            let mut note = counted(&instances(pod), "instance");
+            let mut pod = definition_of(pod).unwrap_or_default();
+            if self.flags.suspended {
+                pod["scaling"] = json!({ "kind": "fixed", "instances": 0 });
+                note = format!("suspended; {note} in Marathon");
+            }
+            let mut volumes = pod["volumes"].as_array().into_iter().flatten();
+            if volumes.any(|volume| volume["persistent"].is_object()) {
+                note.push_str("; its volumes start empty: copy the data");
+            }
+            let path = format!("/v2/pods{id}?dryRun={}", self.flags.dry_run);
+            rows.push(match self.target.change(Method::PUT, &path, &pod).await? {
+                Ok(_) => Row::new("pod", id, verdict, note),
+                Err(reason) => Row::new("pod", id, Verdict::Refused, reason),
             });
         }
         Ok(())

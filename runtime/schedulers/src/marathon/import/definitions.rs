@@ -9,7 +9,7 @@ pub struct Definitions {
     pub apps: BTreeMap<String, Value>,
     /// The dependencies of each group.
     pub groups: BTreeMap<String, Value>,
-    pub pods: Vec<String>,
+    pub pods: BTreeMap<String, Value>,
 }
 
 impl Definitions {
@@ -24,7 +24,12 @@ impl Definitions {
         let (mut all, mut open) = (Definitions::default(), vec![root]);
         while let Some(mut group) = open.pop() {
             open.extend(list(&mut group, "groups"));
-            all.pods.extend(list(&mut group, "pods").iter().map(id));
+            all.pods.extend(
+                list(&mut group, "pods")
+                    .into_iter()
+                    .filter(Value::is_object)
+                    .map(|pod| (id(&pod), pod)),
+            );
             let apps = list(&mut group, "apps")
                 .into_iter()
                 .filter(Value::is_object);

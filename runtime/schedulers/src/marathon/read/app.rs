@@ -1,10 +1,10 @@
 //! Reads an app.
 
-use super::{Field, adaptive, checks, container, either, ignored, lists, network, unsupported};
-use std::collections::BTreeSet;
-use tepui_core::resources::{Role, Scalar};
+use super::{Field, adaptive, checks, container, either, ignored, lists, network};
+use std::collections::{BTreeMap, BTreeSet};
+use tepui_core::resources::Role;
 use tepui_services::{App, KillSelection, PathId, UnreachableStrategy, UpgradeStrategy};
-use tepui_workload::{Constraint, Fetch};
+use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 
 /// With the value `true`, the app runs one task on every agent that satisfies its constraints. It
 /// is a label because clients keep labels when they read an app and send it back.
@@ -30,6 +30,7 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
         app.container = (!given.is_empty()).then(|| container::read(given));
         app.linux = container::linux(&given.at("linuxInfo").if_set());
         container::secrets(given, &mut app.secrets);
+        app.disk_constraints = container::disk_constraints(given, "containerPath");
     }
     secrets(&json.at("secrets"), app);
     if !json.at("tty").is_missing() {
@@ -57,7 +58,13 @@ pub fn apply(json: &Field<'_>, app: &mut App, around: Surroundings<'_>) {
     }
     policies(json, app);
     adaptive::apply(json, app, around.current);
-    refuse_the_rest(json);
+    if !json.at("check").is_missing() {
+        let given = json.at("check").if_set();
+        app.check = checks::by_agent(&given, false, &checks::numbered_port);
+    }
+    if !json.at("resourceLimits").is_missing() {
+        app.limits = limits(&json.at("resourceLimits").if_set());
+    }
     ignored::drop_from(json, app);
 }
 
@@ -91,19 +98,25 @@ fn command(json: &Field<'_>, app: &mut App) {
         app.executor = executor;
     }
     if let Some(env) = json.at("env").object() {
-        (app.env, app.secrets.variables) = Default::default();
-        for (name, value) in env.entries() {
-            if value.value().get("secret").is_some() {
-                let alias = value.at("secret").required().string().unwrap_or_default();
-                app.secrets.variables.insert(name.to_owned(), alias);
-            } else if let Some(text) = value.required().string() {
-                app.env.insert(name.to_owned(), text);
-            }
-        }
+        (app.env, app.secrets.variables) = variables(env);
     }
 }
 
-fn secrets(given: &Field<'_>, app: &mut App) {
+/// The variables with values, and those with the aliases of secrets.
+pub fn variables(env: &Field<'_>) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
+    let (mut plain, mut secret) = (BTreeMap::new(), BTreeMap::new());
+    for (name, value) in env.entries() {
+        if value.value().get("secret").is_some() {
+            let alias = value.at("secret").required().string().unwrap_or_default();
+            secret.insert(name.to_owned(), alias);
+        } else if let Some(text) = value.required().string() {
+            plain.insert(name.to_owned(), text);
+        }
+    }
+    (plain, secret)
+}
+
+pub fn secrets(given: &Field<'_>, app: &mut App) {
     // Clients send an empty list or text for no secrets, too.
     if given.is_missing() {
         return;
@@ -122,12 +135,7 @@ fn secrets(given: &Field<'_>, app: &mut App) {
 }
 
 fn resources(json: &Field<'_>, app: &mut App) {
-    let scalar = |key, before| {
-        let amount = json.at(key).within(0.0, 1e12);
-        amount
-            .and_then(|amount| Scalar::from_f64(amount).ok())
-            .unwrap_or(before)
-    };
+    let scalar = |key, before| json.at(key).amount().unwrap_or(before);
     app.cpus = scalar("cpus", app.cpus);
     app.mem = scalar("mem", app.mem);
     app.disk = scalar("disk", app.disk);
@@ -141,16 +149,27 @@ fn resources(json: &Field<'_>, app: &mut App) {
     }
     app.gpus = json.at("gpus").count().unwrap_or(app.gpus);
     app.instances = json.at("instances").count().unwrap_or(app.instances);
-    let role = |field: &Field<'_>| {
-        let role = Role::new(field.text()?);
-        role.map_err(|error| field.invalid(error.to_string())).ok()
-    };
     app.role = role(&json.at("role")).or(app.role.take());
     replace(
         &mut app.accepted_roles,
         &json.at("acceptedResourceRoles"),
         role,
     );
+}
+
+pub fn role(field: &Field<'_>) -> Option<Role> {
+    let role = Role::new(field.text()?);
+    role.map_err(|error| field.invalid(error.to_string())).ok()
+}
+
+pub fn file(item: &Field<'_>) -> Fetch {
+    Fetch {
+        uri: item.at("uri").required().string().unwrap_or_default(),
+        extract: item.at("extract").flag().unwrap_or(true),
+        executable: item.at("executable").flag().unwrap_or(false),
+        cache: item.at("cache").flag().unwrap_or(false),
+        output_file: item.at("destPath").name().or(item.at("outputFile").name()),
+    }
 }
 
 fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
@@ -161,16 +180,11 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
             .map(|uri| Fetch::of_uri(uri))
             .collect()
     };
-    let file = |item: Field<'_>| Fetch {
-        uri: item.at("uri").required().string().unwrap_or_default(),
-        extract: item.at("extract").flag().unwrap_or(true),
-        executable: item.at("executable").flag().unwrap_or(false),
-        cache: item.at("cache").flag().unwrap_or(false),
-        output_file: item.at("destPath").name().or(item.at("outputFile").name()),
-    };
     let given = lists(
         (&uris, old),
-        (&fetch, |list| list.objects().map(file).collect()),
+        (&fetch, |list| {
+            list.objects().map(|item| file(&item)).collect()
+        }),
     );
     let agree = |one: &Vec<Fetch>, other: &Vec<Fetch>| {
         one.iter()
@@ -188,7 +202,7 @@ fn files(json: &Field<'_>, app: &mut App, current: Option<&App>) {
     (app.fetch).extend(stored.into_iter().filter(|file| !known.contains(&file.uri)));
 }
 
-fn constraint(item: &Field<'_>) -> Option<Constraint> {
+pub fn constraint(item: &Field<'_>) -> Option<Constraint> {
     // The scheduler checks the value, after it has limited the cost of all patterns.
     let constraint = Constraint::read(&item.strings());
     constraint
@@ -215,7 +229,7 @@ fn dependency(item: &Field<'_>, app: &PathId, listed: Option<&BTreeSet<PathId>>)
     id.map_err(|error| item.invalid(error.to_string())).ok()
 }
 
-fn labels(labels: &Field<'_>, app: &mut App) {
+pub fn labels(labels: &Field<'_>, app: &mut App) {
     if labels.is_missing() {
         return;
     }
@@ -228,20 +242,24 @@ fn labels(labels: &Field<'_>, app: &mut App) {
 }
 
 fn policies(json: &Field<'_>, app: &mut App) {
-    let backoff = &mut app.backoff;
-    backoff.first = json.at("backoffSeconds").seconds().unwrap_or(backoff.first);
-    backoff.factor = json
-        .at("backoffFactor")
-        .ratio(1e6)
-        .unwrap_or(backoff.factor);
-    backoff.max = json
-        .at("maxLaunchDelaySeconds")
-        .seconds()
-        .unwrap_or(backoff.max);
+    backoff(json, ["backoffSeconds", "maxLaunchDelaySeconds"], app);
     app.kill_grace = json
         .at("taskKillGracePeriodSeconds")
         .seconds()
         .or(app.kill_grace);
+    strategies(json, "upgradeStrategy", app);
+}
+
+/// Apps and pods have other keys for the first and the longest delay.
+pub fn backoff(json: &Field<'_>, [first, max]: [&str; 2], app: &mut App) {
+    let backoff = &mut app.backoff;
+    backoff.first = json.at(first).seconds().unwrap_or(backoff.first);
+    backoff.factor = (json.at("backoffFactor").ratio(1e6)).unwrap_or(backoff.factor);
+    backoff.max = json.at(max).seconds().unwrap_or(backoff.max);
+}
+
+/// Apps and pods have other keys for the strategy of upgrades.
+pub fn strategies(json: &Field<'_>, upgrade: &str, app: &mut App) {
     let selections = [
         ("YOUNGEST_FIRST", KillSelection::YoungestFirst),
         ("OLDEST_FIRST", KillSelection::OldestFirst),
@@ -250,7 +268,7 @@ fn policies(json: &Field<'_>, app: &mut App) {
         .at("killSelection")
         .choice(&selections)
         .unwrap_or(app.kill_selection);
-    if let Some(strategy) = json.at("upgradeStrategy").object() {
+    if let Some(strategy) = json.at(upgrade).object() {
         let default = match app.is_resident() {
             true => UpgradeStrategy::RESIDENT,
             false => UpgradeStrategy::DEFAULT,
@@ -280,13 +298,14 @@ fn policies(json: &Field<'_>, app: &mut App) {
     }
 }
 
-fn refuse_the_rest(json: &Field<'_>) {
-    unsupported(
-        &json.at("check"),
-        "use healthChecks with maxConsecutiveFailures 0",
-    );
-    unsupported(
-        &json.at("resourceLimits"),
-        "cpus and mem are also the limits",
-    );
+pub fn limits(json: &Field<'_>) -> ResourceLimits {
+    json.object();
+    let limit = |field: Field<'_>| match field.value().is_string() {
+        true => field.choice(&[("unlimited", Limit::Unlimited)]),
+        false => field.amount().map(Limit::AtMost),
+    };
+    ResourceLimits {
+        cpus: limit(json.at("cpus")),
+        mem: limit(json.at("mem")),
+    }
 }

@@ -1,14 +1,14 @@
 //! Reads the bodies of requests as changes for the scheduler.
 
 use super::app::{self, Surroundings};
-use super::{Field, Problems, unsupported};
+use super::{Field, Problems, pod};
 use crate::hints::Hints;
 use crate::marathon::error::Error;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tepui_core::ids::TaskId;
-use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, Patch, PathId, Version};
+use tepui_services::{App, AppChange, Change, GroupUpdate, Mode, Patch, PathId, Problem, Version};
 
 /// The body of `POST /v2/apps`.
 pub fn new_app(body: &Value, hints: &Hints) -> Result<(PathId, AppChange), Error> {
@@ -19,6 +19,24 @@ pub fn new_app(body: &Value, hints: &Hints) -> Result<(PathId, AppChange), Error
         app.id = id(&json, &PathId::root());
         app::apply(&json, &mut app, Surroundings::default());
     }
+    problems.or((app.id.clone(), AppChange::Replace(Arc::new(app))))
+}
+
+/// The body of a request for a pod. `path` is the id in the URL.
+pub fn new_pod(
+    body: &Value,
+    path: Option<PathId>,
+    hints: &Hints,
+) -> Result<(PathId, AppChange), Error> {
+    let problems = Problems::with(hints);
+    let json = problems.root(body).required();
+    json.object();
+    let is_named = path.is_none() || !json.at("id").is_missing();
+    let named = is_named.then(|| id(&json, &PathId::root()));
+    if path.is_some() && named.is_some() && path != named {
+        json.at("id").invalid("must be the id in the URL");
+    }
+    let app = pod::read(&json, path.or(named).unwrap_or_else(PathId::root));
     problems.or((app.id.clone(), AppChange::Replace(Arc::new(app))))
 }
 
@@ -44,12 +62,23 @@ pub fn app_change(json: &Field<'_>, path: Option<PathId>, is_partial: bool) -> (
     let apply = move |current: Option<&App>| {
         let problems = Problems::with(&hints);
         let mut app = current.filter(|_| is_partial).unwrap_or(&new).clone();
-        let listed = None;
-        app::apply(
-            &problems.root(&body),
-            &mut app,
-            Surroundings { current, listed },
-        );
+        let is_scaling = |key: &String| key == "id" || key == "instances";
+        let mut keys = body.as_object().into_iter().flat_map(serde_json::Map::keys);
+        if app.pod.is_some() && !keys.all(is_scaling) {
+            let text = "This is a pod: change it with PUT /v2/pods/ID, or send only instances.";
+            return Err(vec![Problem::new("/", text)]);
+        }
+        if app.pod.is_some() {
+            let instances = problems.root(&body).at("instances").count();
+            app.instances = instances.unwrap_or(app.instances);
+        } else {
+            let listed = None;
+            app::apply(
+                &problems.root(&body),
+                &mut app,
+                Surroundings { current, listed },
+            );
+        }
         let found = problems.into_list();
         if found.is_empty() {
             Ok(app)
@@ -78,7 +107,7 @@ pub fn group_change(
         true => id(&json, path),
         false => path.clone(),
     };
-    let has_members = ["apps", "groups"]
+    let has_members = ["apps", "groups", "pods"]
         .iter()
         .any(|key| !json.at(key).is_missing());
     if let Some(factor) = json.at("scaleBy").ratio(1e6) {
@@ -149,7 +178,9 @@ fn alone(json: &Field<'_>, key: &str) {
 }
 
 fn list_ids(json: &Field<'_>, group: &PathId, listed: &mut BTreeSet<PathId>) {
-    listed.extend(json.at("apps").objects().map(|app| id(&app, group)));
+    for list in [json.at("apps"), json.at("pods").if_set()] {
+        listed.extend(list.objects().map(|app| id(&app, group)));
+    }
     for inner in json.at("groups").objects() {
         let id = id(&inner, group);
         list_ids(&inner, &id, listed);
@@ -159,11 +190,9 @@ fn list_ids(json: &Field<'_>, group: &PathId, listed: &mut BTreeSet<PathId>) {
 
 /// serde_json limits the depth of documents, and so that of this recursion.
 fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdate {
-    unsupported(&json.at("pods"), "define an app for each container");
-    unsupported(
-        &json.at("enforceRole"),
-        "start one `tepui service` for each role",
-    );
+    // Marathon ignores this list in requests, and its clients send an empty one for any group.
+    let pods = json.at("pods").if_set();
+    let pod = |item: Field<'_>| pod::read(&item, id(&item, &own));
     let app = |item: Field<'_>| {
         let mut app = App::new(id(&item, &own));
         let (current, listed) = (None, Some(listed));
@@ -184,6 +213,8 @@ fn group(json: &Field<'_>, own: PathId, listed: &BTreeSet<PathId>) -> GroupUpdat
         groups: given("groups").map(|list| list.objects().map(inner).collect()),
         dependencies: given("dependencies")
             .map(|list| list.items().filter_map(dependency).collect()),
+        pods: (!pods.is_missing()).then(|| pods.objects().map(pod).collect()),
+        enforce_role: json.at("enforceRole").flag(),
         id: own,
     }
 }

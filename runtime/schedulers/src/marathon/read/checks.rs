@@ -37,7 +37,61 @@ pub fn health(json: &Field<'_>) -> Option<HealthCheck> {
         delay: seconds("delaySeconds", default.delay),
         ignore_http_1xx: json.at("ignoreHttp1xx").flag().unwrap_or(false),
         ipv6: json.at("ipProtocol").choice(&versions).unwrap_or(false),
+        arguments: Vec::new(),
     })
+}
+
+/// Reads the port in `http` or `tcp` into the check.
+pub type PortReader<'a> = &'a dyn Fn(&Field<'_>, &mut HealthCheck);
+
+pub fn numbered_port(json: &Field<'_>, check: &mut HealthCheck) {
+    check.port = json.at("port").port();
+    check.port_index = json.at("portIndex").count();
+}
+
+/// `shell` or `argv` in the `command` of an `exec`.
+pub fn exec(json: &Field<'_>) -> (Option<String>, Vec<String>) {
+    let command = json.at("command").required();
+    command.object();
+    (command.at("shell").string(), command.at("argv").strings())
+}
+
+/// A check in the form with `http`, `tcp` or `exec`: a `check`, or the `healthCheck` of a pod's
+/// container. Only the latter `has_verdict`.
+pub fn by_agent(json: &Field<'_>, has_verdict: bool, port: PortReader<'_>) -> Option<HealthCheck> {
+    json.object()?;
+    let mut check = HealthCheck::default();
+    let [http, tcp, run] = ["http", "tcp", "exec"].map(|key| json.at(key));
+    match (http.object(), tcp.object(), run.object()) {
+        (Some(http), None, None) => {
+            let schemes = [
+                ("HTTP", HealthProtocol::MesosHttp),
+                ("HTTPS", HealthProtocol::MesosHttps),
+            ];
+            check.protocol = http.at("scheme").choice(&schemes).unwrap_or(schemes[0].1);
+            check.path = http.at("path").name();
+            port(http, &mut check);
+        }
+        (None, Some(tcp), None) => {
+            check.protocol = HealthProtocol::MesosTcp;
+            port(tcp, &mut check);
+        }
+        (None, None, Some(run)) => {
+            check.protocol = HealthProtocol::Command;
+            (check.command, check.arguments) = exec(run);
+        }
+        _ => json.invalid("must have exactly one of http, tcp and exec"),
+    }
+    let seconds = |key, default| json.at(key).seconds().unwrap_or(default);
+    check.interval = seconds("intervalSeconds", check.interval);
+    check.timeout = seconds("timeoutSeconds", check.timeout);
+    check.delay = seconds("delaySeconds", check.delay);
+    if has_verdict {
+        check.grace_period = seconds("gracePeriodSeconds", check.grace_period);
+        let failures = json.at("maxConsecutiveFailures").count();
+        check.max_consecutive_failures = failures.unwrap_or(check.max_consecutive_failures);
+    }
+    Some(check)
 }
 
 pub fn readiness(json: &Field<'_>) -> Option<ReadinessCheck> {

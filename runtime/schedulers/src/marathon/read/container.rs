@@ -1,8 +1,9 @@
 //! Reads a container without its network and ports.
 
-use super::{Field, unsupported};
+use super::{Field, app, unsupported};
 use tepui_workload::{
-    Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Secrets, Volume, VolumeSource,
+    Constraint, Container, ContainerKind, DiskKind, LinuxInfo, PersistentVolume, Secrets, Volume,
+    VolumeSource,
 };
 
 pub const DISK_KINDS: [(&str, DiskKind); 3] = [
@@ -104,8 +105,18 @@ fn volume(json: &Field<'_>) -> Option<Volume> {
     })
 }
 
-fn disk_space(json: &Field<'_>) -> PersistentVolume {
-    unsupported(&json.at("constraints"), "use the app's constraints");
+/// The constraints in the object's `volumes`, each with the value that its volume has for `key`.
+pub fn disk_constraints(json: &Field<'_>, key: &str) -> Vec<(String, Constraint)> {
+    let mut all = Vec::new();
+    for volume in json.at("volumes").objects() {
+        for item in volume.at("persistent").at("constraints").if_set().items() {
+            all.extend(volume.at(key).string().zip(app::constraint(&item)));
+        }
+    }
+    all
+}
+
+pub fn disk_space(json: &Field<'_>) -> PersistentVolume {
     unsupported(&json.at("profileName"), "choose the disk by its type");
     PersistentVolume {
         size_mib: json.at("size").required().whole(u32::MAX).unwrap_or(0),

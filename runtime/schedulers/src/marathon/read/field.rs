@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tepui_core::resources::Scalar;
 use tepui_services::{PathId, Problem, Ratio};
 
 /// About 30 years.
@@ -172,6 +173,11 @@ impl<'a> Field<'a> {
             return None;
         }
         T::try_from(number as u64).ok()
+    }
+
+    /// The amount of a resource.
+    pub fn amount(&self) -> Option<Scalar> {
+        Scalar::from_f64(self.within(0.0, 1e12)?).ok()
     }
 
     pub fn count(&self) -> Option<u32> {

@@ -10,12 +10,14 @@ mod container;
 mod field;
 mod ignored;
 mod network;
+mod pod;
 
 pub use adaptive::{AUTOSCALE_LABEL, ROLLOUT_LABEL};
-pub use change::{app_change, group_change, new_app, task_ids};
+pub use change::{app_change, group_change, new_app, new_pod, task_ids};
 pub use checks::HEALTH_PROTOCOLS;
 pub use container::DISK_KINDS;
 pub use field::{Field, Problems};
+pub use pod::instance_ids;
 
 /// The value of a field that has an old and a new spelling, such as `uris` and `fetch`.
 ///

@@ -6,7 +6,7 @@
 //! | `container.docker.portMappings` | `container.portMappings` |
 //! | `ports` | `portDefinitions` |
 
-use super::{Field, either, lists, unsupported};
+use super::{Field, either, lists};
 use tepui_services::{App, HealthCheck, HealthProtocol};
 use tepui_workload::{Container, ContainerKind, NamedNetwork, Network, Port, Protocol};
 
@@ -138,7 +138,7 @@ fn old_network(json: &Field<'_>) -> Option<Network> {
     })
 }
 
-fn new_network(list: &Field<'_>) -> Option<Network> {
+pub fn new_network(list: &Field<'_>) -> Option<Network> {
     let modes = [
         ("host", Mode::Host),
         ("container/bridge", Mode::Bridge),
@@ -196,17 +196,22 @@ fn port(json: &Field<'_>) -> Port {
     }
 }
 
+/// With one network there is no choice, so the names are not stored.
+pub fn network_names(port: &Field<'_>, network: &Network) -> Vec<String> {
+    match network {
+        Network::Named(all) if all.len() > 1 => port.at("networkNames").if_set().strings(),
+        _ => Vec::new(),
+    }
+}
+
 fn mappings(json: &Field<'_>, app: &App, current: Option<&App>) -> Option<Vec<Port>> {
-    let joins_several = matches!(&app.network, Network::Named(all) if all.len() > 1);
     let mapping = |item: Field<'_>| {
-        if joins_several {
-            unsupported(&item.at("networkNames"), "a port is mapped in all networks");
-        }
         let default = (app.network == Network::Bridge).then_some(0);
         Port {
             container_port: item.at("containerPort").port().unwrap_or(0),
             host_port: item.at("hostPort").port().or(default),
             service_port: item.at("servicePort").port().unwrap_or(0),
+            networks: network_names(&item, &app.network),
             ..port(&item)
         }
     };

@@ -1,6 +1,7 @@
 //! The parameter `embed`, which adds parts to an answer.
 
 use super::Query;
+use tepui_services::AppView;
 
 /// The parts that are added to each application.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub struct Embed {
     /// The key `tepui`, with facts that Marathon does not report. marathon-python rejects unknown
     /// keys, so it is sent only on request.
     pub tepui: bool,
+    /// Pods are listed among the apps, as they are with `tepui`.
+    pub pods: bool,
 }
 
 impl Embed {
@@ -35,6 +38,11 @@ impl Embed {
         }
     }
 
+    /// Only clients that request `tepui` or `pods` receive pods among the apps.
+    pub fn shows(self, view: &AppView) -> bool {
+        self.tepui || self.pods || view.definition.app.pod.is_none()
+    }
+
     /// Adds the parts that the request names. Unknown names are ignored, as in Marathon.
     pub fn with(mut self, query: &Query) -> Embed {
         for value in query.all("embed") {
@@ -51,6 +59,7 @@ impl Embed {
                     (self.tasks, self.deployments, self.last_task_failure) = (true, true, true);
                     self.counts = true;
                 }
+                None if value == "pods" => self.pods = true,
                 _ => self.tepui |= value == "tepui",
             }
         }
@@ -63,6 +72,7 @@ impl Embed {
 pub struct GroupEmbed {
     pub groups: bool,
     pub apps: bool,
+    pub pods: bool,
     pub of_apps: Embed,
 }
 
@@ -73,6 +83,7 @@ impl GroupEmbed {
         GroupEmbed {
             groups: has("group.groups"),
             apps: has("group.apps"),
+            pods: has("group.pods"),
             of_apps: Embed::default().with(query),
         }
     }

@@ -7,5 +7,5 @@ mod selector;
 
 pub use embed::{Embed, GroupEmbed};
 pub use query::Query;
-pub use route::Route;
+pub use route::{PodPart, Route};
 pub use selector::Selector;

@@ -42,10 +42,22 @@ pub enum Route {
     Leads,
     Plugins,
     Pods,
-    Pod(String),
+    PodStatuses,
+    Pod(String, PodPart),
     Ping,
     Metrics,
     Prometheus,
+}
+
+/// What follows `::` after the id of a pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PodPart {
+    Definition,
+    Status,
+    Versions,
+    Version(String),
+    Instances,
+    Instance(String),
 }
 
 impl Route {
@@ -89,8 +101,9 @@ impl Route {
             ["v2", "leader"] | ["leader"] => Route::Leader,
             ["v2", "leader", "self"] => Route::Leads,
             ["v2", "plugins"] => Route::Plugins,
-            ["v2", "pods"] | ["v2", "pods", "::status"] => Route::Pods,
-            ["v2", "pods", id @ ..] => Route::Pod(joined(id)),
+            ["v2", "pods"] => Route::Pods,
+            ["v2", "pods", "::status"] => Route::PodStatuses,
+            ["v2", "pods", rest @ ..] => Route::of_pod(&joined(rest))?,
             _ => return None,
         })
     }
@@ -113,6 +126,20 @@ impl Route {
         }
     }
 
+    fn of_pod(path: &str) -> Option<Route> {
+        let (id, rest) = path.split_once("::").unwrap_or((path, ""));
+        let part = match rest.split_once('/').unwrap_or((rest, "")) {
+            ("", "") => PodPart::Definition,
+            ("status", "") => PodPart::Status,
+            ("versions", "") => PodPart::Versions,
+            ("versions", version) => PodPart::Version(version.to_owned()),
+            ("instances", "") => PodPart::Instances,
+            ("instances", instance) => PodPart::Instance(instance.to_owned()),
+            _ => return None,
+        };
+        Some(Route::Pod(id.to_owned(), part))
+    }
+
     fn of_groups(segments: &[&str]) -> Route {
         match segments {
             [id @ .., "apps"] => Route::GroupApps(joined(id)),
@@ -133,6 +160,10 @@ impl Route {
         }
     }
 
+    pub fn allows(&self, method: &str) -> bool {
+        self.methods().split(", ").any(|own| own == method)
+    }
+
     /// The value of the header `Allow`.
     pub fn methods(&self) -> &'static str {
         match self {
@@ -140,6 +171,8 @@ impl Route {
             Route::App(_) => "GET, HEAD, PUT, PATCH, DELETE",
             Route::Group(_) => "GET, HEAD, POST, PUT, PATCH, DELETE",
             Route::GroupVersion(..) => "GET, HEAD, PUT",
+            Route::Pod(_, PodPart::Definition) => "GET, HEAD, PUT, DELETE",
+            Route::Pod(_, PodPart::Instances | PodPart::Instance(_)) => "DELETE",
             Route::Restart(_)
             | Route::DeleteTasks
             | Route::Control(..)
@@ -147,7 +180,7 @@ impl Route {
             | Route::Attach => "POST",
             Route::AppTask(..) | Route::Delay(_) | Route::Volume(_) => "DELETE",
             Route::AppTasks(_) | Route::Deployment(_) | Route::Leader => "GET, HEAD, DELETE",
-            Route::Balancers | Route::Volumes => "GET, HEAD, POST",
+            Route::Balancers | Route::Pods | Route::Volumes => "GET, HEAD, POST",
             Route::Subscriptions => "GET, HEAD, POST, DELETE",
             _ => "GET, HEAD",
         }

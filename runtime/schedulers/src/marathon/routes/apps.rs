@@ -65,7 +65,7 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
     let (context, mut apps, root) = read.await??;
     aside(context.size(&apps), move || {
         let advice = root.map(|root| Advice::of(&root, &apps, &context));
-        apps.retain(|view| filter.matches(&view.definition.app));
+        apps.retain(|view| embed.shows(view) && filter.matches(&view.definition.app));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         if embed.tepui {
             apps.retain(|view| {
@@ -101,6 +101,7 @@ pub async fn show(call: &Call, id: &str) -> Answer {
     let read = call.read(move |services, now| {
         let apps = [services
             .app(&id)
+            .filter(|view| embed.shows(view))
             .ok_or_else(|| Error::unknown("App", &id))?];
         Ok::<_, Error>((Context::read(services, now, embed, &apps), apps))
     });

@@ -140,7 +140,10 @@ impl Call {
             .iter()
             .filter(|_| changed.apps.is_empty());
         let definitions = changed.apps.iter().chain(others.flat_map(|app| &app.after));
-        for definition in definitions.filter(|_| !dry_run) {
+        if !dry_run {
+            self.announce_pods(&changed);
+        }
+        for definition in definitions.filter(|one| !dry_run && one.app.pod.is_none()) {
             self.api.events.hub().publish_about(
                 &[&definition.app.id],
                 "api_post_event",
@@ -155,6 +158,21 @@ impl Call {
             );
         }
         Ok(changed)
+    }
+
+    fn announce_pods(&self, changed: &Changed) {
+        for pod in changed.deployment.apps.iter().filter(|one| one.is_pod()) {
+            let kind = match (&pod.before, &pod.after) {
+                (None, _) => "pod_created_event",
+                (_, None) => "pod_deleted_event",
+                _ => "pod_updated_event",
+            };
+            let hub = self.api.events.hub();
+            hub.publish_about(&[&pod.id], kind, Timestamp::now(), &|json, _| {
+                json.put("clientIp", self.client());
+                json.put("uri", self.head.uri.path());
+            });
+        }
     }
 
     /// Refuses a change that adds a setting which an instance of the former release would drop.
@@ -217,12 +235,18 @@ impl Call {
         let (plan, is_dry_run) = (&*changed.deployment, self.is_dry_run()?);
         let mut response = json(write::object(|json| {
             match body {
-                _ if is_dry_run => deployment::steps(json, plan),
+                _ if is_dry_run => deployment::steps(json, plan, self.embeds("tepui")),
                 Some(body) => body(json, changed),
                 None => deployment::started(json, plan),
             }
             if self.embeds("tepui") {
-                json.object("tepui", |json| json.put("hints", self.hints.list()));
+                json.object("tepui", |json| {
+                    json.put("hints", self.hints.list());
+                    // The answer for a pod has no other place for its deployment.
+                    if !is_dry_run && changed.apps.iter().any(|one| one.app.pod.is_some()) {
+                        deployment::started(json, plan);
+                    }
+                });
             }
         }));
         self.hints.add_to(&mut response);

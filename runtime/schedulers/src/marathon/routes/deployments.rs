@@ -47,7 +47,7 @@ pub async fn list(call: &Call, id: Option<&str>) -> Answer {
         .sum();
     aside(size, move || {
         let one = |json: &mut Object<'_>, (view, apps): (&DeploymentView, &Vec<AppView>)| {
-            write::deployment::running(json, view);
+            write::deployment::running(json, view, embed.tepui);
             if embed.tepui {
                 json.object("tepui", |json| {
                     json.put("paused", view.is_paused);

@@ -44,6 +44,13 @@ pub async fn change(call: &Call, id: &str, mode: Mode) -> Answer {
     let change = call
         .body(move |body| read::group_change(body, &path, mode, &hints))
         .await?;
+    if let Change::Group { group, .. } = &change
+        && call.api.instance.status().has_older_nodes
+        && (group.groups.iter().flatten().chain([group])).any(|one| one.enforce_role == Some(true))
+    {
+        let text = "needs the masters and all instances of `tepui service` to be upgraded";
+        return Err(Error::invalid_at("/enforceRole", text));
+    }
     let created = match &change {
         Change::Group { group, .. } if mode == Mode::Create => {
             Some(format!("/v2/groups{}", group.id))

@@ -9,6 +9,7 @@ mod deployments;
 mod groups;
 mod instance;
 mod metrics;
+mod pods;
 mod rights;
 mod subscriptions;
 mod tasks;
@@ -146,12 +147,10 @@ async fn on_leader(State(api): State<Arc<Api>>, head: Parts, body: Bytes) -> Ans
             instance::abdicate(call).await
         }
         ("GET", Route::Plugins) => Ok(json(br#"{"plugins":[]}"#.to_vec())),
-        ("GET", Route::Pods) => Ok(json(b"[]".to_vec())),
-        ("GET" | "DELETE", Route::Pod(id)) => Err(Error::unknown("Pod", id)),
-        ("POST" | "PUT", Route::Pods | Route::Pod(_)) => {
-            let error = "Pods are not supported: define an app for each container.";
-            Err(Error::invalid_at("/", error))
-        }
+        ("GET", Route::Pods) => pods::list(call, false).await,
+        ("GET", Route::PodStatuses) => pods::list(call, true).await,
+        ("POST", Route::Pods) => pods::put(call, None).await,
+        (name, Route::Pod(id, part)) if route.allows(name) => pods::of_one(call, id, part).await,
         _ => {
             let allowed = route.methods();
             let message = format!("{method} is not allowed here. Use one of {allowed}.");

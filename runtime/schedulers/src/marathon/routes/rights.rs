@@ -12,7 +12,7 @@ use tepui_core::access::{Action, Object};
 use tepui_services::{Change, Group, Guard, PathId, Selection};
 
 /// A path for each [`Route`], for the list of a server's routes.
-pub const PATHS: [&str; 37] = [
+pub const PATHS: [&str; 38] = [
     "/v2/apps",
     "/v2/apps/{id}",
     "/v2/apps/{id}/*",
@@ -46,6 +46,7 @@ pub const PATHS: [&str; 37] = [
     "/v2/leader/self",
     "/v2/plugins",
     "/v2/pods",
+    "/v2/pods/::status",
     "/v2/pods/{id}",
     "/ping",
     "/metrics",
@@ -95,7 +96,8 @@ pub fn need(head: &Parts) -> Option<Need> {
         | Route::Delay(_)
         | Route::Events
         | Route::Pods
-        | Route::Pod(_) => match reads {
+        | Route::PodStatuses
+        | Route::Pod(..) => match reads {
             true => Need::Partly(Action::ViewApps),
             // Each verb that changes apps may kill tasks.
             false => Need::Partly(Action::KillTasks),

@@ -13,22 +13,19 @@ use tepui_core::model::TaskState;
 use tepui_services::{AppView, Change, PathId, Reply, Request, Selection};
 
 pub async fn of_all(call: &Call) -> Answer {
-    list(
-        call,
-        call.read(|services, _| services.apps(&PathId::root()))
-            .await?,
-    )
-    .await
+    of_group(call, PathId::root()).await
+}
+
+async fn of_group(call: &Call, group: PathId) -> Answer {
+    let embed = Embed::default().with(&call.query);
+    let mut apps = call.read(move |services, _| services.apps(&group)).await?;
+    apps.retain(|view| embed.shows(view));
+    list(call, apps).await
 }
 
 pub async fn of_app(call: &Call, id: &str) -> Answer {
     if let Some(group) = id.strip_suffix("/*") {
-        let group = existing("Group", group)?;
-        return list(
-            call,
-            call.read(move |services, _| services.apps(&group)).await?,
-        )
-        .await;
+        return of_group(call, existing("Group", group)?).await;
     }
     let id = existing("App", id)?;
     call.require(Action::ViewApps, &id)?;

@@ -2,6 +2,7 @@
 
 mod definitions;
 mod hints;
+mod pods;
 mod readers;
 mod refusals;
 mod requests;

@@ -58,6 +58,8 @@ fn add_task_and_failure(view: &mut AppView) {
         is_evacuating: false,
         is_misplaced: false,
         reservation: None,
+        check: None,
+        containers: Vec::new(),
     };
     view.tasks = Arc::new([(id, Arc::new(task))].into());
 }

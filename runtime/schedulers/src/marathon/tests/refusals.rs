@@ -59,7 +59,10 @@ const INVALID: &str = r#"
 /container/volumes(0)    {"container": {"volumes": [{"containerPath": "d"}]}}
 /container/volumes(0)    {"container": {"volumes": [{"containerPath": "d", "external": {}}]}}
 /labels/TEPUI_EVERY_AGENT {"labels": {"TEPUI_EVERY_AGENT": "yes"}}
-/check                   {"check": {"tcp": {}}}
+/check                   {"check": {"tcp": {}, "http": {}}}
+/check                   {"check": {"http": {"scheme": "HTTPS"}}}
+/check/portIndex         {"check": {"tcp": {"portIndex": 1}}}
+/resourceLimits/mem      {"resourceLimits": {"mem": 1}}
 /healthChecks(0)/ipProtocol {"healthChecks": [{"ipProtocol": "IPv6"}]}
 /role                    {"role": "other"}
 "#;
@@ -170,14 +173,10 @@ async fn other_errors_have_marathons_statuses_and_messages() {
             "DELETE /v2/deployments/d",
             "DeploymentPlan d does not exist",
         ),
-        (
-            404,
-            "GET /v2/pods/p::status",
-            "Pod '/p::status' does not exist",
-        ),
+        (404, "GET /v2/pods/p::status", "Pod '/p' does not exist"),
         (405, "DELETE /v2/apps", "DELETE is not allowed here."),
         (422, "GET /v2/apps?label=a%3Db", "Object is not valid"),
-        (422, "POST /v2/pods", "Object is not valid"),
+        (422, "POST /v2/pods", "Invalid JSON"),
         (
             422,
             "POST /v2/eventSubscriptions?callbackUrl=ftp://h",

@@ -10,7 +10,7 @@ use tepui_base::access::{Caller, How, Known};
 use tepui_core::access::{Rights, Verb};
 
 /// The same scheduler for an administrator, and for the team of `/shop`.
-fn both(verb: Verb) -> (Api, Api) {
+pub(super) fn both(verb: Verb) -> (Api, Api) {
     let router = crate::marathon::start(Api::instance(), Settings::default());
     let rights = Rights {
         may: vec![verb],

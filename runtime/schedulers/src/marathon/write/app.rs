@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tepui_core::resources::Role;
 use tepui_services::{
-    App, Definition, HealthCheck, KillSelection, PathId, ReadinessCheck, UnreachableStrategy,
+    App, Definition, HealthCheck, HealthProtocol, KillSelection, PathId, ReadinessCheck,
+    UnreachableStrategy,
 };
-use tepui_workload::Constraint;
+use tepui_workload::{Constraint, Fetch, Limit, ResourceLimits};
 
 /// All keys of one version of an app, without its status.
 pub fn definition(json: &mut Object<'_>, definition: &Definition) {
@@ -34,7 +35,7 @@ fn keys(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tep
     json.put("cmd", &app.cmd);
     json.put("args", Some(&app.args).filter(|args| !args.is_empty()));
     json.put("user", &app.user);
-    variables(json, app);
+    variables(json, "env", &app.env, &app.secrets.variables);
     json.put("instances", instances);
     json.put("cpus", Number(app.cpus.to_f64()));
     json.put("mem", Number(app.mem.to_f64()));
@@ -44,22 +45,23 @@ fn keys(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tep
     json.put_some("tty", app.tty.then_some(true));
     json.values("constraints", app.constraints.iter().map(Constraint::parts));
     json.values("uris", app.fetch.iter().map(|file| &file.uri));
-    json.objects("fetch", &app.fetch, |json, file| {
-        json.put("uri", &file.uri);
-        json.put("extract", file.extract);
-        json.put("executable", file.executable);
-        json.put("cache", file.cache);
-        json.put_some("destPath", file.output_file.as_ref());
-    });
+    json.objects("fetch", &app.fetch, file);
     json.empty_list("storeUrls");
     container::container_and_ports(json, app);
     json.objects("healthChecks", &app.health_checks, health_check);
     json.objects("readinessChecks", &app.readiness_checks, readiness_check);
     json.values("dependencies", app.dependencies.iter().map(PathId::as_str));
     adaptive::labels_and_settings(json, app, instances, with_tepui);
-    let sources = app.secrets.sources.iter();
-    let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
-    json.put("secrets", sources.collect::<BTreeMap<_, _>>());
+    secrets(json, app);
+    limits(json, app.limits);
+    if let Some(check) = &app.check {
+        json.object("check", |json| {
+            by_agent(json, check, &|json| {
+                json.put_some("portIndex", check.port_index);
+                json.put_some("port", check.port);
+            });
+        });
+    }
     json.put_some("role", app.role.as_ref().map(Role::as_str));
     if !app.accepted_roles.is_empty() {
         let roles = app.accepted_roles.iter().map(Role::as_str);
@@ -76,16 +78,77 @@ fn keys(json: &mut Object<'_>, definition: &Definition, instances: u32, with_tep
     });
 }
 
-fn variables(json: &mut Object<'_>, app: &App) {
-    // Most apps need no tree of values.
-    if app.secrets.variables.is_empty() {
-        return json.put("env", &app.env);
+pub fn file(json: &mut Object<'_>, file: &Fetch) {
+    json.put("uri", &file.uri);
+    json.put("extract", file.extract);
+    json.put("executable", file.executable);
+    json.put("cache", file.cache);
+    json.put_some("destPath", file.output_file.as_ref());
+}
+
+pub fn secrets(json: &mut Object<'_>, app: &App) {
+    let sources = app.secrets.sources.iter();
+    let sources = sources.map(|(alias, source)| (alias, BTreeMap::from([("source", source)])));
+    json.put("secrets", sources.collect::<BTreeMap<_, _>>());
+}
+
+pub fn limits(json: &mut Object<'_>, limits: ResourceLimits) {
+    if limits == ResourceLimits::default() {
+        return;
     }
-    let mut all = json!(app.env);
-    for (name, alias) in &app.secrets.variables {
+    json.object("resourceLimits", |json| {
+        for (name, limit) in limits.named() {
+            match limit {
+                Limit::Unlimited => json.put(name, "unlimited"),
+                Limit::AtMost(amount) => json.put(name, Number(amount.to_f64())),
+            }
+        }
+    });
+}
+
+/// The `command` of an `exec`.
+pub fn command(json: &mut Object<'_>, line: Option<&String>, arguments: &[String]) {
+    json.object("command", |json| match line {
+        Some(line) => json.put("shell", line),
+        None => json.put("argv", arguments),
+    });
+}
+
+/// A check in the form with `http`, `tcp` or `exec`. `port` writes the keys for its port.
+pub fn by_agent(json: &mut Object<'_>, check: &HealthCheck, port: &dyn Fn(&mut Object<'_>)) {
+    match (check.protocol, &check.path) {
+        (HealthProtocol::Command, _) => json.object("exec", |json| {
+            command(json, check.command.as_ref(), &check.arguments);
+        }),
+        (_, None) => json.object("tcp", port),
+        (protocol, Some(path)) => json.object("http", |json| {
+            port(json);
+            json.put("path", path);
+            let is_tls = protocol == HealthProtocol::MesosHttps;
+            json.put("scheme", if is_tls { "HTTPS" } else { "HTTP" });
+        }),
+    }
+    json.put("intervalSeconds", Number::seconds(check.interval));
+    json.put("timeoutSeconds", Number::seconds(check.timeout));
+    json.put("delaySeconds", Number::seconds(check.delay));
+}
+
+/// `secret` has the alias for each variable that is a secret.
+pub fn variables(
+    json: &mut Object<'_>,
+    key: &'static str,
+    plain: &BTreeMap<String, String>,
+    secret: &BTreeMap<String, String>,
+) {
+    // Most apps need no tree of values.
+    if secret.is_empty() {
+        return json.put(key, plain);
+    }
+    let mut all = json!(plain);
+    for (name, alias) in secret {
         all[name] = Value::from_iter([("secret", alias.as_str())]);
     }
-    json.put("env", all);
+    json.put(key, all);
 }
 
 fn policies(json: &mut Object<'_>, app: &App) {
@@ -96,7 +159,19 @@ fn policies(json: &mut Object<'_>, app: &App) {
         "taskKillGracePeriodSeconds",
         app.kill_grace.map(Number::seconds),
     );
-    json.object("upgradeStrategy", |json| {
+    strategies(json, "upgradeStrategy", app);
+    match app.is_resident() {
+        false => json.null("residency"),
+        true => json.object("residency", |json| {
+            json.put("relaunchEscalationTimeoutSeconds", 3600);
+            json.put("taskLostBehavior", "WAIT_FOREVER");
+        }),
+    }
+}
+
+/// Apps and pods have other keys for the strategy of upgrades.
+pub fn strategies(json: &mut Object<'_>, upgrade: &'static str, app: &App) {
+    json.object(upgrade, |json| {
         let strategy = app.upgrade;
         json.put(
             "minimumHealthCapacity",
@@ -120,13 +195,6 @@ fn policies(json: &mut Object<'_>, app: &App) {
         } => json.object("unreachableStrategy", |json| {
             json.put("inactiveAfterSeconds", Number::seconds(inactive_after));
             json.put("expungeAfterSeconds", Number::seconds(expunge_after));
-        }),
-    }
-    match app.is_resident() {
-        false => json.null("residency"),
-        true => json.object("residency", |json| {
-            json.put("relaunchEscalationTimeoutSeconds", 3600);
-            json.put("taskLostBehavior", "WAIT_FOREVER");
         }),
     }
 }

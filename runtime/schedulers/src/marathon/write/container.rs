@@ -3,13 +3,20 @@
 use super::Object;
 use crate::marathon::read::DISK_KINDS;
 use tepui_services::App;
-use tepui_workload::{Container, ContainerKind, LinuxInfo, Network, Port, Volume, VolumeSource};
+use tepui_workload::{
+    Container, ContainerKind, LinuxInfo, Network, PersistentVolume, Port, Volume, VolumeSource,
+};
 
 pub fn container_and_ports(json: &mut Object<'_>, app: &App) {
     match &app.container {
         Some(own) => json.object("container", |json| container(json, own, app)),
         None => json.null("container"),
     }
+    networks(json, app);
+    ports(json, app);
+}
+
+pub fn networks(json: &mut Object<'_>, app: &App) {
     match &app.network {
         Network::Host => json.objects("networks", ["host"], mode),
         Network::Bridge => json.objects("networks", ["container/bridge"], mode),
@@ -20,6 +27,9 @@ pub fn container_and_ports(json: &mut Object<'_>, app: &App) {
             json.put("labels", &network.labels);
         }),
     }
+}
+
+fn ports(json: &mut Object<'_>, app: &App) {
     match &app.network {
         Network::Named(networks) if networks.len() == 1 => json.object("ipAddress", |json| {
             json.empty_list("groups");
@@ -55,7 +65,7 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
     let files = app.secrets.files.iter().map(Mounted::Secret);
     let volumes = container.volumes.iter().map(Mounted::Volume).chain(files);
     json.objects("volumes", volumes, |json, mounted| match mounted {
-        Mounted::Volume(own) => volume(json, own),
+        Mounted::Volume(own) => volume(json, own, app),
         Mounted::Secret((path, alias)) => {
             json.put("containerPath", path);
             json.put("secret", alias);
@@ -94,7 +104,7 @@ fn container(json: &mut Object<'_>, container: &Container, app: &App) {
     });
 }
 
-fn linux(json: &mut Object<'_>, linux: &LinuxInfo) {
+pub fn linux(json: &mut Object<'_>, linux: &LinuxInfo) {
     if linux.unconfined || linux.seccomp_profile.is_some() {
         json.object("seccomp", |json| {
             json.put_some("profileName", linux.seccomp_profile.as_ref());
@@ -113,6 +123,10 @@ fn mapping(json: &mut Object<'_>, port: &Port) {
     json.put("containerPort", port.container_port);
     json.put_some("hostPort", port.host_port);
     json.put("servicePort", port.service_port);
+    json.put_some(
+        "networkNames",
+        Some(&port.networks).filter(|names| !names.is_empty()),
+    );
     shared(json, port);
 }
 
@@ -122,17 +136,22 @@ fn shared(json: &mut Object<'_>, port: &Port) {
     json.put("labels", &port.labels);
 }
 
-fn volume(json: &mut Object<'_>, volume: &Volume) {
+fn volume(json: &mut Object<'_>, volume: &Volume, app: &App) {
     json.put("containerPath", &volume.container_path);
     json.put("mode", if volume.read_only { "RO" } else { "RW" });
     match &volume.source {
         VolumeSource::Host(path) => json.put("hostPath", path),
-        VolumeSource::Persistent(space) => json.object("persistent", |json| {
-            let named = DISK_KINDS.iter().find(|(_, kind)| *kind == space.disk);
-            json.put_some("type", named.map(|(name, _)| name));
-            json.put("size", space.size_mib);
-            json.put_some("maxSize", space.size_max_mib);
-            json.empty_list("constraints");
-        }),
+        VolumeSource::Persistent(space) => persistent(json, &volume.container_path, space, app),
     }
+}
+
+pub fn persistent(json: &mut Object<'_>, path: &str, space: &PersistentVolume, app: &App) {
+    json.object("persistent", |json| {
+        let named = DISK_KINDS.iter().find(|(_, kind)| *kind == space.disk);
+        json.put_some("type", named.map(|(name, _)| name));
+        json.put("size", space.size_mib);
+        json.put_some("maxSize", space.size_max_mib);
+        let own = app.disk_constraints.iter().filter(|(of, _)| of == path);
+        json.values("constraints", own.map(|(_, one)| one.parts()));
+    });
 }

@@ -1,6 +1,6 @@
 //! Deployments.
 
-use super::{Object, Timestamp, app, task};
+use super::{Object, Timestamp, app, pod, task};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tepui_services::{Action, AppDifference, Definition, Deployment, DeploymentView, PathId};
@@ -15,39 +15,50 @@ pub fn started(json: &mut Object<'_>, deployment: &Deployment) {
     json.put("deploymentId", deployment.id.as_str());
 }
 
-pub fn steps(json: &mut Object<'_>, deployment: &Deployment) {
+/// With `as_apps`, here and below, pods are not told from apps.
+pub fn steps(json: &mut Object<'_>, deployment: &Deployment, as_apps: bool) {
     json.objects("steps", &deployment.steps, |json, actions| {
-        step(json, actions);
+        step(json, deployment, actions, as_apps);
     });
 }
 
-pub fn step(json: &mut Object<'_>, actions: &[Action]) {
-    json.objects("actions", actions, action);
+pub fn step(json: &mut Object<'_>, plan: &Deployment, actions: &[Action], as_apps: bool) {
+    json.objects("actions", actions, |json, one| {
+        action(json, plan, one, as_apps)
+    });
 }
 
-fn action(json: &mut Object<'_>, action: &Action) {
-    json.put("action", action.kind.name());
-    json.put("app", action.app.as_str());
+fn action(json: &mut Object<'_>, plan: &Deployment, action: &Action, as_apps: bool) {
+    let found = plan.apps.binary_search_by(|one| one.id.cmp(&action.app));
+    if !as_apps && found.is_ok_and(|index| plan.apps[index].is_pod()) {
+        json.put("action", action.kind.name().replace("Application", "Pod"));
+        json.put("pod", action.app.as_str());
+    } else {
+        json.put("action", action.kind.name());
+        json.put("app", action.app.as_str());
+    }
 }
 
 /// An item of `/v2/deployments`.
-pub fn running(json: &mut Object<'_>, view: &DeploymentView) {
+pub fn running(json: &mut Object<'_>, view: &DeploymentView, as_apps: bool) {
     let deployment = &*view.deployment;
     json.put("id", deployment.id.as_str());
     json.put("version", Timestamp::from(deployment.version));
-    json.values(
-        "affectedApps",
-        deployment.apps.iter().map(|app| app.id.as_str()),
-    );
-    json.empty_list("affectedPods");
-    steps(json, deployment);
+    for (key, are_pods) in [("affectedApps", false), ("affectedPods", true)] {
+        let own = deployment
+            .apps
+            .iter()
+            .filter(|app| (app.is_pod() && !as_apps) == are_pods);
+        json.values(key, own.map(|app| app.id.as_str()));
+    }
+    steps(json, deployment, as_apps);
     let mut results: BTreeMap<&PathId, Vec<_>> = BTreeMap::new();
     for (app, result) in &view.readiness {
         results.entry(app).or_default().push(result);
     }
     let current = deployment.steps.get(view.step).into_iter().flatten();
     json.objects("currentActions", current, |json, current| {
-        action(json, current);
+        action(json, deployment, current, as_apps);
         let results = results.remove(&current.app).unwrap_or_default();
         json.objects("readinessCheckResults", results, task::readiness);
     });
@@ -60,7 +71,7 @@ pub fn running(json: &mut Object<'_>, view: &DeploymentView) {
 pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bool) {
     json.put("id", deployment.id.as_str());
     json.put("version", Timestamp::from(deployment.version));
-    steps(json, deployment);
+    steps(json, deployment, false);
     if !with_definitions {
         return;
     }
@@ -71,11 +82,13 @@ pub fn plan(json: &mut Object<'_>, deployment: &Deployment, with_definitions: bo
             .filter(|_| deployment.apps.len() <= PLAN_APPS_MAX);
         json.object(key, |json| {
             json.put("id", "/");
-            json.objects("apps", apps.filter_map(side), |json, one| {
+            let (pods, apps): (Vec<_>, Vec<_>) =
+                apps.filter_map(side).partition(|one| one.app.pod.is_some());
+            json.objects("apps", apps, |json, one| {
                 app::definition(json, one);
             });
             json.empty_list("groups");
-            json.empty_list("pods");
+            json.objects("pods", pods, |json, one| pod::definition(json, one));
             json.empty_list("dependencies");
             json.put("version", Timestamp::from(deployment.version));
         });

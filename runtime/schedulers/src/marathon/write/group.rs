@@ -1,10 +1,11 @@
 //! Groups.
 
-use super::{Object, Timestamp};
+use super::{Object, Timestamp, pod};
 use crate::marathon::request::GroupEmbed;
 use tepui_services::{Definition, Group, PathId};
 
-/// `app` writes the keys of one app. There is no `enforceRole`: marathon-python would fail on it.
+/// `app` writes the keys of one app. `enforceRole` is left out unless it is set, because
+/// marathon-python would fail on it.
 pub fn group(
     json: &mut Object<'_>,
     own: &Group,
@@ -14,11 +15,16 @@ pub fn group(
     json.put("id", own.id.as_str());
     json.values("dependencies", own.dependencies.iter().map(PathId::as_str));
     json.put("version", Timestamp::from(own.version));
-    json.empty_list("pods");
+    json.put_some("enforceRole", own.enforce_role.then_some(true));
+    let of_kind = |is_pod| (own.apps.iter()).filter(move |one| one.app.pod.is_some() == is_pod);
+    let pods = of_kind(true).filter(|_| embed.pods);
+    json.objects("pods", pods, |json, one| pod::definition(json, one));
     // An empty list in place of one that was not requested would remove the members if the client
     // sent the answer back.
     if embed.apps {
-        json.objects("apps", &own.apps, |json, definition| app(json, definition));
+        json.objects("apps", of_kind(false), |json, definition| {
+            app(json, definition)
+        });
     }
     if embed.groups {
         json.objects("groups", &own.groups, |json, inner| {

@@ -10,6 +10,8 @@ pub mod deployment;
 pub mod group;
 pub mod hints;
 mod object;
+pub mod pod;
+pub mod pod_status;
 pub mod queue;
 pub mod status;
 pub mod task;

@@ -1,6 +1,6 @@
 //! The apps that wait for offers.
 
-use super::{Number, Object, Timestamp, app};
+use super::{Number, Object, Timestamp, app, pod};
 use tepui_core::resources::{AttributeValue, Ranges, Role, Value};
 use tepui_services::QueueEntry;
 use tepui_workload::{FunnelRow, UnusedOffer};
@@ -16,7 +16,10 @@ pub fn entry(json: &mut Object<'_>, entry: &QueueEntry, with_offers: bool, with_
         json.put("overdue", entry.delay_left.is_zero());
     });
     json.put("since", Timestamp(why.since));
-    json.object("app", |json| app::queued(json, &entry.definition));
+    match entry.definition.app.pod.is_some() && !with_tepui {
+        true => json.object("pod", |json| pod::definition(json, &entry.definition)),
+        false => json.object("app", |json| app::queued(json, &entry.definition)),
+    }
     json.object("processedOffersSummary", |json| {
         json.put("processedOffersCount", why.processed_offers);
         json.put("unusedOffersCount", why.unused_offers);

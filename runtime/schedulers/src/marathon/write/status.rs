@@ -1,6 +1,6 @@
 //! Apps with the state of their tasks.
 
-use super::{Number, Object, Timestamp, adaptive, app, task};
+use super::{Number, Object, Timestamp, adaptive, app, pod, task};
 use crate::marathon::request::Embed;
 use std::collections::BTreeMap;
 use tepui_core::model::TaskState;
@@ -116,7 +116,10 @@ impl Context {
             json.object("taskStats", |json| self.task_stats(json, view));
         }
         if embed.tepui {
-            json.object("tepui", |json| self.progress(json, view));
+            json.object("tepui", |json| {
+                self.progress(json, view);
+                pod::additions(json, &view.definition);
+            });
         }
     }
 
@@ -147,7 +150,7 @@ impl Context {
     pub fn progress(&self, json: &mut Object<'_>, view: &AppView) {
         let app = &view.definition.app;
         if !app.secrets.is_empty() {
-            json.put("secrets", app.secrets.names());
+            json.put("secrets", app.secret_names());
         }
         let unsettled = self.unsettled.get(&app.id);
         json.put("status", self.status(view));

@@ -1,11 +1,11 @@
 //! Tasks.
 
-use super::{Object, Timestamp};
+use super::{Object, Timestamp, pod_status};
 use std::fmt::Write;
 use tepui_core::ids::TaskId;
 use tepui_core::model::TaskState;
 use tepui_services::{App, AppView, Health, KillCause, ReadinessResult, Task};
-use tepui_workload::Container;
+use tepui_workload::{CheckResult, Container};
 
 /// `current` is the latest definition of the task's app: its service ports may have changed without
 /// a restart.
@@ -30,8 +30,30 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
     json.objects("healthCheckResults", results, |json, result| {
         health(json, task, result);
     });
+    check_result(json, task.check);
+    local_volumes(json, task);
+    if with_tepui {
+        json.object("tepui", |json| additions(json, task));
+    }
+}
+
+pub fn check_result(json: &mut Object<'_>, result: Option<CheckResult>) {
+    let Some(result) = result else { return };
+    json.object("checkResult", |json| match result {
+        CheckResult::Http(code) => json.object("http", |json| json.put("statusCode", code)),
+        CheckResult::Tcp(passed) => json.object("tcp", |json| json.put("succeeded", passed)),
+        CheckResult::Command(code) => json.object("command", |json| json.put("exitCode", code)),
+    });
+}
+
+pub fn local_volumes(json: &mut Object<'_>, task: &Task) {
     if let Some(reservation) = &task.reservation {
-        let volumes = own.container.iter().flat_map(Container::persistent_volumes);
+        let volumes = task
+            .definition
+            .app
+            .container
+            .iter()
+            .flat_map(Container::persistent_volumes);
         json.objects(
             "localVolumes",
             volumes.enumerate(),
@@ -40,9 +62,6 @@ pub fn task(json: &mut Object<'_>, task: &Task, current: &App, with_tepui: bool)
                 json.put("containerPath", path);
             },
         );
-    }
-    if with_tepui {
-        json.object("tepui", |json| additions(json, task));
     }
 }
 
@@ -68,6 +87,14 @@ pub fn instance_id(task_id: &TaskId) -> String {
     }
 }
 
+/// The instance of a pod has the id by which it is killed.
+pub fn instance_of(task: &Task) -> String {
+    match task.containers.is_empty() {
+        true => instance_id(&task.id),
+        false => task.id.to_string(),
+    }
+}
+
 fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
     json.put("alive", health.alive == Some(true));
     json.put("consecutiveFailures", health.consecutive_failures);
@@ -76,7 +103,7 @@ fn health(json: &mut Object<'_>, task: &Task, health: &Health) {
     json.put("lastFailure", health.last_failure.map(Timestamp));
     json.put("lastFailureCause", &health.last_failure_cause);
     json.put("taskId", task.id.as_str());
-    json.put("instanceId", instance_id(&task.id));
+    json.put("instanceId", instance_of(task));
 }
 
 fn additions(json: &mut Object<'_>, task: &Task) {
@@ -92,6 +119,7 @@ fn additions(json: &mut Object<'_>, task: &Task) {
         KillCause::LaunchTimeout => "launchTimeout",
     });
     json.put("killCause", cause);
+    pod_status::additions(json, task);
     let ports = 0..task.definition.app.ports.len();
     let endpoints = ports.filter_map(|index| task.endpoint(index));
     json.values(
@@ -139,4 +167,21 @@ pub fn table(apps: &[AppView]) -> String {
         }
     }
     text
+}
+
+pub fn condition(state: TaskState) -> &'static str {
+    match state {
+        TaskState::Staging => "Staging",
+        TaskState::Starting => "Starting",
+        TaskState::Running => "Running",
+        TaskState::Killing => "Killing",
+        TaskState::Finished => "Finished",
+        TaskState::Failed => "Failed",
+        TaskState::Killed => "Killed",
+        TaskState::Error => "Error",
+        TaskState::Dropped => "Dropped",
+        TaskState::Unreachable => "Unreachable",
+        TaskState::Lost | TaskState::Gone | TaskState::GoneByOperator => "Gone",
+        TaskState::Unknown => "Unknown",
+    }
 }

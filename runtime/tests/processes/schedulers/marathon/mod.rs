@@ -1,6 +1,7 @@
 //! Marathon's API with real tasks.
 
 mod import;
+mod pods;
 mod seeds;
 mod stand_ins;
 

@@ -1,0 +1,81 @@
+//! The containers of a pod's instance.
+
+use super::Task;
+use crate::definition::{PathId, PodContainer};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::ids::{TaskId, UpdateId};
+use tepui_core::model::TaskState;
+use tepui_core::time::Wall;
+use tepui_workload::CheckResult;
+
+/// What was last reported about one container of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerStatus {
+    /// Users see [`Task::container_state`].
+    pub state: TaskState,
+    /// When `state` last changed.
+    pub since: Wall,
+    /// The message of the status with which it ended.
+    pub message: String,
+    /// The last result of its check.
+    pub check: Option<CheckResult>,
+}
+
+impl Task {
+    /// The instance of which the master's task is a container, or else the same id. The container
+    /// `db` of `shop.UUID` is the task `shop.UUID_db`.
+    #[must_use]
+    pub fn instance_of(task_id: &TaskId) -> TaskId {
+        let text = task_id.as_str();
+        let instance = text
+            .rsplit_once('_')
+            .filter(|(_, name)| !name.contains('.'));
+        let instance = instance.and_then(|(instance, _)| TaskId::new(instance).ok());
+        instance.unwrap_or_else(|| task_id.clone())
+    }
+
+    /// Whether the tasks of a container with this name have valid ids.
+    pub(crate) fn fits_container(pod: &PathId, name: &str) -> bool {
+        TaskId::new(&format!("{}.{}_{name}", pod.flat(), UpdateId([0; 16]))).is_ok()
+    }
+
+    /// The definition and the master's task for each of [`Task::containers`].
+    pub fn members(&self) -> impl Iterator<Item = (&PodContainer, TaskId)> {
+        let containers = self
+            .definition
+            .app
+            .pod
+            .iter()
+            .flat_map(|pod| &pod.containers);
+        containers.map(|own| {
+            let id = TaskId::new(&format!("{}_{}", self.id, own.name));
+            (own, id.expect("the pod's rules have checked the name"))
+        })
+    }
+
+    /// The master's tasks that have not been reported as ended: this one, or its containers.
+    #[must_use]
+    pub fn mesos_ids(&self) -> Vec<TaskId> {
+        if self.containers.is_empty() {
+            return vec![self.id.clone()];
+        }
+        let all = self.members().zip(&self.containers);
+        let live = all.filter(|(_, status)| !status.state.is_over());
+        live.map(|((_, id), _)| id).collect()
+    }
+
+    /// The state that users see of one of [`Task::containers`]. The scheduler kills and gives up
+    /// whole instances, so their state counts then.
+    #[must_use]
+    pub fn container_state(&self, status: &ContainerStatus) -> TaskState {
+        match self.state() {
+            _ if status.state.is_over() => status.state,
+            TaskState::Staging | TaskState::Starting | TaskState::Running => status.state,
+            state => state,
+        }
+    }
+}

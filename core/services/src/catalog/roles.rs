@@ -1,0 +1,81 @@
+//! The role of a top-level group has its name. Apps in the group may use it, and new ones must if
+//! the group enforces it.
+
+use super::{Draft, Proposal};
+use crate::api::{GroupUpdate, Problem};
+use crate::definition::{App, PathId};
+use alloc::format;
+use tepui_core::resources::Role;
+
+fn is_top_level(group: &PathId) -> bool {
+    group.parts().count() == 1
+}
+
+/// The top-level group around an app.
+fn top_of(app: &PathId) -> Option<PathId> {
+    let mut parts = app.parts();
+    let top = parts.next().filter(|_| parts.next().is_some())?;
+    PathId::parse(top).ok()
+}
+
+impl Draft<'_> {
+    /// Whether the group enforces its role unless the request says otherwise.
+    fn enforced_before(&self, group: &PathId) -> bool {
+        let by_default = self.config.new_groups_enforce_roles && is_top_level(group);
+        let stored = self.catalog.groups.get(group);
+        stored.map_or(by_default, |info| info.enforce_role)
+    }
+
+    pub(super) fn enforces_role(&self, group: &PathId) -> bool {
+        let requested = self.enforced.get(group).copied();
+        requested.unwrap_or_else(|| self.enforced_before(group))
+    }
+
+    /// Call this before the group's members are added.
+    pub(super) fn set_enforcement(&mut self, group: &GroupUpdate, place: &str) {
+        match group.enforce_role {
+            Some(true) if !is_top_level(&group.id) => {
+                let message = "can only be set for a top-level group";
+                self.report(Problem::new("/enforceRole", message), place);
+            }
+            Some(enforces) => drop(self.enforced.insert(group.id.clone(), enforces)),
+            None => {}
+        }
+    }
+
+    /// Sets [`App::has_group_role`], and the role of an app that names none.
+    pub(super) fn choose_role(&mut self, app: &mut App, place: &str) {
+        app.has_group_role = false;
+        let Some(top) = top_of(&app.id) else { return };
+        let role = Role::new(&top.as_str()[1..]).ok();
+        let Some(role) = role.filter(|role| *role != self.config.role) else {
+            return;
+        };
+        // An app that is older than the enforcement keeps its role, or scaling would restart it.
+        let before = self.catalog.app(&app.id);
+        if self.enforces_role(&top) && before.is_none_or(|before| before.app.has_group_role) {
+            let given = app.role.replace(role.clone());
+            if let Some(other) = given.filter(|given| *given != role) {
+                let message = format!("got {other}, but the group {top} enforces the role {role}");
+                self.report(Problem::new("/role", message), place);
+            }
+        }
+        app.has_group_role = app.role == Some(role);
+    }
+
+    /// See [`Proposal::chooses_roles`].
+    pub(super) fn chooses_roles(&self, proposal: &Proposal) -> bool {
+        let changes_group = proposal.groups.iter().any(|(id, info)| {
+            // A group that is removed can be created again, with the default.
+            let by_default = self.config.new_groups_enforce_roles && is_top_level(id);
+            let after = info.as_ref().map_or(by_default, |info| info.enforce_role);
+            after != self.enforced_before(id)
+        });
+        changes_group
+            || proposal.apps.iter().any(|app| {
+                let [before, after] = [&app.before, &app.after]
+                    .map(|one| one.as_ref().is_some_and(|one| one.app.has_group_role));
+                after && !before && top_of(&app.id).is_some_and(|top| !self.enforces_role(&top))
+            })
+    }
+}

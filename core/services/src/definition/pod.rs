@@ -1,0 +1,281 @@
+//! Pods: apps whose instances consist of several containers.
+
+use super::{App, HealthCheck};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+use tepui_core::resources::Scalar;
+use tepui_workload::{
+    Container, ContainerKind, Fetch, LinuxInfo, ResourceLimits, SharedFolder, TaskAmounts, Volume,
+    VolumeSource,
+};
+
+/// What a pod has beyond its [`App`].
+///
+/// The app's `ports` and `health_checks` are those of all containers, in their order, and its
+/// `container` has the persistent volumes under their names. Its `user`, `env`, `labels` and
+/// `secrets` apply to all containers. The scheduler sets its resources to the sums.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Pod {
+    /// At least one.
+    pub containers: Vec<PodContainer>,
+    /// What the containers can mount.
+    pub volumes: Vec<PodVolume>,
+    /// Added to the containers' resources. Masters require at least [`Pod::EXECUTOR_MIN`].
+    pub executor: TaskAmounts,
+    /// Whether limits hold only for the sum of all containers (`legacySharedCgroups`).
+    pub shares_limits: bool,
+}
+
+/// One container of a pod. The fields that [`App`] also has mean the same.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are those of an app")]
+pub struct PodContainer {
+    /// Lower-case letters, digits and hyphens.
+    pub name: String,
+    pub cmd: Option<String>,
+    pub args: Vec<String>,
+    /// Whether the first of `args` runs in place of the image's entry point.
+    pub overrides_entry_point: bool,
+    pub image: Option<String>,
+    pub force_pull: bool,
+    /// The alias of the secret with the login for the image.
+    pub pull_config: Option<String>,
+    pub user: Option<String>,
+    pub env: BTreeMap<String, String>,
+    /// The alias of the secret for each variable.
+    pub secret_variables: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub amounts: TaskAmounts,
+    pub limits: ResourceLimits,
+    /// How many of the app's ports are its own.
+    pub port_count: usize,
+    /// Whether one of the app's health checks is its own.
+    pub has_health_check: bool,
+    /// Its port index counts all ports of the app, as those of the health checks do.
+    pub check: Option<HealthCheck>,
+    pub mounts: Vec<PodMount>,
+    pub fetch: Vec<Fetch>,
+    pub kill_grace: Option<Duration>,
+    pub linux: LinuxInfo,
+    pub tty: bool,
+}
+
+/// A volume of a pod.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodVolume {
+    /// Lower-case letters, digits and hyphens.
+    pub name: String,
+    /// What is mounted.
+    pub source: PodVolumeSource,
+}
+
+/// What a volume of a pod contains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PodVolumeSource {
+    /// A folder that is empty when an instance starts.
+    Ephemeral,
+    /// An absolute path of the host.
+    Host(String),
+    /// The secret with this alias, as a file.
+    Secret(String),
+    /// The app's persistent volume with the same name.
+    Persistent,
+}
+
+/// A volume in one container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodMount {
+    /// The name of a [`PodVolume`].
+    pub volume: String,
+    /// A relative path starts in the container's sandbox.
+    pub path: String,
+    /// Other containers may still write to the volume.
+    pub read_only: bool,
+}
+
+impl PodContainer {
+    /// A container with the resources of a new [`App`]. It needs a command or an image.
+    #[must_use]
+    pub fn new(name: &str) -> PodContainer {
+        PodContainer {
+            name: name.into(),
+            amounts: TaskAmounts {
+                cpus: Scalar::from_units(1),
+                mem: Scalar::from_units(128),
+                ..TaskAmounts::default()
+            },
+            ..PodContainer::default()
+        }
+    }
+}
+
+impl Pod {
+    /// The least CPUs, memory and disk of the executor, in thousandths.
+    pub const EXECUTOR_MIN: [i64; 3] = [10, 32_000, 1];
+
+    /// A pod with Marathon's defaults.
+    #[must_use]
+    pub fn new(containers: Vec<PodContainer>) -> Pod {
+        Pod {
+            containers,
+            volumes: Vec::new(),
+            executor: TaskAmounts {
+                cpus: Scalar::from_milli(100).unwrap_or_default(),
+                mem: Scalar::from_units(32),
+                disk: Scalar::from_units(10),
+                gpus: 0,
+            },
+            shares_limits: false,
+        }
+    }
+
+    /// The indices of a container's ports among those of the app.
+    #[must_use]
+    pub fn ports_of(&self, index: usize) -> core::ops::Range<usize> {
+        let before = self.containers[..index].iter();
+        let start = before.map(|one| one.port_count).sum();
+        start..start + self.containers[index].port_count
+    }
+
+    /// The index of a container's health check among those of the app.
+    #[must_use]
+    pub fn health_check_of(&self, index: usize) -> Option<usize> {
+        let before = self.containers[..index].iter();
+        let count = before.filter(|one| one.has_health_check).count();
+        self.containers[index].has_health_check.then_some(count)
+    }
+
+    /// The mounts of a container whose volumes exist, with what they contain.
+    fn mounts_of(&self, index: usize) -> impl Iterator<Item = (&PodMount, &PodVolumeSource)> {
+        self.containers[index].mounts.iter().filter_map(|mount| {
+            let volume = self.volumes.iter().find(|one| one.name == mount.volume)?;
+            Some((mount, &volume.source))
+        })
+    }
+
+    /// What a container mounts of the executor's sandbox.
+    pub(crate) fn folders_of(&self, index: usize) -> Vec<SharedFolder> {
+        let folder = |(mount, source): (&PodMount, &PodVolumeSource)| {
+            let name = match source {
+                // No name of a volume has a dot, so this is never the path of a persistent one.
+                PodVolumeSource::Ephemeral => format!("volume.{}", mount.volume),
+                PodVolumeSource::Persistent => mount.volume.clone(),
+                PodVolumeSource::Host(_) | PodVolumeSource::Secret(_) => return None,
+            };
+            Some(SharedFolder {
+                name,
+                container_path: mount.path.clone(),
+                read_only: mount.read_only,
+            })
+        };
+        self.mounts_of(index).filter_map(folder).collect()
+    }
+}
+
+impl App {
+    /// The names of the secrets that tasks receive, with those of all containers of a pod.
+    #[must_use]
+    pub fn secret_names(&self) -> BTreeSet<&str> {
+        let mut names = self.secrets.names();
+        let Some(pod) = &self.pod else { return names };
+        for (index, own) in pod.containers.iter().enumerate() {
+            let files = pod.mounts_of(index).filter_map(|(_, source)| match source {
+                PodVolumeSource::Secret(alias) => Some(alias),
+                _ => None,
+            });
+            let aliases = files.chain(own.secret_variables.values());
+            let aliases = aliases.chain(&own.pull_config);
+            names.extend(aliases.filter_map(|alias| self.secrets.name_of(alias)));
+        }
+        names
+    }
+
+    pub(super) fn normalise_pod(&mut self) {
+        let Some(pod) = &mut self.pod else { return };
+        for own in &mut pod.containers {
+            own.user.take_if(|user| user.is_empty());
+            if let Some(check) = &mut own.check {
+                check.normalise(self.ports.len());
+            }
+        }
+        let all = || {
+            pod.containers
+                .iter()
+                .map(|own| &own.amounts)
+                .chain([&pod.executor])
+        };
+        let sum = |amount: fn(&TaskAmounts) -> Scalar| {
+            let milli = all().map(|own| amount(own).milli());
+            Scalar::from_milli(milli.fold(0, i64::saturating_add)).unwrap_or(Scalar::MAX)
+        };
+        self.cpus = sum(|own| own.cpus);
+        self.mem = sum(|own| own.mem);
+        self.disk = sum(|own| own.disk);
+        self.gpus = all().map(|own| own.gpus).fold(0, u32::saturating_add);
+    }
+
+    /// One container of this app's `pod` as an app of its own, so that the same rules and the same
+    /// translation apply to both. It lacks [`Pod::folders_of`].
+    pub(crate) fn member(&self, pod: &Pod, index: usize) -> App {
+        let (own, ports) = (&pod.containers[index], pod.ports_of(index));
+        let own_check = |check: &HealthCheck| HealthCheck {
+            // The index of an earlier container's port becomes an invalid one.
+            port_index: (check.port_index).map(|port| port.wrapping_sub(ports.start as u32)),
+            ..check.clone()
+        };
+        let health = pod.health_check_of(index);
+        let health = health.and_then(|index| self.health_checks.get(index));
+        let (mut env, mut secrets) = (self.env.clone(), self.secrets.clone());
+        (secrets.variables).retain(|name, _| !own.env.contains_key(name));
+        secrets.variables.extend(own.secret_variables.clone());
+        secrets.pull_config.clone_from(&own.pull_config);
+        env.extend(own.env.clone());
+        let mut volumes = Vec::new();
+        for (mount, source) in pod.mounts_of(index) {
+            match source {
+                PodVolumeSource::Host(path) => volumes.push(Volume {
+                    container_path: mount.path.clone(),
+                    read_only: mount.read_only,
+                    source: VolumeSource::Host(path.clone()),
+                }),
+                PodVolumeSource::Secret(alias) => {
+                    secrets.files.push((mount.path.clone(), alias.clone()));
+                }
+                PodVolumeSource::Ephemeral | PodVolumeSource::Persistent => {}
+            }
+        }
+        App {
+            cmd: own.cmd.clone(),
+            args: own.args.clone(),
+            user: own.user.clone().or_else(|| self.user.clone()),
+            env,
+            cpus: own.amounts.cpus,
+            mem: own.amounts.mem,
+            disk: own.amounts.disk,
+            gpus: own.amounts.gpus,
+            container: Some(Container {
+                kind: ContainerKind::Mesos,
+                image: own.image.clone(),
+                force_pull: own.force_pull,
+                volumes,
+                ..Container::default()
+            }),
+            network: self.network.clone(),
+            ports: self.ports.get(ports.clone()).unwrap_or_default().to_vec(),
+            fetch: own.fetch.clone(),
+            health_checks: health.map(own_check).into_iter().collect(),
+            labels: (self.labels.clone().into_iter().chain(own.labels.clone())).collect(),
+            kill_grace: own.kill_grace,
+            linux: own.linux.clone(),
+            tty: own.tty,
+            secrets,
+            check: own.check.as_ref().map(own_check),
+            limits: own.limits,
+            ..App::new(self.id.clone())
+        }
+    }
+}

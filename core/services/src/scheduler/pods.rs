@@ -1,0 +1,28 @@
+//! Sends the kill of a pod's instance to its containers.
+
+use super::Services;
+use alloc::vec::Vec;
+use tepui_core::message::scheduler::Call;
+
+impl Services {
+    /// Replaces the kills of instances among the calls from `first` on. The agent would also end a
+    /// group after one kill, but it would add up the grace periods of two containers.
+    pub(super) fn kill_containers(&self, first: usize, calls: &mut Vec<Call>) {
+        for call in calls.split_off(first) {
+            let task = match &call {
+                Call::Kill { task_id, .. } => self.task(task_id),
+                _ => None,
+            };
+            let Some(task) = task.filter(|task| !task.containers.is_empty()) else {
+                calls.push(call);
+                continue;
+            };
+            calls.extend(task.mesos_ids().into_iter().map(|task_id| Call::Kill {
+                task_id,
+                agent_id: Some(task.agent.id.clone()),
+                // Each container was launched with its own.
+                grace: None,
+            }));
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Gives the framework the roles of the top-level groups whose apps use them.
+//!
+//! The driver always subscribes with the scheduler's own role, and the others are added by
+//! `UPDATE_FRAMEWORK`. Tasks keep their roles in between, and quotas keep counting them.
+
+use super::Services;
+use crate::Writes;
+use crate::api::Error;
+use crate::catalog::Proposal;
+use crate::definition::{App, PathId};
+use crate::keys::ROLES;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::message::scheduler::Call;
+use tepui_core::resources::Role;
+use tepui_core::scheduler::replicated::Entries;
+use tepui_core::wire::{self, DecodeError};
+use tepui_workload::with_roles;
+
+const ROLES_MAX: usize = 1_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Roles {
+    /// Whether each role has had volumes. Such a role outlives its group, because reservations can
+    /// only be released in offers to their role.
+    all: BTreeMap<Role, bool>,
+    /// Whether the master has other roles than these.
+    is_outdated: bool,
+}
+
+fn apps_after(proposal: &Proposal) -> impl Iterator<Item = &App> {
+    let afters = proposal.apps.iter().filter_map(|app| app.after.as_ref());
+    afters.map(|definition| &*definition.app)
+}
+
+impl Roles {
+    pub fn restore(entries: &Entries) -> Result<Roles, DecodeError> {
+        let all = entries.get(ROLES).map(|bytes| wire::decode(bytes));
+        Ok(Roles {
+            all: all.transpose()?.unwrap_or_default(),
+            is_outdated: false,
+        })
+    }
+
+    /// Call this after each subscription.
+    pub fn announce(&mut self) {
+        self.is_outdated = !self.all.is_empty();
+    }
+
+    pub fn have_volumes(&self) -> bool {
+        self.all.values().any(|has_volumes| *has_volumes)
+    }
+
+    pub fn check(&self, proposal: &Proposal) -> Result<(), Error> {
+        let roles = apps_after(proposal).filter_map(App::group_role);
+        let new: BTreeSet<_> = roles.filter(|role| !self.all.contains_key(*role)).collect();
+        if self.all.len() + new.len() > ROLES_MAX {
+            let message = format!("At most {ROLES_MAX} groups can have roles of their own.");
+            return Err(Error::invalid("/role", message));
+        }
+        Ok(())
+    }
+}
+
+impl Services {
+    /// Call this after the proposal was committed.
+    pub(super) fn note_roles(&mut self, proposal: &Proposal, step: &mut Writes) {
+        let (all, mut has_changed) = (&mut self.roles.all, false);
+        for app in apps_after(proposal) {
+            if let Some(role) = app.group_role() {
+                let before = all.get(role).copied();
+                let has_volumes = before == Some(true) || app.is_resident();
+                all.insert(role.clone(), has_volumes);
+                has_changed |= before != Some(has_volumes);
+            }
+        }
+        if !proposal.groups_before.is_empty() {
+            let count = all.len();
+            let exists = |role: &Role| {
+                PathId::parse(role.as_str()).is_ok_and(|id| self.catalog.has_group(&id))
+            };
+            all.retain(|role, has_volumes| *has_volumes || exists(role));
+            has_changed |= all.len() < count;
+        }
+        if has_changed {
+            step.put(ROLES.into(), wire::encode(all));
+            self.roles.is_outdated = true;
+        }
+    }
+
+    /// The stored roles may include the scheduler's own, if its flag was changed since.
+    fn group_roles(&self) -> impl Iterator<Item = &Role> {
+        let roles = self.roles.all.keys();
+        roles.filter(|role| **role != self.shared.config.role)
+    }
+
+    /// Call this before the pool is settled.
+    pub(super) fn update_framework(&mut self, calls: &mut Vec<Call>) {
+        let is_due = core::mem::take(&mut self.roles.is_outdated) && self.framework_id.is_some();
+        let Some(info) = self.shared.config.framework.as_ref().filter(|_| is_due) else {
+            return;
+        };
+        let roles: Vec<Role> = self.group_roles().cloned().collect();
+        let mut framework = with_roles(info, &roles);
+        framework.id.clone_from(&self.framework_id);
+        calls.push(Call::UpdateFramework {
+            suppressed_roles: framework.roles.clone(),
+            framework: Arc::new(framework),
+        });
+        self.shared.pool.wake();
+    }
+
+    /// Limits the pool's `REVIVE` to the roles of waiting apps. The master offers an agent to one
+    /// role at a time, so each other role would delay them by one round of offers.
+    pub(super) fn revive_by_role(&self, calls: &mut Vec<Call>) {
+        let shared = &self.shared;
+        if self.roles.all.is_empty() || shared.config.framework.is_none() {
+            return;
+        }
+        let Some(at) = calls
+            .iter()
+            .position(|call| matches!(call, Call::Revive { .. }))
+        else {
+            return;
+        };
+        let apps = (shared.queue.iter()).filter_map(|(_, id)| self.services.get(id)?.active());
+        let mut wanted: BTreeSet<_> = apps.filter_map(|one| one.app.group_role()).collect();
+        wanted.retain(|role| self.roles.all.contains_key(*role));
+        let with_volumes = self
+            .roles
+            .all
+            .iter()
+            .filter(|(_, has_volumes)| **has_volumes);
+        wanted.extend(
+            with_volumes
+                .map(|(role, _)| role)
+                .chain([&shared.config.role]),
+        );
+        // The driver would repeat a named suppression in its next subscription, which lacks that
+        // role. Each role has a call of its own, because the master may have refused the update.
+        let suppress = Call::Suppress { roles: Vec::new() };
+        let revive = |role: &Role| Call::Revive {
+            roles: vec![role.clone()],
+        };
+        calls.splice(
+            at..=at,
+            [suppress].into_iter().chain(wanted.into_iter().map(revive)),
+        );
+    }
+}

@@ -1,0 +1,120 @@
+//! Tasks that run together under the agent's own executor, and share its network and its folders.
+
+use super::{Network, Port, TaskSpec};
+use crate::{Placement, messages};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use tepui_core::frameworks::Room;
+use tepui_core::ids::{ExecutorId, TaskId};
+use tepui_core::model::{CommandInfo, ExecutorInfo, TaskInfo};
+use tepui_core::resources::{Resource, ResourceKind, Resources, Scalar, Value};
+use tepui_mesos_v1::protobuf;
+
+/// The scalar resources of one task or executor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskAmounts {
+    /// In cpus.
+    pub cpus: Scalar,
+    /// In MiB.
+    pub mem: Scalar,
+    /// In MiB.
+    pub disk: Scalar,
+    /// Whole GPUs.
+    pub gpus: u32,
+}
+
+/// A folder in the executor's sandbox, or one of its persistent volumes, that a task mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedFolder {
+    /// Its name in the executor's sandbox. A missing folder is created.
+    pub name: String,
+    /// Where the task finds it.
+    pub container_path: String,
+    /// Whether the task can only read it.
+    pub read_only: bool,
+}
+
+/// One task of a group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupMember {
+    /// It must differ from those of all other tasks.
+    pub task_id: TaskId,
+    /// Its network must be the group's, and its ports the next ones of the group's ports.
+    pub spec: TaskSpec,
+    /// Its part of the placement.
+    pub amounts: TaskAmounts,
+    /// What it mounts of the executor's folders.
+    pub folders: Vec<SharedFolder>,
+}
+
+/// Everything about a group of tasks except its placement.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupSpec {
+    /// The executor receives the ports, the persistent volumes, and what the members leave.
+    pub executor_id: ExecutorId,
+    /// The networks that all members share.
+    pub network: Network,
+    /// Whether limits hold only for the sum of all members.
+    pub shares_limits: bool,
+    /// At least one.
+    pub members: Vec<GroupMember>,
+}
+
+impl TaskAmounts {
+    /// The amounts as unreserved resources.
+    pub(crate) fn plain(self) -> Option<Resources> {
+        let amounts = [
+            ("cpus", self.cpus),
+            ("mem", self.mem),
+            ("disk", self.disk),
+            ("gpus", Scalar::from_units(self.gpus)),
+        ];
+        let amounts = amounts.into_iter().filter(|(_, amount)| !amount.is_zero());
+        let plain =
+            |(name, amount)| Resource::new(ResourceKind::plain(name), Value::Scalar(amount));
+        Resources::new(amounts.map(plain)).ok()
+    }
+}
+
+impl GroupSpec {
+    /// The executor and the tasks as they are sent to the master. If the placement is too small, a
+    /// task is left without resources, and the master rejects the group.
+    #[must_use]
+    pub fn into_tasks(self, placement: &Placement) -> (Arc<ExecutorInfo>, Vec<Arc<TaskInfo>>) {
+        let all_ports = self.members.iter().flat_map(|member| &member.spec.ports);
+        let around = TaskSpec {
+            network: self.network,
+            ports: all_ports.cloned().collect(),
+            ..TaskSpec::default()
+        };
+        let mut resources = placement.resources.clone();
+        let mut host_ports = placement.host_ports.iter().copied();
+        let mut tasks = Vec::new();
+        for member in self.members {
+            let mut room = Room::new(&resources.filter(|item| item.kind.disk.is_none()));
+            let mut own = placement.clone();
+            let taken = member.amounts.plain().and_then(|plain| room.take(&plain));
+            own.resources = taken.unwrap_or_default();
+            resources = resources.checked_sub(&own.resources).unwrap_or_default();
+            let count = Port::needed(&member.spec.ports).len();
+            own.host_ports = host_ports.by_ref().take(count).collect();
+            tasks.push(member.spec.into_adjusted(member.task_id, &own, |message| {
+                messages::nest(message, &member.folders, self.shares_limits);
+            }));
+        }
+        let message = messages::group_executor(&self.executor_id, &around, &resources, placement);
+        let executor = ExecutorInfo {
+            executor_id: self.executor_id,
+            framework_id: placement.framework_id.clone(),
+            command: CommandInfo::default(),
+            resources,
+            name: String::new(),
+            data: Arc::default(),
+            shutdown_grace: None,
+            verbatim: protobuf::encode(&message).into(),
+        };
+        (Arc::new(executor), tasks)
+    }
+}

@@ -1,0 +1,59 @@
+//! The executor of a group, and what a task needs as a member of one.
+
+use super::container::container;
+use super::resources::resource;
+use super::{text, volume};
+use crate::{Placement, SharedFolder, TaskSpec};
+use alloc::string::String;
+use tepui_core::ids::ExecutorId;
+use tepui_core::resources::Resources;
+use tepui_mesos_v1::v1::{self, volume::source};
+
+/// `around` has the network and the ports of the whole group.
+pub(crate) fn group_executor(
+    id: &ExecutorId,
+    around: &TaskSpec,
+    resources: &Resources,
+    placement: &Placement,
+) -> v1::ExecutorInfo {
+    v1::ExecutorInfo {
+        r#type: Some(v1::executor_info::Type::Default),
+        executor_id: Some(v1::ExecutorId {
+            value: text(id.as_str()),
+        }),
+        framework_id: Some(v1::FrameworkId {
+            value: text(placement.framework_id.as_str()),
+        }),
+        resources: resources.iter().map(resource).collect(),
+        container: container(around, &placement.host_ports),
+        ..Default::default()
+    }
+}
+
+/// Turns the message of a task of its own into that of a member.
+pub(crate) fn nest(task: &mut v1::TaskInfo, folders: &[SharedFolder], shares_limits: bool) {
+    let container = task.container.get_or_insert_default();
+    container.r#type = Some(v1::container_info::Type::Mesos);
+    // A member without networks of its own is in those of the executor.
+    container.network_infos.clear();
+    container.linux_info.get_or_insert_default().share_cgroups = Some(shares_limits);
+    let mounted = folders.iter().map(|folder| {
+        let path = source::SandboxPath {
+            r#type: Some(source::sandbox_path::Type::Parent),
+            path: text(&folder.name),
+        };
+        let source = v1::volume::Source {
+            r#type: Some(source::Type::SandboxPath),
+            sandbox_path: Some(path),
+            ..Default::default()
+        };
+        v1::Volume {
+            source: Some(source.into()),
+            ..volume(&folder.container_path, folder.read_only)
+        }
+    });
+    container.volumes.extend(mounted);
+    // A volume that lies within another one must be mounted after it.
+    let depth = |one: &v1::Volume| one.container_path.as_ref().map(String::len);
+    container.volumes.sort_by_key(depth);
+}
