@@ -50,6 +50,8 @@ pub struct App {
     pub tasks: Vec<Task>,
     /// The ids of the tasks that are about to be killed. Only Marathon's API reports them.
     pub draining: Vec<String>,
+    /// The fewest instances of an application that is scaled by load.
+    pub instances_min: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

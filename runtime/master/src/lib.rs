@@ -8,6 +8,7 @@
 //! - [`counters`]: what the metrics count.
 //! - `zookeeper`: publishes the leader in ZooKeeper.
 
+mod certificates;
 pub mod cli;
 pub mod counters;
 pub mod http;

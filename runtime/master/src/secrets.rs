@@ -1,6 +1,7 @@
 //! The routes for the secrets of tasks. Values are sealed before they reach the log, and only
-//! [`fetch`] opens them.
+//! [`fetch`] and [`certificates`] open them.
 
+use crate::certificates;
 use crate::http::leader::to_leader;
 use crate::http::master::MasterHttp;
 use crate::http::ui::audit;
@@ -44,6 +45,7 @@ pub fn router(master: MasterHttp) -> Router {
         .route(api::SET, post(set))
         .route(api::DELETE, post(delete))
         .route(api::FETCH, post(fetch))
+        .route(certificates::PATH, post(certificates::serve))
         .with_state(master)
 }
 
@@ -54,12 +56,13 @@ pub fn need(path: &str) -> Option<Need> {
         api::LIST => Some(Need::Named),
         api::SET | api::DELETE => Some(Need::Partly(Action::UpdateSecrets)),
         api::FETCH => Some(Need::Node),
+        certificates::PATH => Some(Need::Partly(Action::ViewSecrets)),
         _ => None,
     }
 }
 
 /// Redirects to the leader, or reads the body.
-async fn read<T: DeserializeOwned>(
+pub async fn read<T: DeserializeOwned>(
     master: &MasterHttp,
     head: &Parts,
     body: Body,

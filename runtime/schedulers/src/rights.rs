@@ -5,6 +5,17 @@ use tepui_core::access::{Action, Object};
 use tepui_mesos::launch;
 use tepui_workload::{ContainerKind, DefaultUser, TaskSpec};
 
+/// The end of the labels that name a secret with a certificate, as in `HAPROXY_0_TLS_SECRET`.
+pub const TLS_SECRET: &str = "_TLS_SECRET";
+
+pub fn is_tls_label(key: &str) -> bool {
+    key.starts_with("HAPROXY_") && key.ends_with(TLS_SECRET)
+}
+
+pub fn secret_name(label: &str) -> &str {
+    label.strip_prefix('/').unwrap_or(label)
+}
+
 /// Checks the users, privileges, host paths and secrets of the tasks of an app or a job.
 ///
 /// # Errors
@@ -37,6 +48,13 @@ pub fn may_launch(
             .into_iter()
             .collect();
     }
+    // A load balancer trusts that the author of this label may use the secret.
+    let certificates = outline
+        .labels
+        .iter()
+        .filter(|label| is_tls_label(&label.key));
+    let names = certificates.filter_map(|label| label.value.as_deref());
+    (launch.secrets).extend(names.map(|name| secret_name(name).to_owned()));
     let allowed = caller.rights().may_launch(&launch);
     allowed.map_err(|what| caller.forbid(Action::RunTasks, object, &format!("{what} in {object}")))
 }

@@ -1,9 +1,12 @@
 //! Keeps the configuration file and the running HAProxy in line with the snapshots.
 
+use super::certificates::Certificates;
 use super::file;
+use super::meter::Meter;
 use super::model::{Model, Settings};
 use super::process::Process;
 use super::template::Template;
+use super::waiting::Rooms;
 use crate::catalog::Snapshot;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -31,6 +34,10 @@ pub struct Balancer {
     /// Each warning is logged once, for as long as it applies.
     warnings: BTreeSet<String>,
     lacks_port: bool,
+    /// Absent if the source has no secrets.
+    pub certificates: Option<Certificates>,
+    /// Absent if no traffic is reported.
+    pub scaling: Option<(Meter, Rooms)>,
 }
 
 impl Balancer {
@@ -50,6 +57,8 @@ impl Balancer {
             loaded: None,
             warnings: BTreeSet::new(),
             lacks_port: false,
+            certificates: None,
+            scaling: None,
         }
     }
 
@@ -75,28 +84,66 @@ impl Balancer {
     /// After an error, HAProxy goes on with its last configuration.
     pub async fn apply(&mut self, snapshot: &Snapshot) -> Result<(), String> {
         let start = Instant::now();
-        let text = self.render(snapshot)?;
-        if self.loaded.as_ref() == Some(&text) {
-            return Ok(());
+        let model = self.complete(snapshot).await?;
+        let text = self.template.render(&model)?;
+        if self.loaded.as_ref() != Some(&text) {
+            self.load(text).await?;
+            let millis = start.elapsed().as_millis();
+            tracing::info!("updated {} in {millis} ms", self.path.display());
         }
+        if let Some(certificates) = &mut self.certificates {
+            certificates.remove_unused();
+        }
+        if let Some((meter, rooms)) = &mut self.scaling {
+            meter.watch(&model);
+            rooms.close_unused(&model);
+        }
+        Ok(())
+    }
+
+    async fn load(&mut self, text: String) -> Result<(), String> {
         file::replace(&self.haproxy, &self.path, &text).await?;
+        if let Some((meter, _)) = &self.scaling {
+            meter.before_reload().await;
+        }
         match &mut self.reload {
             Reload::Own(process) => process.load().await?,
             Reload::Command(line) => file::run(Command::new("/bin/sh").args(["-c", line])).await?,
             Reload::Never => {}
         }
-        let millis = start.elapsed().as_millis();
-        tracing::info!("updated {} in {millis} ms", self.path.display());
         self.loaded = Some(text);
         Ok(())
     }
 
-    /// Whether a port was left out because it could not be bound.
-    pub fn lacks_port(&self) -> bool {
-        self.lacks_port
+    /// Whether the same snapshot may give another configuration now, for example because a port
+    /// has become free.
+    pub fn is_due(&self) -> bool {
+        self.lacks_port || self.certificates.as_ref().is_some_and(Certificates::is_due)
     }
 
-    fn render(&mut self, snapshot: &Snapshot) -> Result<String, String> {
+    /// The model with its certificates and sockets.
+    async fn complete(&mut self, snapshot: &Snapshot) -> Result<Model, String> {
+        let mut model = self.model(snapshot);
+        match &mut self.certificates {
+            Some(certificates) => {
+                let is_once = matches!(self.reload, Reload::Never);
+                let ip = self.settings.ip;
+                certificates.add_to(&mut model, ip, is_once).await?;
+            }
+            None => model.leave_out_https(),
+        }
+        if let Some((meter, rooms)) = &mut self.scaling {
+            meter.add_to(&mut model);
+            self.lacks_port |= !rooms.add_to(&mut model);
+        }
+        for warning in model.warnings.difference(&self.warnings) {
+            tracing::warn!("{warning}");
+        }
+        self.warnings.clone_from(&model.warnings);
+        Ok(model)
+    }
+
+    fn model(&mut self, snapshot: &Snapshot) -> Model {
         // One port that cannot be bound would make every reload fail. The ports of another
         // program's HAProxy are unknown, so they are not tested.
         let is_own = matches!(self.reload, Reload::Own(_));
@@ -118,11 +165,7 @@ impl Balancer {
         let previous = previous.unwrap_or_default();
         let model = Model::new(&self.settings, snapshot, &previous, &can_listen);
         self.lacks_port = lacks_port.get();
-        for warning in model.warnings.difference(&self.warnings) {
-            tracing::warn!("{warning}");
-        }
-        self.warnings.clone_from(&model.warnings);
-        self.template.render(&model)
+        model
     }
 }
 

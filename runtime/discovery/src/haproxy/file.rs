@@ -17,6 +17,13 @@ pub fn beside(path: &Path, ending: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// A short name for `bytes` that nobody can produce with other bytes.
+pub fn digest(bytes: &[u8]) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+    let digits = |byte: &u8| format!("{byte:02x}");
+    digest.as_ref()[..16].iter().map(digits).collect()
+}
+
 /// Runs a command, and returns its output as the error if it fails.
 pub async fn run(command: &mut Command) -> Result<(), String> {
     let program = command.as_std().get_program().display().to_string();

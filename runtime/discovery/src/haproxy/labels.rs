@@ -13,11 +13,21 @@ const BALANCES: [&str; 6] = [
     "source",
     "random",
 ];
-const SUFFIXES: [&str; 8] = [
-    "GROUP", "ENABLED", "PORT", "MODE", "BALANCE", "STICKY", "VHOST", "PATH",
+const SUFFIXES: [&str; 9] = [
+    "GROUP",
+    "ENABLED",
+    "PORT",
+    "MODE",
+    "BALANCE",
+    "STICKY",
+    "VHOST",
+    "PATH",
+    "TLS_SECRET",
 ];
+const REDIRECT: &str = "REDIRECT_TO_HTTPS";
 /// HAProxy rejects very long lines, and that would stop the updates of all applications.
 const VALUE_BYTES_MAX: usize = 253;
+const SECRET_BYTES_MAX: usize = 1024;
 
 /// The settings of one port. `None` stands for a label that is not set.
 #[derive(Debug, Default)]
@@ -29,6 +39,9 @@ pub struct PortLabels<'a> {
     pub is_sticky: bool,
     pub hosts: Vec<&'a str>,
     pub paths: Vec<&'a str>,
+    /// The secret with the certificate. Its name never reaches the configuration.
+    pub secret: Option<&'a str>,
+    pub redirects: bool,
 }
 
 /// Whether a text is one word for HAProxy, without quotes, comments, variables or an option's dash.
@@ -40,14 +53,19 @@ pub fn is_word(text: &str) -> bool {
 }
 
 /// Whether a label is meant for marathon-lb, but has no effect here.
-pub fn is_unsupported(key: &str) -> bool {
+pub fn is_unsupported(labels: &BTreeMap<String, String>, key: &str) -> bool {
     let Some(rest) = key.strip_prefix("HAPROXY_") else {
         return false;
     };
     let suffix = rest
         .split_once('_')
         .filter(|(index, _)| index.parse::<u16>().is_ok());
-    rest != "GROUP" && !suffix.is_some_and(|(_, suffix)| SUFFIXES.contains(&suffix))
+    let has_effect = |(index, suffix)| match suffix {
+        // Definitions for marathon-lb have this label, but no certificate that is known here.
+        REDIRECT => labels.contains_key(&format!("HAPROXY_{index}_TLS_SECRET")),
+        _ => SUFFIXES.contains(&suffix),
+    };
+    rest != "GROUP" && !suffix.is_some_and(has_effect)
 }
 
 struct Reader<'a> {
@@ -115,7 +133,16 @@ impl<'a> PortLabels<'a> {
         let is_host = |host: &str| !host.contains([':', '/', '=', '@', '+', '*', '~']);
         let is_path = |path: &str| path.starts_with('/');
         let number = |text: &str| text.parse().ok().filter(|port| *port != 0);
+        let name = |text: &'a str| {
+            let name = text.strip_prefix('/').unwrap_or(text);
+            let is_plain = name.bytes().all(|byte| byte.is_ascii_graphic());
+            (is_plain && (1..=SECRET_BYTES_MAX).contains(&name.len())).then_some(name)
+        };
+        let secret = reader.get("TLS_SECRET", "the name of a secret", name)?;
         Ok(PortLabels {
+            secret,
+            redirects: secret.is_some()
+                && reader.one_of(REDIRECT, &["true", "false"])? == Some("true"),
             is_enabled: reader.one_of("ENABLED", &["true", "false"])? != Some("false"),
             port: reader.get("PORT", "a number from 1 to 65535", number)?,
             mode: reader.one_of("MODE", &["http", "tcp"])?,

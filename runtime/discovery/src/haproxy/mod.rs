@@ -3,24 +3,32 @@
 
 mod account;
 mod balancer;
+mod certificates;
 mod file;
 mod labels;
+mod meter;
 mod model;
 mod process;
+mod secrets;
 mod template;
+mod waiting;
 
 use crate::catalog::Catalog;
 use crate::source::{self, Source};
 use account::Account;
 use balancer::{Balancer, Reload};
+use certificates::Certificates;
+use meter::Meter;
 use model::{Model, Settings};
 use process::Process;
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use template::Template;
 use tokio::time::{sleep, timeout};
+use waiting::Rooms;
 
 /// How long `--once` waits for the source.
 const ONCE_PATIENCE: Duration = Duration::from_secs(10);
@@ -63,6 +71,14 @@ pub struct Flags {
     /// The port for host names and paths (HAPROXY_0_VHOST, HAPROXY_0_PATH).
     #[arg(long, value_name = "PORT", default_value_t = 80)]
     http_port: u16,
+    /// The port for host names with a certificate (HAPROXY_0_TLS_SECRET). It is opened only for
+    /// those.
+    #[arg(long, value_name = "PORT", default_value_t = 443)]
+    https_port: u16,
+    /// For how many seconds a request waits for an application that sleeps.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60,
+          value_parser = clap::value_parser!(u64).range(1..=600))]
+    wake_timeout: u64,
     /// The port on which HAProxy answers /_haproxy_health_check.
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     health_port: u16,
@@ -92,18 +108,16 @@ pub async fn run(flags: Flags) -> Result<(), String> {
     let settings = Settings {
         ip: flags.ip,
         http_port: flags.http_port,
+        https_port: flags.https_port,
         health_port: flags.health_port,
         group: flags.group,
         account: flags.user.or_else(|| Account::by_default(is_child)),
     };
     let mut source = Source::start(&flags.source)?;
     let Some(path) = flags.output else {
-        let model = Model::new(
-            &settings,
-            &source.next_within(ONCE_PATIENCE).await?,
-            "",
-            &|_| Ok(()),
-        );
+        let snapshot = source.next_within(ONCE_PATIENCE).await?;
+        let mut model = Model::new(&settings, &snapshot, "", &|_| Ok(()));
+        model.leave_out_https();
         model
             .warnings
             .iter()
@@ -119,7 +133,15 @@ pub async fn run(flags: Flags) -> Result<(), String> {
         None => Reload::Own(Box::new(Process::new(&haproxy, &path))),
     };
     let name = name(flags.ip, flags.health_port, &path);
-    let mut balancer = Balancer::new(settings, template, haproxy, path, reload);
+    let mut balancer = Balancer::new(settings, template, haproxy.clone(), path.clone(), reload);
+    if let Some(scheduler) = &source.scheduler {
+        balancer.certificates = Some(Certificates::new(Arc::clone(scheduler), haproxy, &path));
+        balancer.scaling = (!flags.once).then(|| {
+            let patience = Duration::from_secs(flags.wake_timeout);
+            let rooms = Rooms::new(Arc::clone(scheduler), source.snapshots(), &name, patience);
+            (Meter::start(Arc::clone(scheduler), &path), rooms)
+        });
+    }
     match flags.once {
         true => {
             balancer
@@ -189,8 +211,7 @@ async fn follow(mut source: Source, mut balancer: Balancer, name: &str) -> Resul
             Err(_) => false,
         };
         let is_running = balancer.keep_running().await;
-        // A port that was in use may be free now.
-        let is_due = is_changed || !is_running || logged.is_some() || balancer.lacks_port();
+        let is_due = is_changed || !is_running || logged.is_some() || balancer.is_due();
         result = if is_due {
             balancer.apply(&snapshot).await
         } else {

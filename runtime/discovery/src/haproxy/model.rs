@@ -9,11 +9,14 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+const HTTPS_PORT: &str = "--https_port";
+
 /// The flags that decide what is served.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub ip: IpAddr,
     pub http_port: u16,
+    pub https_port: u16,
     pub health_port: u16,
     pub group: Option<String>,
     pub account: Option<Account>,
@@ -25,25 +28,73 @@ pub struct Model {
     account: Option<Account>,
     http_address: String,
     health_address: String,
-    services: Vec<Service>,
+    pub services: Vec<Service>,
     /// The most specific first, because HAProxy uses the first that matches.
     routes: Vec<Route>,
+    /// Absent unless a certificate is served.
+    pub https: Option<Https>,
+    https_port: u16,
+    /// Absent unless an application is scaled by load.
+    pub counters: Option<Counters>,
+    /// The routes that ask for TLS, those of older applications first.
+    #[serde(skip)]
+    pub claims: Vec<Claim>,
     /// What was left out, and why.
     #[serde(skip)]
     pub warnings: BTreeSet<String>,
 }
 
+#[derive(Debug, Serialize)]
+pub struct Https {
+    address: String,
+    /// The path of a `crt-list`.
+    certificates: String,
+    routes: Vec<Route>,
+}
+
+/// The socket from which the traffic is read.
+#[derive(Debug, Serialize)]
+pub struct Counters {
+    pub path: String,
+    /// Its owner, unless that is root.
+    pub uid: Option<u32>,
+}
+
+/// Where connections wait while a service has no instance.
+#[derive(Debug, Serialize)]
+pub struct Waiting {
+    pub address: String,
+    pub seconds: u64,
+}
+
+/// An application's request to serve a host name with the certificate in a secret.
+#[derive(Debug)]
+pub struct Claim {
+    pub app: String,
+    pub host: String,
+    pub secret: String,
+    route: Route,
+}
+
 /// One port of an application.
 #[derive(Debug, Serialize)]
-struct Service {
+pub struct Service {
     /// Unique.
-    name: String,
+    pub name: String,
     app: String,
-    index: usize,
+    /// The application's id as it is.
+    #[serde(skip)]
+    pub id: String,
+    pub index: usize,
+    /// For an application that is scaled by load, the fewest instances.
+    #[serde(skip)]
+    pub instances_min: Option<u64>,
+    pub waiting: Option<Waiting>,
+    tls: bool,
     /// Absent if the service is only reached through routes.
     port: Option<u16>,
     address: Option<String>,
-    mode: &'static str,
+    pub mode: &'static str,
     balance: &'static str,
     sticky: bool,
     /// Those of the application's labels that are plain words.
@@ -59,11 +110,13 @@ struct Server {
     port: u16,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 struct Route {
     host: Option<String>,
     path: Option<String>,
     backend: String,
+    /// Whether plain HTTP is redirected to HTTPS.
+    redirect: bool,
 }
 
 struct Builder<'a> {
@@ -95,6 +148,10 @@ impl Model {
                 health_address: address(settings.health_port),
                 services: Vec::new(),
                 routes: Vec::new(),
+                https: None,
+                https_port: settings.https_port,
+                counters: None,
+                claims: Vec::new(),
                 warnings: BTreeSet::new(),
             },
             ports: BTreeMap::from([
@@ -107,6 +164,10 @@ impl Model {
             snapshot,
             can_listen,
         };
+        // As with all ports, the first user keeps it.
+        if previous.contains("\nfrontend https\n") {
+            (builder.ports).insert(settings.https_port, String::from(HTTPS_PORT));
+        }
         let mut ports = Vec::new();
         for app in &snapshot.catalog.apps {
             let read = (0..app.ports.len()).filter_map(|index| builder.read(app, index));
@@ -126,6 +187,28 @@ impl Model {
         }
         builder.finish()
     }
+
+    /// For a configuration that has no certificates.
+    pub fn leave_out_https(&mut self) {
+        let text = |claim: &Claim| format!("{:?}: HTTPS needs --marathon and --output", claim.app);
+        self.warnings.extend(self.claims.iter().map(text));
+    }
+
+    /// Serves the claims that name the secret of their host. `certificates` is a `crt-list`.
+    pub fn serve_https(&mut self, ip: IpAddr, certificates: String, has: impl Fn(&Claim) -> bool) {
+        let (mut routes, mut seen) = (Vec::new(), BTreeSet::new());
+        for claim in self.claims.iter().filter(|claim| has(claim)) {
+            routes.extend(
+                (seen.insert((&claim.host, &claim.route.path))).then(|| claim.route.clone()),
+            );
+        }
+        sort(&mut routes);
+        self.https = Some(Https {
+            address: SocketAddr::new(ip, self.https_port).to_string(),
+            certificates,
+            routes,
+        });
+    }
 }
 
 impl Builder<'_> {
@@ -138,7 +221,8 @@ impl Builder<'_> {
         if let Some(own) = &self.settings.group {
             labels::groups(&app.labels, index).find(|group| group == own || *group == "*")?;
         }
-        for key in app.labels.keys().filter(|key| labels::is_unsupported(key)) {
+        let is_unsupported = |key: &&String| labels::is_unsupported(&app.labels, key);
+        for key in app.labels.keys().filter(is_unsupported) {
             self.warn(
                 app,
                 &format!("the label {key:?} is not supported: use --template"),
@@ -151,6 +235,9 @@ impl Builder<'_> {
 
     fn add(&mut self, app: &App, index: usize, labels: &PortLabels<'_>) {
         let declared = app.ports[index];
+        if labels.secret.is_some() && labels.hosts.is_empty() {
+            self.warn(app, &format!("HTTPS needs HAPROXY_{index}_VHOST"));
+        }
         let has_routes = !labels.hosts.is_empty() || !labels.paths.is_empty();
         let wanted = labels.port.unwrap_or(declared.number);
         let port = (wanted != 0 && self.listen(app, wanted)).then_some(wanted);
@@ -165,13 +252,23 @@ impl Builder<'_> {
         } else if has_routes || labels.is_sticky {
             self.warn(app, "host names, paths and cookies need the mode http");
         }
+        let server = |address: SocketAddr| Server {
+            name: word(&address.to_string(), ""),
+            address: address.to_string(),
+            ip: address.ip().to_string(),
+            port: address.port(),
+        };
         let is_plain =
             |(key, value): &(&String, &String)| labels::is_word(key) && labels::is_word(value);
         let plain = app.labels.iter().filter(is_plain);
         self.model.services.push(Service {
             name,
             app: word(&app.id, "/"),
+            id: app.id.clone(),
             index,
+            instances_min: app.instances_min,
+            waiting: None,
+            tls: labels.secret.is_some(),
             port,
             address: port.map(|port| SocketAddr::new(self.settings.ip, port).to_string()),
             mode,
@@ -180,7 +277,7 @@ impl Builder<'_> {
             labels: plain
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect(),
-            servers: self.servers(app, index),
+            servers: Vec::from_iter(addresses(self.snapshot, app, index).into_iter().map(server)),
         });
     }
 
@@ -226,41 +323,27 @@ impl Builder<'_> {
             if host.is_none() && path.is_none() {
                 continue;
             }
+            let route = Route {
+                host: host.clone(),
+                path: path.clone(),
+                backend: backend.to_owned(),
+                redirect: labels.redirects && host.is_some(),
+            };
+            // An application that takes the plain route must not take the one with TLS too.
+            let claim = host.as_ref().zip(labels.secret);
+            self.model.claims.extend(claim.map(|(host, secret)| Claim {
+                app: app.id.clone(),
+                host: host.clone(),
+                secret: secret.to_owned(),
+                route: route.clone(),
+            }));
             if !self.routes.insert((host.clone(), path.clone())) {
                 let route: String = host.iter().chain(path).map(String::as_str).collect();
                 self.warn(app, &format!("{route} is served by another application"));
                 continue;
             }
-            self.model.routes.push(Route {
-                host: host.clone(),
-                path: path.clone(),
-                backend: backend.to_owned(),
-            });
+            self.model.routes.push(route);
         }
-    }
-
-    fn servers(&self, app: &App, index: usize) -> Vec<Server> {
-        let address = |task: &Task| {
-            let port = task
-                .ports
-                .get(index)
-                .filter(|port| port.is_tcp && port.number != 0)?;
-            let inner = task.addresses.first().filter(|_| port.is_in_container);
-            let host = || self.snapshot.addresses(&task.host).first().copied();
-            Some(SocketAddr::new(inner.copied().or_else(host)?, port.number))
-        };
-        let healthy = app.tasks.iter().filter(|task| task.is_healthy);
-        let addresses: BTreeSet<SocketAddr> = healthy.filter_map(address).collect();
-        let mut addresses: Vec<SocketAddr> = addresses.into_iter().collect();
-        // Ports are random. So this order mixes the hosts, and a retry soon reaches another one.
-        addresses.sort_by_key(|address| address.port().reverse_bits());
-        let server = |address: SocketAddr| Server {
-            name: word(&address.to_string(), ""),
-            address: address.to_string(),
-            ip: address.ip().to_string(),
-            port: address.port(),
-        };
-        addresses.into_iter().map(server).collect()
     }
 
     fn finish(self) -> Model {
@@ -275,14 +358,47 @@ impl Builder<'_> {
                 .warnings
                 .insert(format!("{text}. Choose another --http_port"));
         }
-        model.routes.sort_by_key(|route| {
-            (
-                route.host.is_none(),
-                Reverse(route.path.as_ref().map(String::len)),
-            )
-        });
+        let address = SocketAddr::new(self.settings.ip, self.settings.https_port);
+        let is_free = || match self.ports.get(&address.port()) {
+            Some(user) if user != HTTPS_PORT => Err(format!("it is used for {user}")),
+            _ => (self.can_listen)(address),
+        };
+        if !model.claims.is_empty()
+            && let Err(why) = is_free()
+        {
+            model.claims.clear();
+            let text = format!("HTTPS is not served on {address}: {why}");
+            (model.warnings).insert(format!("{text}. Choose another {HTTPS_PORT}"));
+        }
+        sort(&mut model.routes);
         model
     }
+}
+
+fn sort(routes: &mut [Route]) {
+    routes.sort_by_key(|route| {
+        let length = route.path.as_ref().map(String::len);
+        (route.host.is_none(), Reverse(length))
+    });
+}
+
+/// Where the healthy instances of an application have the port with this index.
+pub fn addresses(snapshot: &Snapshot, app: &App, index: usize) -> Vec<SocketAddr> {
+    let address = |task: &Task| {
+        let port = task
+            .ports
+            .get(index)
+            .filter(|port| port.is_tcp && port.number != 0)?;
+        let inner = task.addresses.first().filter(|_| port.is_in_container);
+        let host = || snapshot.addresses(&task.host).first().copied();
+        Some(SocketAddr::new(inner.copied().or_else(host)?, port.number))
+    };
+    let healthy = app.tasks.iter().filter(|task| task.is_healthy);
+    let addresses: BTreeSet<SocketAddr> = healthy.filter_map(address).collect();
+    let mut addresses: Vec<SocketAddr> = addresses.into_iter().collect();
+    // Ports are random. So this order mixes the hosts, and a retry soon reaches another one.
+    addresses.sort_by_key(|address| address.port().reverse_bits());
+    addresses
 }
 
 /// The name of a service, unless another one has the same.

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::catalog::{App, Catalog, Port, ServicePort, Snapshot, Task};
+use crate::source::Traffic;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,6 +44,7 @@ fn settings(http_port: u16, health_port: u16) -> Settings {
     Settings {
         ip: Ipv4Addr::LOCALHOST.into(),
         http_port,
+        https_port: 443,
         health_port,
         group: None,
         account: Account::by_default(true),
@@ -288,4 +291,52 @@ fn balancers_with_different_files_have_different_names() {
     let named = |output: &str| name(Ipv4Addr::UNSPECIFIED.into(), 9090, Path::new(output));
     assert_ne!(named("/a.cfg"), named("/b.cfg"));
     assert!(named(&"/é".repeat(500)).len() <= 300);
+}
+
+#[tokio::test]
+async fn requests_are_counted_in_workers_that_were_replaced() {
+    let haproxy = find(PathBuf::from("haproxy"));
+    if !haproxy.is_absolute() {
+        return tepui_check::skip("haproxy is not installed");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (path, socket) = (folder.path().join("cfg"), folder.path().join("stats"));
+    let [health_port, port] = [listener().await, listener().await].map(|(_, port)| port);
+    let apps = snapshot(&[app("/web", port, &[], &[instance("web").await])]);
+    let mut model = Model::new(&settings(80, health_port), &apps, "", &|_| Ok(()));
+    model.counters = Some(model::Counters {
+        path: socket.display().to_string(),
+        uid: None,
+    });
+    std::fs::write(&path, default_template().render(&model).unwrap()).unwrap();
+    let (mut process, mut workers) = (Process::new(&haproxy, &path), meter::Workers::default());
+    process.load().await.unwrap();
+    get(port).await;
+    assert_eq!(workers.sample(&socket).await, None);
+    get(port).await;
+    // No sample is taken while the second worker is the current one.
+    for _ in 0..2 {
+        workers.connect(&socket).await;
+        process.load().await.unwrap();
+    }
+    let rate = |all: Option<BTreeMap<String, Traffic>>| Some(all?["web_0"].requests_per_second);
+    assert!(rate(workers.sample(&socket).await) > Some(0.0));
+    assert_eq!(rate(workers.sample(&socket).await), Some(0.0));
+    std::fs::remove_file(&socket).unwrap();
+    assert_eq!(workers.sample(&socket).await, None);
+}
+
+#[test]
+fn https_takes_no_port_from_an_application_and_loses_none_to_one() {
+    let tls = [("0_VHOST", "shop.example"), ("0_TLS_SECRET", "shop/tls")];
+    let apps = snapshot(&[app("/a", 443, &[], &[]), app("/shop", 0, &tls, &[])]);
+    for (previous, claims, services) in [("", 0, 2), ("\nfrontend https\n", 1, 1)] {
+        let model = Model::new(&settings(80, 9090), &apps, previous, &|_| Ok(()));
+        let counts = [
+            model.claims.len(),
+            model.services.len(),
+            model.warnings.len(),
+        ];
+        assert_eq!(counts, [claims, services, 1]);
+    }
 }

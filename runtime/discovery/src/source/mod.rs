@@ -4,6 +4,9 @@ mod client;
 mod hosts;
 mod marathon;
 mod masters;
+mod scheduler;
+
+pub use scheduler::{Scheduler, Traffic};
 
 use crate::catalog::{Catalog, Snapshot};
 use client::{Client, Server};
@@ -37,15 +40,19 @@ pub struct Flags {
     marathon: Vec<String>,
 }
 
+/// `None` until the source has answered.
+pub type Snapshots = watch::Receiver<Option<Snapshot>>;
 type Publisher = watch::Sender<Option<Arc<Catalog>>>;
 type Confirmations = watch::Receiver<Option<Confirmation>>;
 
 /// The snapshots of a source. Dropping it ends the connection.
 pub struct Source {
-    snapshots: watch::Receiver<Option<Snapshot>>,
+    snapshots: Snapshots,
     /// The reason of the last failure.
     failure: watch::Receiver<String>,
     confirmation: watch::Sender<Option<Confirmation>>,
+    /// Absent with `--master`.
+    pub scheduler: Option<Arc<Scheduler>>,
     _tasks: JoinSet<()>,
 }
 
@@ -62,18 +69,19 @@ impl Source {
             addresses.iter().map(String::as_str).map(one).collect()
         };
         let (confirmation, confirmations) = watch::channel(None);
-        let (servers, state) = if flags.master.is_empty() {
-            let state = State::Marathon(marathon::Apps::default(), confirmations);
-            (parse(&flags.marathon, 8080)?, state)
+        let (client, servers, state, scheduler) = if flags.master.is_empty() {
+            let client = Arc::new(Client::new(Expect::Scheduler)?);
+            let scheduler = Arc::new(Scheduler::new(Arc::clone(&client)));
+            let apps = marathon::Apps::default();
+            let state = State::Marathon(apps, confirmations, Arc::clone(&scheduler));
+            let servers = parse(&flags.marathon, 8080)?;
+            (client, servers, state, Some(scheduler))
         } else {
+            let client = Arc::new(Client::new(Expect::Master)?);
             let servers = parse(&flags.master, 5050)?;
             let cluster = masters::Cluster::new(servers.iter().map(Server::endpoint).collect());
-            (servers, State::Masters(cluster))
+            (client, servers, State::Masters(cluster), None)
         };
-        let client = Client::new(match state {
-            State::Masters(_) => Expect::Master,
-            State::Marathon(..) => Expect::Scheduler,
-        })?;
         let (publisher, catalogs) = watch::channel(None);
         let (resolved, snapshots) = watch::channel(None);
         let (failed, failure) = watch::channel(String::from("no answer"));
@@ -84,6 +92,7 @@ impl Source {
             snapshots,
             failure,
             confirmation,
+            scheduler,
             _tasks: tasks,
         })
     }
@@ -93,6 +102,11 @@ impl Source {
         let ended = || String::from("the connection to the source has ended unexpectedly");
         self.snapshots.changed().await.map_err(|_| ended())?;
         self.snapshots.borrow_and_update().clone().ok_or_else(ended)
+    }
+
+    /// The snapshots, for a reader that must not wait for the caller of [`Self::next`].
+    pub fn snapshots(&self) -> Snapshots {
+        self.snapshots.clone()
     }
 
     /// Registers the load balancer `name` with `tepui service`, and confirms that it sends no new
@@ -118,11 +132,11 @@ impl Source {
 /// What was read so far. It outlives connections, because a new leader may lack some of it.
 enum State {
     Masters(masters::Cluster),
-    Marathon(marathon::Apps, Confirmations),
+    Marathon(marathon::Apps, Confirmations, Arc<Scheduler>),
 }
 
 async fn follow(
-    client: Client,
+    client: Arc<Client>,
     servers: Vec<Server>,
     mut state: State,
     publisher: Publisher,
@@ -143,8 +157,8 @@ async fn follow(
         };
         let result = match &mut state {
             State::Masters(cluster) => masters::read(&client, server, cluster, &mut publish).await,
-            State::Marathon(apps, confirmations) => {
-                marathon::read(&client, server, apps, confirmations, &mut publish).await
+            State::Marathon(apps, confirmations, scheduler) => {
+                marathon::read(scheduler, server, apps, confirmations, &mut publish).await
             }
         };
         if was_connected {

@@ -1,6 +1,7 @@
 //! `tepui service` and `tepui cron` on clusters of real processes.
 
 mod access;
+mod balancer;
 mod chronos;
 mod definitions;
 mod discovery;

@@ -2,6 +2,7 @@
 
 use crate::catalog::{App, Catalog, Endpoint, Port, ServicePort, Task};
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -172,6 +173,7 @@ impl Apps {
             framework: self.scheduler.0.clone(),
             name: parts.join("."),
             ports: app.service_ports(),
+            instances_min: app.instances_min(),
             id: app.id,
             labels: app.labels,
             tasks,
@@ -180,6 +182,11 @@ impl Apps {
 }
 
 impl Definition {
+    fn instances_min(&self) -> Option<u64> {
+        let autoscale: Value = serde_json::from_str(self.labels.get("TEPUI_AUTOSCALE")?).ok()?;
+        Some(autoscale["minInstances"].as_u64().unwrap_or(1))
+    }
+
     fn declared_ports(&self) -> &[DeclaredPort] {
         let docker = self.container.docker.as_deref();
         let containers = [Some(&self.container), docker].into_iter().flatten();

@@ -1,19 +1,29 @@
 //! Reports to `tepui service` which tasks a load balancer has removed. Their kills wait for that.
+//! The same request carries the traffic.
 
 use crate::catalog::Catalog;
-use crate::source::Confirmations;
-use crate::source::client::{Client, Server, promptly};
+use crate::source::client::{Server, promptly};
+use crate::source::{Confirmations, Scheduler, Traffic};
 use hyper::StatusCode;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// A registration ends after 30 seconds without a report.
 const RENEW: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The body of `POST /v2/balancers`.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    confirmation: Confirmation,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    traffic: BTreeMap<String, Traffic>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Confirmation {
     name: String,
@@ -32,11 +42,21 @@ impl Confirmation {
     }
 }
 
-/// Sends the current confirmation at once, after each change, and to renew the registration.
-pub async fn send_all(client: &Client, server: &Server, all: &mut Confirmations) -> Infallible {
-    let mut was_refused = false;
+/// Sends the current confirmation at once, after each change, with new traffic, and to renew the
+/// registration.
+pub async fn send_all(
+    scheduler: &Scheduler,
+    server: &Server,
+    all: &mut Confirmations,
+) -> Infallible {
+    let (client, mut was_refused) = (&scheduler.client, false);
     loop {
         let current = all.borrow_and_update().clone();
+        let current = current.map(|confirmation| Report {
+            confirmation,
+            // It is sent only once: a repeated measurement would pass for a new one.
+            traffic: std::mem::take(&mut scheduler.traffic.lock()),
+        });
         let mut pause = RENEW;
         if let Some(body) = current.and_then(|current| serde_json::to_string(&current).ok()) {
             let sent = client.send(server, "/v2/balancers", "application/json", Some(body));
@@ -54,8 +74,10 @@ pub async fn send_all(client: &Client, server: &Server, all: &mut Confirmations)
                 }
             }
         }
-        if let Ok(Err(_closed)) = timeout(pause, all.changed()).await {
-            sleep(pause).await;
+        tokio::select! {
+            Ok(()) = all.changed() => {}
+            () = scheduler.has_traffic.notified() => {}
+            () = sleep(pause) => {}
         }
     }
 }

@@ -9,7 +9,7 @@ pub use apps::Apps;
 pub use confirm::Confirmation;
 
 use super::client::{Client, Server, chunk, promptly, successful};
-use super::{Confirmations, watch_leader};
+use super::{Confirmations, Scheduler, watch_leader};
 use crate::catalog::{Catalog, Endpoint};
 use apps::{AppList, OneApp};
 use events::Changes;
@@ -28,17 +28,19 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Follows `server` until the connection fails or the leader changes.
 pub async fn read(
-    client: &Client,
+    scheduler: &Scheduler,
     server: &Server,
     apps: &mut Apps,
     confirmations: &mut Confirmations,
     publish: &mut impl FnMut(Catalog),
 ) -> Result<(), String> {
+    let client = &*scheduler.client;
     let first = leader(client, server).await?;
+    *scheduler.server.lock() = Some(server.clone());
     tokio::select! {
         Err(reason) = subscribe(client, server, &first, apps, publish) => Err(reason),
         reason = watch_leader(&first, || leader(client, server)) => Err(reason),
-        never = confirm::send_all(client, server, confirmations) => match never {},
+        never = confirm::send_all(scheduler, server, confirmations) => match never {},
     }
 }
 

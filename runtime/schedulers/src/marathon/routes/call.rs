@@ -110,7 +110,7 @@ impl Call {
         if self.api.instance.status().has_older_nodes {
             self.refuse_newest_settings(change.clone(), force).await?;
         }
-        let request = match self.guard() {
+        let request = match self.guard().await? {
             None => Request::Change {
                 change,
                 force,

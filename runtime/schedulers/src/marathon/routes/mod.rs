@@ -7,6 +7,7 @@ mod balancers;
 mod call;
 mod deployments;
 mod groups;
+mod hosts;
 mod instance;
 mod metrics;
 mod pods;

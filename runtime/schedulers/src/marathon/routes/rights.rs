@@ -1,6 +1,7 @@
 //! Who may call which route, and see and change which apps.
 
 use super::call::Call;
+use super::hosts::Hosts;
 use crate::marathon::error::Error;
 use crate::marathon::request::Route;
 use crate::rights::may_launch;
@@ -214,12 +215,13 @@ impl Call {
     }
 
     /// The guard for the result of a change; `None` if the caller may do everything.
-    pub fn guard(&self) -> Option<Guard> {
+    pub async fn guard(&self) -> Result<Option<Guard>, Error> {
         if self.caller.rights().is_admin() {
-            return None;
+            return Ok(None);
         }
+        let hosts = self.read(|services, _| Hosts::of(services)).await?;
         let (caller, api) = (self.caller.clone(), Arc::clone(&self.api));
-        Some(Guard(Arc::new(move |id, new| {
+        Ok(Some(Guard(Arc::new(move |id, new| {
             tepui_recorder::tape::through(|| {
                 let (object, config) = (Object::app(id.as_str()), &api.settings.config);
                 // `check` has audited the change, so only a refusal gets a line here.
@@ -227,9 +229,10 @@ impl Call {
                     return caller.decide(Action::UpdateApps, &object);
                 }
                 new.map_or(Ok(()), |outline| {
-                    may_launch(&caller, &object, &outline, &config.user)
+                    may_launch(&caller, &object, &outline, &config.user)?;
+                    hosts.check(&caller, id, &outline)
                 })
             })
-        })))
+        }))))
     }
 }

@@ -178,3 +178,26 @@ fn each_listed_path_is_a_route_of_its_own() {
     let kinds: std::collections::HashSet<_> = PATHS.into_iter().map(kind).collect();
     assert_eq!(kinds.len(), PATHS.len());
 }
+
+#[tokio::test]
+async fn a_team_uses_neither_the_certificate_nor_the_host_name_of_another() {
+    let (admin, team) = both(Verb::Run);
+    let put = async |api: &Api, status, id: &str, host: &str, secret: Option<&str>| {
+        let mut app = app(id);
+        app["labels"] = json!({ "HAPROXY_0_VHOST": host });
+        if let Some(secret) = secret {
+            app["labels"]["HAPROXY_0_TLS_SECRET"] = json!(secret);
+        }
+        let line = format!("PUT /v2/apps{id}?force=true");
+        api.expect(status, &line, app).await.to_string()
+    };
+    put(&admin, 201, "/bank/web", "bank.example", Some("bank/tls")).await;
+    let why = put(&team, 403, "/shop/web", "shop.example", Some("/bank/tls")).await;
+    assert!(why.contains("use the secret 'bank/tls'"), "{why}");
+    let why = put(&team, 403, "/shop/web", "a,Bank.example", Some("shop/tls")).await;
+    assert!(why.contains("the certificate of bank.example"), "{why}");
+    put(&team, 201, "/shop/web", "shop.example", Some("shop/tls")).await;
+    // A later claim of another team does not lock the app.
+    put(&admin, 201, "/bank/late", "shop.example", None).await;
+    put(&team, 200, "/shop/web", "shop.example", Some("shop/new")).await;
+}

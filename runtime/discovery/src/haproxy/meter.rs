@@ -1,0 +1,208 @@
+//! Reads HAProxy's counters, and reports the traffic of the applications that are scaled by load.
+//!
+//! Each reload starts a worker that counts from zero, while former workers still serve. A worker
+//! does not end while a connection to its socket is open. So the meter connects to each one before
+//! it is replaced, and disconnects only after it has read the final counts.
+
+use super::file::beside;
+use super::labels::is_word;
+use super::model::{Counters, Model};
+use crate::source::{Scheduler, Traffic};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Enough for 100,000 backends.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// The path of a socket has at most 107 bytes, and HAProxy appends `.PID.tmp`.
+const PATH_BYTES_MAX: usize = 95;
+
+pub struct Meter {
+    shared: Arc<Shared>,
+    _task: JoinSet<()>,
+}
+
+struct Shared {
+    socket: PathBuf,
+    /// The application of each backend that is measured.
+    apps: parking_lot::Mutex<BTreeMap<String, String>>,
+    workers: Mutex<Workers>,
+}
+
+#[derive(Default)]
+pub(super) struct Workers {
+    /// By process id.
+    all: BTreeMap<String, Worker>,
+    /// The time of the last sample. `None` if a count since then may be missing.
+    sampled_at: Option<Instant>,
+}
+
+struct Worker {
+    stream: UnixStream,
+    /// The requests of each backend at the last sample.
+    counted: BTreeMap<String, u64>,
+}
+
+impl Meter {
+    pub fn start(scheduler: Arc<Scheduler>, output: &Path) -> Meter {
+        let shared = Arc::new(Shared {
+            socket: beside(output, ".stats"),
+            apps: parking_lot::Mutex::default(),
+            workers: Mutex::default(),
+        });
+        let mut task = JoinSet::new();
+        task.spawn(report(Arc::clone(&shared), scheduler));
+        Meter {
+            shared,
+            _task: task,
+        }
+    }
+
+    /// Adds the socket to a model that needs it.
+    pub fn add_to(&self, model: &mut Model) {
+        if (model.services.iter()).all(|service| service.instances_min.is_none()) {
+            return;
+        }
+        let path = self.shared.socket.display().to_string();
+        if is_word(&path) && path.len() <= PATH_BYTES_MAX {
+            let uid = Some(rustix::process::geteuid().as_raw()).filter(|uid| *uid != 0);
+            model.counters = Some(Counters { path, uid });
+        } else {
+            let text = "traffic is not measured: HAProxy needs a short --output without spaces";
+            model.warnings.insert(text.to_owned());
+        }
+    }
+
+    /// Measures the services of a model that HAProxy has loaded.
+    pub fn watch(&self, model: &Model) {
+        let scaled = (model.services.iter()).filter(|service| service.instances_min.is_some());
+        let apps = scaled.map(|service| (service.name.clone(), service.id.clone()));
+        *self.shared.apps.lock() = apps.collect();
+    }
+
+    pub async fn before_reload(&self) {
+        if !self.shared.apps.lock().is_empty() {
+            let mut workers = self.shared.workers.lock().await;
+            workers.connect(&self.shared.socket).await;
+        }
+    }
+}
+
+async fn report(shared: Arc<Shared>, scheduler: Arc<Scheduler>) {
+    let mut failures = 0_u32;
+    loop {
+        sleep(INTERVAL).await;
+        let mut workers = shared.workers.lock().await;
+        let apps = shared.apps.lock().clone();
+        if apps.is_empty() {
+            *workers = Workers::default();
+            continue;
+        }
+        let Some(backends) = workers.sample(&shared.socket).await else {
+            failures = failures.saturating_add(1);
+            if failures == 5 {
+                let socket = shared.socket.display();
+                tracing::warn!(
+                    "traffic is not measured: {socket} does not answer. Does the template have \
+                     the `stats socket`?"
+                );
+            }
+            continue;
+        };
+        failures = 0;
+        let mut sums: BTreeMap<String, Traffic> = BTreeMap::new();
+        for (backend, traffic) in backends {
+            if let Some(app) = apps.get(&backend) {
+                let sum = sums.entry(app.clone()).or_default();
+                sum.requests_per_second += traffic.requests_per_second;
+                sum.open += traffic.open;
+            }
+        }
+        scheduler.report(sums);
+    }
+}
+
+impl Workers {
+    /// Connects to the current worker, unless it is known.
+    pub(super) async fn connect(&mut self, socket: &Path) {
+        let connected = async {
+            let stream = UnixStream::connect(socket).await.ok()?;
+            let counted = BTreeMap::new();
+            let mut worker = Worker { stream, counted };
+            // This keeps the connection open after each command.
+            worker.ask("prompt\n").await?;
+            let info = worker.ask("show info\n").await?;
+            let pid = info.lines().find_map(|line| line.strip_prefix("Pid: "))?;
+            Some((pid.to_owned(), worker))
+        };
+        match connected.await {
+            Some((pid, worker)) => drop(self.all.entry(pid).or_insert(worker)),
+            None => self.sampled_at = None,
+        }
+    }
+
+    /// The traffic of each backend since the last call. `None` unless all of it was counted.
+    pub(super) async fn sample(&mut self, socket: &Path) -> Option<BTreeMap<String, Traffic>> {
+        let (before, now) = (self.sampled_at, Instant::now());
+        self.sampled_at = Some(now);
+        self.connect(socket).await;
+        let seconds = before.map_or(1.0, |before| (now - before).as_secs_f64());
+        let mut backends = BTreeMap::new();
+        for (pid, mut worker) in std::mem::take(&mut self.all) {
+            match worker.add_to(&mut backends, seconds).await {
+                Some(true) => drop(self.all.insert(pid, worker)),
+                Some(false) => {}
+                // The next sample is skipped too: it may count this worker again from zero.
+                None => self.sampled_at = None,
+            }
+        }
+        before.and(self.sampled_at).map(|_| backends)
+    }
+}
+
+impl Worker {
+    async fn ask(&mut self, command: &str) -> Option<String> {
+        let exchange = async {
+            self.stream.write_all(command.as_bytes()).await.ok()?;
+            let mut answer = Vec::new();
+            while !answer.ends_with(b"\n> ") {
+                answer.reserve(16 << 10);
+                let count = self.stream.read_buf(&mut answer).await.ok()?;
+                (count > 0 && answer.len() <= ANSWER_BYTES_MAX).then_some(())?;
+            }
+            String::from_utf8(answer).ok()
+        };
+        timeout(ANSWER_TIMEOUT, exchange).await.ok()?
+    }
+
+    /// Adds the traffic of the last `seconds`. Returns whether the worker may count more.
+    async fn add_to(&mut self, sums: &mut BTreeMap<String, Traffic>, seconds: f64) -> Option<bool> {
+        // A worker that is stopping passes further HTTP requests on, and accepts no connections.
+        let mut counts_more = !self.ask("show info\n").await?.contains("\nStopping: 1");
+        let backends = self.ask("show stat -1 2 -1\n").await?;
+        for line in backends.lines().filter(|line| line.contains(",BACKEND,")) {
+            // These are pxname, scur and stot. HAProxy only ever appends columns.
+            let [name, _, _, _, open, _, _, total, _] = Vec::from_iter(line.splitn(9, ','))[..]
+            else {
+                return None;
+            };
+            let (open, total): (u64, u64) = (open.parse().ok()?, total.parse().ok()?);
+            let before = self.counted.insert(name.to_owned(), total).unwrap_or(0);
+            // An operator may have cleared the counters.
+            let new = total.checked_sub(before).unwrap_or(total);
+            let sum = sums.entry(name.to_owned()).or_default();
+            sum.requests_per_second += new as f64 / seconds;
+            sum.open += open;
+            counts_more |= open > 0;
+        }
+        Some(counts_more)
+    }
+}

@@ -1,0 +1,216 @@
+//! Holds the connections for an application that sleeps, wakes it, and passes them to it.
+//!
+//! Each service that can sleep has a socket here as its backup server, also while it runs. So a
+//! request needs no reload: not to wait, not to reach the new instance, and not if it meets the
+//! last instance as that ends.
+
+use super::file::digest;
+use super::model::{self, Model, Service, Waiting};
+use crate::source::{Scheduler, Snapshots};
+use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncWriteExt, copy, copy_bidirectional, sink};
+use tokio::net::{TcpStream, UnixListener, UnixStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The most connections that wait or are passed on, for one service and for all.
+const EACH_MAX: usize = 1_000;
+const ALL_MAX: usize = 4_000;
+/// A report may be lost, for example in an election, so it is repeated.
+const WAKE_AGAIN: Duration = Duration::from_millis(250);
+/// How often an instance is tried that runs, but does not listen yet.
+const CONNECT_AGAIN: Duration = Duration::from_millis(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub struct Rooms {
+    shared: Arc<Shared>,
+    /// The balancer's name.
+    name: String,
+    /// The task that accepts, by the name of its socket.
+    open: BTreeMap<String, JoinSet<()>>,
+}
+
+struct Shared {
+    scheduler: Arc<Scheduler>,
+    snapshots: Snapshots,
+    patience: Duration,
+    places: Semaphore,
+}
+
+struct Room {
+    shared: Arc<Shared>,
+    app: String,
+    index: usize,
+    is_http: bool,
+    places: Semaphore,
+    woken_at: Mutex<Option<Instant>>,
+}
+
+impl Rooms {
+    pub fn new(
+        scheduler: Arc<Scheduler>,
+        snapshots: Snapshots,
+        name: &str,
+        patience: Duration,
+    ) -> Rooms {
+        let shared = Shared {
+            scheduler,
+            snapshots,
+            patience,
+            places: Semaphore::new(ALL_MAX),
+        };
+        Rooms {
+            shared: Arc::new(shared),
+            name: name.to_owned(),
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// It is the same after a restart, so that the running HAProxy finds the new process.
+    fn socket_name(&self, service: &Service) -> String {
+        let parts = format!(
+            "{:?}",
+            (&self.name, &service.id, service.index, service.mode)
+        );
+        format!("tepui-{}", digest(parts.as_bytes()))
+    }
+
+    /// Gives each service that can sleep its socket. Returns false if one could not be opened.
+    pub fn add_to(&mut self, model: &mut Model) -> bool {
+        let mut has_all = true;
+        for service in (model.services.iter_mut()).filter(|one| one.instances_min == Some(0)) {
+            let name = self.socket_name(service);
+            if let Err(error) = self.listen(&name, service) {
+                let text = format!("{:?}: requests cannot wait for it: {error}", service.id);
+                model.warnings.insert(text);
+                has_all = false;
+                continue;
+            }
+            service.waiting = Some(Waiting {
+                address: format!("abns@{name}"),
+                seconds: self.shared.patience.as_secs(),
+            });
+        }
+        has_all
+    }
+
+    /// Call it when `model` is loaded. Connections that were accepted go on.
+    pub fn close_unused(&mut self, model: &Model) {
+        let waiting = model.services.iter().filter(|one| one.waiting.is_some());
+        let used: BTreeSet<String> = waiting.map(|one| self.socket_name(one)).collect();
+        self.open.retain(|name, _| used.contains(name));
+    }
+
+    fn listen(&mut self, name: &str, service: &Service) -> io::Result<()> {
+        if self.open.contains_key(name) {
+            return Ok(());
+        }
+        // The usual soft limit is below `ALL_MAX`. If it stays, `accept` waits for a free file.
+        let mut files = getrlimit(Resource::Nofile);
+        files.current = files.maximum;
+        let _ = setrlimit(Resource::Nofile, files);
+        // An abstract socket needs no folder that HAProxy's user can reach. HAProxy pads its name.
+        let address = net::SocketAddr::from_abstract_name(format!("{name:\0<107}"))?;
+        let listener = net::UnixListener::bind_addr(&address)?;
+        listener.set_nonblocking(true)?;
+        let listener = UnixListener::from_std(listener)?;
+        let room = Arc::new(Room {
+            shared: Arc::clone(&self.shared),
+            app: service.id.clone(),
+            index: service.index,
+            is_http: service.mode == "http",
+            places: Semaphore::new(EACH_MAX),
+            woken_at: Mutex::default(),
+        });
+        self.open
+            .entry(name.to_owned())
+            .or_default()
+            .spawn(async move {
+                loop {
+                    match listener.accept().await {
+                        Ok((stream, _)) => drop(tokio::spawn(Arc::clone(&room).serve(stream))),
+                        Err(_) => sleep(CONNECT_AGAIN).await,
+                    }
+                }
+            });
+        Ok(())
+    }
+}
+
+impl Room {
+    async fn serve(self: Arc<Room>, mut stream: UnixStream) {
+        let places = (self.places.try_acquire(), self.shared.places.try_acquire());
+        let why = match places {
+            (Ok(_own), Ok(_any)) => match timeout(self.shared.patience, self.connect()).await {
+                // HAProxy's timeouts end the connection.
+                Ok(mut instance) => {
+                    return drop(copy_bidirectional(&mut stream, &mut instance).await);
+                }
+                Err(_) => "The application has not started in time.",
+            },
+            _ => "Too many requests wait for the application to start.",
+        };
+        if self.is_http {
+            let answer = format!(
+                "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nRetry-After: 5\r\n\
+                 Connection: close\r\nContent-Length: {}\r\n\r\n{why}\n",
+                why.len() + 1
+            );
+            let refuse = async {
+                stream.write_all(answer.as_bytes()).await?;
+                // Closing with unread input resets the connection, and the answer would be lost.
+                copy(&mut stream, &mut sink()).await
+            };
+            let _ = timeout(CONNECT_TIMEOUT, refuse).await;
+        }
+    }
+
+    /// Wakes the application until one of its instances accepts a connection.
+    async fn connect(&self) -> TcpStream {
+        let mut snapshots = self.shared.snapshots.clone();
+        loop {
+            self.wake();
+            let addresses = self.addresses(&mut snapshots);
+            for address in &addresses {
+                if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await
+                {
+                    // If this fails, the connection is only slower.
+                    let _ = stream.set_nodelay(true);
+                    return stream;
+                }
+            }
+            tokio::select! {
+                Ok(()) = snapshots.changed() => {}
+                () = sleep(if addresses.is_empty() { WAKE_AGAIN } else { CONNECT_AGAIN }) => {}
+            }
+        }
+    }
+
+    /// All connections that wait share one report.
+    fn wake(&self) {
+        let mut woken_at = self.woken_at.lock();
+        if woken_at.is_none_or(|at| at.elapsed() >= WAKE_AGAIN) {
+            *woken_at = Some(Instant::now());
+            self.shared.scheduler.wake(&self.app);
+        }
+    }
+
+    fn addresses(&self, snapshots: &mut Snapshots) -> Vec<SocketAddr> {
+        let snapshot = snapshots.borrow_and_update().clone().unwrap_or_default();
+        // This source lists its applications by id.
+        let apps = &snapshot.catalog.apps;
+        let found = apps.binary_search_by(|app| app.id.cmp(&self.app));
+        found.map_or(Vec::new(), |at| {
+            model::addresses(&snapshot, &apps[at], self.index)
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! What a load balancer needs from `tepui service` besides its applications.
+
+use super::client::{Client, Server, promptly};
+use crate::catalog::Endpoint;
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// The load of one application on this balancer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Traffic {
+    pub requests_per_second: f64,
+    /// The requests or connections that are in progress or wait.
+    pub open: u64,
+}
+
+pub struct Scheduler {
+    pub(super) client: Arc<Client>,
+    /// The instance that has answered last.
+    pub(super) server: Mutex<Option<Server>>,
+    /// What is not sent yet, by the ids of applications.
+    pub(super) traffic: Mutex<BTreeMap<String, Traffic>>,
+    pub(super) has_traffic: Notify,
+}
+
+impl Scheduler {
+    pub(super) fn new(client: Arc<Client>) -> Scheduler {
+        Scheduler {
+            client,
+            server: Mutex::default(),
+            traffic: Mutex::default(),
+            has_traffic: Notify::new(),
+        }
+    }
+
+    /// Sends measurements at once. Unsent ones of other applications are dropped as too old.
+    pub fn report(&self, mut traffic: BTreeMap<String, Traffic>) {
+        let mut unsent = self.traffic.lock();
+        // A request may have arrived since the measurement.
+        for (app, new) in &mut traffic {
+            let has_waited = unsent.get(app).is_some_and(|old| old.open > 0);
+            new.open = new.open.max(has_waited.into());
+        }
+        *unsent = traffic;
+        self.has_traffic.notify_one();
+    }
+
+    /// Reports at once that a request waits for this application.
+    pub fn wake(&self, app: &str) {
+        let mut unsent = self.traffic.lock();
+        let traffic = unsent.entry(app.to_owned()).or_default();
+        traffic.open = traffic.open.max(1);
+        self.has_traffic.notify_one();
+    }
+
+    /// `host:port` of the master that the scheduler uses.
+    pub async fn master(&self) -> Result<String, String> {
+        let server = self.server.lock().clone();
+        let server = server.ok_or("no scheduler has answered")?;
+        let info: Option<Value> = promptly(self.client.json(&server, "/v2/info")).await?;
+        let url = &info.unwrap_or_default()["marathon_config"]["mesos_leader_ui_url"];
+        let master = url.as_str().and_then(Endpoint::parse);
+        let mut master = master.ok_or_else(|| format!("{server} names no master"))?;
+        // The scheduler's loopback may not be ours.
+        let is_local = |host: &str| {
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        if is_local(&master.host) && !is_local(&server.endpoint().host) {
+            master.host = server.endpoint().host;
+        }
+        Ok(server.at(&master).to_string())
+    }
+}

@@ -1,0 +1,228 @@
+//! Gives load balancers the secrets that contain a certificate and its key.
+//!
+//! This is the only route that shows a caller values. So it needs a right that no other pattern
+//! includes, and it returns nothing but the PEM blocks of a chain and a key.
+
+use crate::http::master::MasterHttp;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use tepui_base::access::Caller;
+use tepui_base::http::refusal::IntoAnswer;
+use tepui_base::http::reply::{self, text};
+use tepui_core::access::{Rights, covers};
+use tepui_security::certificates::to_pem;
+use tepui_security::seal::secret_context;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+
+/// `POST` takes the names of secrets, each with the version that the caller has, or 0. The answer
+/// has a `version` and a `certificate` or a `problem` for each name whose version differs.
+pub const PATH: &str = "/security/secrets/certificates";
+
+/// Begins the patterns for this route in a principal's secrets. No secret has a colon in its name.
+const RIGHT: &str = "tls:";
+const NAMES_MAX: usize = 100;
+const VALUE_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Serialize)]
+struct Certificate {
+    /// The server's certificate, the rest of the chain, and the key.
+    pem: String,
+    /// Host names in lower case. They may begin with `*.`.
+    names: Vec<String>,
+    /// Seconds since 1970.
+    from: i64,
+    until: i64,
+}
+
+fn may_read(rights: &Rights, name: &str) -> bool {
+    let mut patterns = (rights.secrets.iter()).filter_map(|one| one.strip_prefix(RIGHT));
+    rights.is_admin() || patterns.any(|pattern| covers(pattern, name))
+}
+
+pub async fn serve(
+    State(master): State<MasterHttp>,
+    caller: Caller,
+    head: Parts,
+    body: Body,
+) -> Result<Response, Response> {
+    let wanted: BTreeMap<String, u64> = crate::secrets::read(&master, &head, body).await?;
+    if wanted.len() > NAMES_MAX {
+        let why = format!("Request at most {NAMES_MAX} secrets at once.");
+        return Err(text(StatusCode::BAD_REQUEST, why));
+    }
+    let (access, mut answer, mut given) = (master.security.access(), BTreeMap::new(), Vec::new());
+    for (name, known) in &wanted {
+        let found = match access.secrets.get(name) {
+            // Balancers ask every second, so a refusal gets no line in the audit log.
+            _ if !may_read(caller.rights(), name) => {
+                let caller = caller.name().unwrap_or_default();
+                let cure = format!("tepui principal set {caller} --secrets '{RIGHT}%'");
+                json!({ "version": 0, "problem": format!("{caller} may not read it: {cure}") })
+            }
+            None => {
+                let problem = format!("it does not exist: tepui secret set {name} --file FILE");
+                json!({ "version": 0, "problem": problem })
+            }
+            Some(secret) if secret.version == *known => continue,
+            Some(secret) => {
+                let value = master.security.unseal(&secret_context(name), &secret.value);
+                match read(&value.map_err(IntoAnswer::into_answer)?) {
+                    Ok(certificate) => {
+                        given.push(name.as_str());
+                        json!({ "version": secret.version, "certificate": certificate })
+                    }
+                    Err(problem) => json!({ "version": secret.version, "problem": problem }),
+                }
+            }
+        };
+        answer.insert(name, found);
+    }
+    if !given.is_empty() {
+        caller.record(&format!("Read the certificates {}.", given.join(", ")));
+    }
+    Ok(reply::json(&answer, None))
+}
+
+/// No error quotes the value. Whether the key belongs to the certificate is left to the balancer's
+/// TLS library, which supports more kinds of keys than ours.
+fn read(value: &[u8]) -> Result<Certificate, &'static str> {
+    if value.len() > VALUE_BYTES_MAX {
+        return Err("it has more than 64 KiB");
+    }
+    // This drops byte order marks, line ends of any kind, and the zeros of UTF-16.
+    let plain = value.iter().filter(|byte| byte.is_ascii_graphic());
+    let plain: String = plain.map(|byte| char::from(*byte)).collect();
+    let (mut chain, mut keys) = (Vec::new(), Vec::new());
+    for block in plain.split("-----BEGIN").skip(1) {
+        let damaged = "one of its PEM blocks is damaged";
+        let (label, rest) = block.split_once("-----").ok_or(damaged)?;
+        let (body, _) = rest.split_once("-----END").ok_or(damaged)?;
+        if label == "ENCRYPTEDPRIVATEKEY" || body.starts_with("Proc-Type:") {
+            return Err("its key has a password: remove it with `openssl pkey -in KEY`");
+        }
+        let der = || STANDARD.decode(body).map_err(|_| damaged);
+        match label {
+            "CERTIFICATE" => chain.push(der()?),
+            "PRIVATEKEY" => keys.push(("PRIVATE KEY", der()?)),
+            "RSAPRIVATEKEY" => keys.push(("RSA PRIVATE KEY", der()?)),
+            "ECPRIVATEKEY" => keys.push(("EC PRIVATE KEY", der()?)),
+            // For example, `openssl ecparam` writes its parameters before the key.
+            _ => {}
+        }
+    }
+    let [(label, key)] = &keys[..] else {
+        return Err("it must contain one private key and its certificate, both as PEM");
+    };
+    let parsed = chain.iter().map(|der| {
+        let parsed = x509_parser::parse_x509_certificate(der);
+        parsed.map(|(_, certificate)| certificate)
+    });
+    let parsed: Result<Vec<_>, _> = parsed.collect();
+    let parsed = parsed.map_err(|_| "one of its certificates is invalid")?;
+    // Some authorities deliver the chain with the server's certificate last.
+    let has_issued = |one: &X509Certificate<'_>| {
+        let mut others = parsed.iter().filter(|own| own.subject() != one.subject());
+        others.any(|other| other.issuer() == one.subject())
+    };
+    let first = parsed.iter().position(|one| !has_issued(one));
+    let first = first.ok_or("it contains a key, but no certificate")?;
+    let (own, mut ordered) = (&parsed[first], Vec::from_iter(&chain));
+    ordered[..=first].reverse();
+    Ok(Certificate {
+        pem: to_pem(&ordered) + &to_pem(&[key]).replace(" CERTIFICATE-", &format!(" {label}-")),
+        names: names(own),
+        from: own.validity().not_before.timestamp(),
+        until: own.validity().not_after.timestamp(),
+    })
+}
+
+fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let listed = certificate.subject_alternative_name().ok().flatten();
+    let listed = listed.iter().flat_map(|all| &all.value.general_names);
+    let listed = listed.filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some(*name),
+        _ => None,
+    });
+    let mut names: Vec<&str> = listed.collect();
+    // As in OpenSSL, the common name counts only without other names.
+    if names.is_empty() {
+        let common = certificate.subject().iter_common_name();
+        names.extend(common.filter_map(|name| name.as_str().ok()));
+    }
+    names.into_iter().map(str::to_lowercase).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
+
+    /// A server's certificate, its issuer's, and its key.
+    fn parts() -> [String; 3] {
+        let (key, issuer_key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+        let mut issuer = CertificateParams::default();
+        issuer.distinguished_name.push(DnType::CommonName, "CA");
+        let top = issuer.self_signed(&issuer_key).unwrap();
+        let own = CertificateParams::new([String::from("*.Shop.example")]).unwrap();
+        let own = own.signed_by(&key, &Issuer::new(issuer, issuer_key));
+        [own.unwrap().pem(), top.pem(), key.serialize_pem()]
+    }
+
+    #[test]
+    fn files_are_read_as_people_save_them() {
+        let [own, top, key] = parts();
+        let usual = format!("{own}{top}{key}");
+        let wide = format!("\u{feff}{usual}");
+        let wide = wide.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let texts = [
+            format!("{key}{top}{own}"),
+            format!("\u{feff}{key}\u{feff}{own}{top}").replace('\n', "\r\n"),
+            [&own, &top, &key].map(|part| part.trim_end()).concat(),
+            format!("Bag Attributes\n  password: x\n{usual}\n\n"),
+        ];
+        for value in texts.map(String::into_bytes).into_iter().chain([wide]) {
+            let certificate = read(&value).unwrap();
+            assert_eq!(certificate.pem, usual);
+            assert_eq!(certificate.names, ["*.shop.example"]);
+        }
+    }
+
+    #[test]
+    fn other_values_are_not_shown() {
+        let [own, _, key] = parts();
+        let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
+        for (value, expected) in [
+            (String::from("a password"), "one private key"),
+            (own.clone(), "one private key"),
+            (format!("{own}{key}{key}"), "one private key"),
+            (key.clone(), "no certificate"),
+            (format!("{key}{}", &own[..100]), "damaged"),
+            (key.replace("PRIVATE KEY", "CERTIFICATE") + &key, "invalid"),
+            (format!("{own}{encrypted}"), "has a password"),
+            (own.repeat(1000) + &key, "64 KiB"),
+        ] {
+            let problem = read(value.as_bytes()).err().unwrap();
+            assert!(problem.contains(expected), "{problem}");
+        }
+    }
+
+    #[test]
+    fn the_right_to_use_a_secret_does_not_show_it() {
+        let with = |pattern: &str| Rights {
+            secrets: vec![pattern.to_owned()],
+            ..Rights::default()
+        };
+        let allowed = ["%", "shop/%", "tls:blog/%", "tls:shop/%", "tls:%"]
+            .map(|pattern| may_read(&with(pattern), "shop/tls"));
+        assert_eq!(allowed, [false, false, false, true, true]);
+    }
+}

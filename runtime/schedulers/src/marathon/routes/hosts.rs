@@ -1,0 +1,71 @@
+//! Keeps a team from bringing its own certificate for a host name of another team.
+//!
+//! A running balancer leaves each name with its first certificate, but a new one cannot tell which
+//! that was.
+
+use crate::rights::{TLS_SECRET, secret_name};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tepui_base::access::Caller;
+use tepui_core::access::{Action, Object};
+use tepui_services::{Definition, PathId, Services};
+use tepui_workload::TaskSpec;
+
+/// All apps, as they were just before a change.
+pub struct Hosts(Vec<Arc<Definition>>);
+
+/// The host names in `labels`, each with the secret of its certificate.
+fn hosts(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (String, Option<&str>)> {
+    let lists = labels.iter().filter_map(|(key, names)| {
+        let index = key.strip_prefix("HAPROXY_")?.strip_suffix("_VHOST")?;
+        Some((names, labels.get(&format!("HAPROXY_{index}{TLS_SECRET}"))))
+    });
+    lists.flat_map(|(names, secret)| {
+        let names = names.split([',', ' ']).filter(|name| !name.is_empty());
+        names.map(move |name| (name.to_lowercase(), secret.map(|name| secret_name(name))))
+    })
+}
+
+impl Hosts {
+    pub fn of(services: &Services) -> Hosts {
+        let apps = services.apps(&PathId::root()).into_iter();
+        Hosts(apps.map(|view| view.definition).collect())
+    }
+
+    pub fn check(&self, caller: &Caller, id: &PathId, new: &TaskSpec) -> Result<(), String> {
+        let labels = new.labels.iter().cloned();
+        let labels = labels.filter_map(|label| Some((label.key, label.value?)));
+        let labels = labels.collect();
+        let claims = hosts(&labels).filter_map(|(host, secret)| Some((host, secret?)));
+        // Two ports may name different secrets for one host.
+        let mut secrets: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        claims.for_each(|(host, secret)| secrets.entry(host).or_default().push(secret));
+        if secrets.is_empty() {
+            return Ok(());
+        }
+        let apps = || self.0.iter().map(|definition| &*definition.app);
+        // Otherwise any team could block this app's upgrades by naming its host.
+        let own = apps().filter(|app| app.id == *id);
+        for (host, _) in own
+            .flat_map(|app| hosts(&app.labels))
+            .filter(|(_, tls)| tls.is_some())
+        {
+            secrets.remove(&host);
+        }
+        let others =
+            apps().filter(|app| !caller.may(Action::UpdateApps, &Object::app(app.id.as_str())));
+        let mut taken = others.flat_map(|app| hosts(&app.labels));
+        let differs = |(host, secret): &(String, Option<&str>)| {
+            let mut own = secrets.get(host).into_iter().flatten();
+            own.any(|own| Some(*own) != *secret)
+        };
+        match taken.find(differs) {
+            None => Ok(()),
+            Some((host, _)) => {
+                let what =
+                    format!("choose the certificate of {host}, which another team's app serves");
+                Err(caller.forbid(Action::UpdateApps, &Object::app(id.as_str()), &what))
+            }
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! HTTPS with certificates from the secrets.
+
+use super::{Load, Proxy, app, certificate, has_programs};
+use crate::support::cluster::Cluster;
+use crate::support::secure::SecureCluster;
+use crate::support::{Running, tepui, until};
+use serde_json::{Value, json};
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use tepui_testkit::client::Api;
+use tepui_testkit::identity::Identity;
+
+fn labels(host: &str, secret: &str) -> Value {
+    json!({ "HAPROXY_0_VHOST": host, "HAPROXY_0_TLS_SECRET": secret })
+}
+
+/// The answer, if `host` is served with this certificate.
+fn fetch(proxy: &Proxy, host: &str, certificate: &str) -> Option<String> {
+    let (file, port) = (proxy.output.with_file_name("trusted.pem"), proxy.https);
+    fs::write(&file, certificate).unwrap();
+    let mut curl = Command::new("curl");
+    curl.args(["-sf", "--noproxy", "*", "-H", "X-Forwarded-Proto: made-up"]);
+    curl.args(["--resolve", &format!("{host}:{port}:127.0.0.1")]);
+    curl.arg("--cacert").arg(file);
+    let output = curl
+        .arg(format!("https://{host}:{port}/"))
+        .output()
+        .unwrap();
+    (output.status.success()).then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+/// The number of keys on disk. All files must be private.
+fn keys(proxy: &Proxy) -> usize {
+    let files = fs::read_dir(proxy.output.with_extension("cfg.tls")).unwrap();
+    let has_key = |file: &fs::DirEntry| {
+        assert!(!(file.metadata()).is_ok_and(|data| data.permissions().mode() & 0o77 != 0));
+        fs::read_to_string(file.path()).is_ok_and(|text| text.contains("PRIVATE KEY"))
+    };
+    files.flatten().filter(has_key).count()
+}
+
+#[test]
+fn certificates_are_renewed_and_a_bad_one_spoils_nothing() {
+    if !has_programs() {
+        return;
+    }
+    let cluster = SecureCluster::start(&[]);
+    let set = |name: &str, value: &str| {
+        let file = cluster.path("value.pem");
+        fs::write(&file, value).unwrap();
+        cluster.says(&["secret", "set", name, "--file", file.to_str().unwrap()]);
+    };
+    let put = |id: &str, labels: Value| {
+        let (path, app) = (
+            format!("/v2/apps/{id}"),
+            app(id, json!({ "labels": labels })),
+        );
+        (cluster
+            .operator()
+            .call(cluster.service(), "PUT", &path, &app))
+        .expect(201);
+    };
+    let (first, first_key) = certificate("first", &["localhost"]);
+    let (second, second_key) = certificate("second", &["localhost"]);
+    let (blog, blog_key) = certificate("blog", &["blog.example", "localhost"]);
+    set(
+        "shop/tls",
+        &format!("\u{feff}{first_key}{first}").replace('\n', "\r\n"),
+    );
+    let mut shop = labels("localhost", "/shop/tls");
+    shop["HAPROXY_0_REDIRECT_TO_HTTPS"] = json!("true");
+    put("shop", shop);
+    put("blog", labels("blog.example", "blog/tls"));
+    let (mut command, token) = (
+        tepui(),
+        cluster.says(&["principal", "add", "proxy", "--may=view", "--secrets=%"]),
+    );
+    command.env("TEPUI_TOKEN", token.trim());
+    let mut proxy = Proxy::start(command, cluster.service(), cluster.folder(), &[]);
+    proxy.until_logged("tepui principal set proxy --secrets 'tls:%'");
+    assert!(TcpStream::connect(("127.0.0.1", proxy.https)).is_err());
+    cluster.says(&["principal", "set", "proxy", "--secrets=tls:%"]);
+    proxy.until_logged("blog.example is not served with HTTPS. The secret blog/tls: it does not");
+
+    let client = Identity::tls(&format!("{first}{second}"), None).unwrap();
+    let load = Load::start(&client, proxy.https);
+    let answer = fetch(&proxy, "localhost", &first).unwrap();
+    assert!(answer.contains("x-forwarded-proto: https\r\n") && !answer.contains("made-up"));
+    let plain = Api(format!("localhost:{}", proxy.http))
+        .get("/a?b")
+        .expect(308);
+    let location = format!("https://localhost:{}/a?b", proxy.https);
+    assert_eq!(plain.header("location"), Some(&*location));
+    set("blog/tls", &format!("{blog}{blog_key}"));
+    let answer = until("both are served", || fetch(&proxy, "blog.example", &blog));
+    assert!(answer.starts_with("blog "));
+
+    // This app sorts first, and its certificate has the name.
+    put("a-thief", labels("localhost", "blog/tls"));
+    proxy.until_logged("another application has that host name with another secret");
+    let (other, other_key) = certificate("other", &["other.example"]);
+    for (value, why) in [
+        (format!("{second}{first_key}"), "its key does not belong"),
+        (
+            format!("{other}{other_key}"),
+            "its certificate is for other names",
+        ),
+        (second.clone(), "it must contain one private key"),
+    ] {
+        set("shop/tls", &value);
+        proxy.until_logged(&format!(
+            "keeps its last good certificate. The secret shop/tls: {why}"
+        ));
+    }
+    proxy.running.kill();
+    proxy.running = Running::start(&mut proxy.command, &cluster.path("again.log"));
+    proxy.until_logged("localhost keeps its last good certificate");
+    assert!(
+        fetch(&proxy, "localhost", &first)
+            .unwrap()
+            .starts_with("shop ")
+    );
+    set("shop/tls", &format!("{second}{second_key}"));
+    until("it is renewed", || fetch(&proxy, "localhost", &second));
+    load.until_served_by("shop");
+    load.finish();
+    until("the former key is removed", || {
+        (keys(&proxy) == 2).then_some(())
+    });
+    cluster.says(&["destroy", "/blog", "--yes"]);
+    until("the unused key is removed", || {
+        (keys(&proxy) == 1).then_some(())
+    });
+    assert!(cluster.says(&["audit"]).contains("Read the certificates"));
+}
+
+#[test]
+fn a_broken_version_and_a_drain_lose_no_request() {
+    if !has_programs() {
+        return;
+    }
+    let site = Cluster::start(1, 2);
+    let service = site.service(&[]);
+    let (own, key) = certificate("shop", &["localhost"]);
+    let file = site.path("site.pem");
+    fs::write(&file, format!("{own}{key}")).unwrap();
+    site.says(
+        0,
+        &["secret", "set", "tls", "--file", file.to_str().unwrap()],
+    );
+    let proxy = Proxy::start(tepui(), &service.api.0, site.folder(), &[]);
+    let (api, is_done) = (&service.api, |all: &Value| *all == json!([]));
+    let mut web = app(
+        "good",
+        json!({ "instances": 2, "labels": labels("localhost", "tls") }),
+    );
+    api.put("/v2/apps/web", &web).expect(201);
+    api.until("/v2/deployments", "the app is deployed", is_done);
+    let load = Load::start(&Identity::tls(&own, None).unwrap(), proxy.https);
+
+    (web["args"][4], web["rollout"]) = (json!("broken"), json!({ "deadlineSeconds": 2 }));
+    api.put("/v2/apps/web", &web).expect(200);
+    let returned = api.until("/v2/apps/web?embed=tepui", "the app has returned", |one| {
+        one["app"]["tepui"]["setback"]["outcome"] == "reverted"
+            && is_done(&one["app"]["deployments"])
+    });
+    assert_eq!(returned["app"]["args"][4], "good");
+    load.until_served_by("good");
+
+    let tasks = api.until("/v2/tasks", "the broken tasks have ended", |all| {
+        all["tasks"][2].is_null()
+    });
+    let agent = &tasks["tasks"][0]["slaveId"];
+    site.says(
+        0,
+        &["drain", agent.as_str().unwrap(), "--start-first", "--yes"],
+    );
+    let moved = api.until("/v2/tasks", "the agent is empty", |all| {
+        let all = all["tasks"].as_array().unwrap();
+        all.len() == 2 && all.iter().all(|task| task["slaveId"] != *agent)
+    });
+    for task in moved["tasks"].as_array().unwrap() {
+        load.until_served_by(&format!("good {}", task["ports"][0]));
+    }
+    load.finish();
+}
