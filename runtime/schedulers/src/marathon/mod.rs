@@ -12,11 +12,13 @@
 //! | `write` | snapshots of the scheduler to JSON |
 //! | `events` | events as streams and as callbacks |
 //! | `probes` | health and readiness checks over the network |
+//! | `load` | the use of CPUs, for apps that are scaled by it |
 //! | [`import`] | the command that copies definitions from Marathon and Chronos |
 
 mod error;
 mod events;
 pub mod import;
+mod load;
 mod probes;
 mod read;
 mod request;
@@ -56,6 +58,7 @@ pub struct Settings {
 /// Call it in a tokio runtime before the instance can be elected, so that no output is missed.
 pub fn start(instance: Instance<Services>, settings: Settings) -> Router {
     probes::start(&instance);
+    load::start(&instance);
     let events = events::Events::start(&instance);
     routes::router(instance, events, settings)
 }

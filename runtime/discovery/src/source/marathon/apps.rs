@@ -27,6 +27,7 @@ fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
 #[serde(rename_all = "camelCase", default)]
 struct Definition {
     id: String,
+    instances: u64,
     #[serde(deserialize_with = "nullable")]
     labels: BTreeMap<String, String>,
     #[serde(deserialize_with = "nullable")]
@@ -184,7 +185,9 @@ impl Apps {
 impl Definition {
     fn instances_min(&self) -> Option<u64> {
         let autoscale: Value = serde_json::from_str(self.labels.get("TEPUI_AUTOSCALE")?).ok()?;
-        Some(autoscale["minInstances"].as_u64().unwrap_or(1))
+        // Nothing wakes a suspended application. One that sleeps has this key.
+        let is_suspended = self.instances == 0 && autoscale["currentInstances"].is_null();
+        (!is_suspended).then(|| autoscale["minInstances"].as_u64().unwrap_or(1))
     }
 
     fn declared_ports(&self) -> &[DeclaredPort] {

@@ -4,13 +4,16 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The events that concern tasks, their health, or labels and ports.
-const TYPES: [&str; 6] = [
+const TYPES: [&str; 9] = [
     "status_update_event",
     "health_status_changed_event",
     "instance_health_changed_event",
     "api_post_event",
     "app_terminated_event",
     "group_change_success",
+    "pod_created_event",
+    "pod_updated_event",
+    "pod_deleted_event",
 ];
 /// If more applications have changed, all are read.
 const APPS_MAX: usize = 1_000;

@@ -107,12 +107,14 @@ async fn update(
     changes: Changes,
 ) -> Result<(), String> {
     let Some(ids) = changes.few_of(apps.count()) else {
-        let list: Option<AppList> = client.json(server, "/v2/apps?embed=apps.tasks").await?;
+        let list: Option<AppList> = client
+            .json(server, "/v2/apps?embed=apps.tasks&embed=pods")
+            .await?;
         apps.replace(list.ok_or("/v2/apps does not exist")?);
         return Ok(());
     };
     for id in ids {
-        let path = format!("/v2/apps{id}?embed=app.tasks");
+        let path = format!("/v2/apps{id}?embed=app.tasks&embed=pods");
         let app: Option<OneApp> = client.json(server, &path).await?;
         apps.update(&id, app);
     }

@@ -97,3 +97,18 @@ fn a_large_cluster_is_not_read_whole_for_a_few_applications() {
     assert_eq!(changed().few_of(200), None);
     assert_eq!(changed().few_of(10_000).map(|ids| ids.len()), Some(100));
 }
+
+#[test]
+fn an_application_that_sleeps_is_told_from_a_suspended_one() {
+    let least = |instances, autoscale: &str| {
+        let labels = json!({ "TEPUI_AUTOSCALE": autoscale });
+        let app = json!({ "id": "/web", "instances": instances, "labels": labels });
+        read(&mut Apps::default(), &app).instances_min
+    };
+    assert_eq!(
+        least(0, r#"{"minInstances":0,"currentInstances":0}"#),
+        Some(0)
+    );
+    assert_eq!(least(0, r#"{"minInstances":0}"#), None);
+    assert_eq!(least(2, r#"{"maxInstances":3}"#), Some(1));
+}

@@ -1,0 +1,145 @@
+//! Asks the agents how much CPU the tasks use whose apps are scaled by it.
+
+use crate::instance::Instance;
+use futures_util::{StreamExt, stream};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_core::ids::TaskId;
+use tepui_http::secure::Expect;
+use tepui_services::{Request, Services};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How many agents are asked at once.
+const AGENTS_MAX: usize = 128;
+const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Agents that were not asked by then are skipped, so that the samples of the others stay fresh.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Enough for some thousand executors. An agent with a longer answer counts as not measured.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// An older sample is no base for the present use.
+const SPAN_SECONDS_MAX: f64 = 30.0;
+
+/// One entry of an agent's `/monitor/statistics`. It includes the containers of a pod.
+#[derive(Deserialize)]
+struct Executor {
+    framework_id: String,
+    executor_id: String,
+    statistics: Option<Sample>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+struct Sample {
+    timestamp: Option<f64>,
+    cpus_user_time_secs: Option<f64>,
+    cpus_system_time_secs: Option<f64>,
+}
+
+type Samples = BTreeMap<TaskId, Sample>;
+
+/// Measures while `instance` leads, until it ends.
+pub fn start(instance: &Instance<Services>) {
+    let instance = instance.clone();
+    tokio::spawn(async move {
+        let (mut turns, mut before, mut logged) = (interval(INTERVAL), Samples::new(), false);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while instance.statuses().has_changed().is_ok() {
+            turns.tick().await;
+            let (samples, failure) = sample_all(&instance).await.unwrap_or_default();
+            if let Some(why) = failure.as_ref().filter(|_| !logged) {
+                tracing::warn!("the CPU use of some tasks is not measured: {why}");
+            }
+            logged = failure.is_some();
+            let used = (samples.iter())
+                .filter_map(|(id, now)| Some((id.clone(), between(before.get(id)?, now)?)));
+            let used: Vec<_> = used.collect();
+            if !used.is_empty() {
+                // The next leader makes its own measurements.
+                let _ = instance.ask(Request::CpuUse(used)).await;
+            }
+            before = samples;
+        }
+    });
+}
+
+/// The samples, and one of the failures. `None` unless this instance leads.
+async fn sample_all(instance: &Instance<Services>) -> Option<(Samples, Option<String>)> {
+    let framework = instance
+        .status()
+        .framework_id
+        .filter(|_| instance.leads())?;
+    let tasks = instance.read(|services, _| services.measured_tasks()).await;
+    let mut agents: BTreeMap<String, Vec<TaskId>> = BTreeMap::new();
+    for task in tasks.ok()? {
+        let (host, port) = (&task.agent.hostname, task.agent.port);
+        let address = match host.contains(':') {
+            true => format!("[{host}]:{port}"),
+            false => format!("{host}:{port}"),
+        };
+        agents.entry(address).or_default().push(task.id.clone());
+    }
+    let asked = stream::iter(agents).map(|(address, tasks)| sample(address, &framework, tasks));
+    let answers = asked.buffer_unordered(AGENTS_MAX);
+    let answers: Vec<_> = answers.take_until(sleep(ROUND_TIMEOUT)).collect().await;
+    let failure = answers.iter().find_map(|one| one.as_ref().err()).cloned();
+    Some((answers.into_iter().flatten().flatten().collect(), failure))
+}
+
+/// Only `tasks` are taken from the answer: an agent must not report for the tasks of another.
+async fn sample(address: String, framework: &str, tasks: Vec<TaskId>) -> Result<Samples, String> {
+    let answer = Expect::Agent.get_start(&address, "/monitor/statistics", ANSWER_BYTES_MAX);
+    let answer = timeout(AGENT_TIMEOUT, answer).await;
+    let answer = answer.map_err(|_| format!("{address} does not answer"))??;
+    let executors: Vec<Executor> = serde_json::from_slice(&answer.body)
+        .map_err(|_| format!("{address} answers {}: {}", answer.status, answer.excerpt()))?;
+    let own = executors.iter().filter(|one| one.framework_id == framework);
+    let own = own.filter_map(|one| Some((one.executor_id.as_str(), one.statistics?)));
+    let own: BTreeMap<&str, Sample> = own.collect();
+    let found = tasks.into_iter().filter_map(|id| {
+        // An app's own executor has the longer id.
+        let sample = (own.get(id.as_str())).or_else(|| own.get(&*format!("marathon-{id}")));
+        Some((id, *sample?))
+    });
+    let found: Samples = found.collect();
+    match found.is_empty() {
+        true => Err(format!(
+            "{address} shows none of them. May this scheduler view its apps?"
+        )),
+        false => Ok(found),
+    }
+}
+
+/// Thousandths of a CPU. `None` if the samples do not tell, because a zero would scale down.
+fn between(before: &Sample, now: &Sample) -> Option<u64> {
+    let seconds = |of: &Sample| Some(of.cpus_user_time_secs? + of.cpus_system_time_secs?);
+    let (used, span) = (
+        seconds(now)? - seconds(before)?,
+        now.timestamp? - before.timestamp?,
+    );
+    // Without control groups, the time falls when a process of the task ends.
+    let is_valid = used >= 0.0 && (1.0..=SPAN_SECONDS_MAX).contains(&span);
+    // An agent's numbers are not trusted, and their sum must not overflow.
+    is_valid.then(|| (1000.0 * used / span).round().min(1e9) as u64)
+}
+
+#[test]
+fn samples_that_do_not_fit_together_give_no_use() {
+    let sample = |timestamp, user| Sample {
+        timestamp: Some(timestamp),
+        cpus_user_time_secs: user,
+        cpus_system_time_secs: Some(1.0),
+    };
+    let after = |timestamp, user| between(&sample(100.0, Some(2.0)), &sample(timestamp, user));
+    assert_eq!(after(105.0, Some(4.5)), Some(500));
+    assert_eq!(after(105.0, Some(2.0)), Some(0));
+    assert_eq!(after(105.0, Some(1e300)), Some(1_000_000_000));
+    for (timestamp, user) in [
+        (105.0, None),
+        (105.0, Some(1.0)),
+        (100.0, Some(3.0)),
+        (900.0, Some(3.0)),
+    ] {
+        assert_eq!(after(timestamp, user), None);
+    }
+}
