@@ -1,6 +1,6 @@
 //! Apps that are scaled by their load, sleep, and wake.
 
-use super::{Load, Proxy, app, has_programs};
+use super::{Load, Proxy, SERVER, app, has_programs};
 use crate::support::cluster::Cluster;
 use crate::support::secure::SecureCluster;
 use crate::support::{tepui, until};
@@ -16,6 +16,24 @@ fn sleeper(labels: &Value) -> Value {
         "scaleDownAfterSeconds": 1, "sleepAfterSeconds": 1,
     });
     app("v1", json!({ "labels": labels, "autoscale": autoscale }))
+}
+
+/// A pod with the labels and `autoscale` of `app`. Its second container is the server.
+fn pod(app: &Value) -> Value {
+    let container = |name, line: &str| {
+        let resources = json!({ "cpus": 0.1, "mem": 64 });
+        json!({ "name": name, "resources": resources, "exec": { "command": { "shell": line } } })
+    };
+    let line = r#"PORT=$ENDPOINT_HTTP exec /usr/bin/python3 -IS -c "$SERVER" pod"#;
+    let mut server = container("web", line);
+    server["environment"] = json!({ "SERVER": SERVER });
+    server["endpoints"] = json!([{ "name": "http", "hostPort": 0 }]);
+    server["healthCheck"] =
+        json!({ "tcp": { "endpoint": "http" }, "delaySeconds": 0, "intervalSeconds": 1 });
+    json!({
+        "id": "/pod", "containers": [container("idle", "exec sleep 600"), server],
+        "labels": app["labels"], "autoscale": app["autoscale"],
+    })
 }
 
 fn at_service_port(app: &Value) -> Api {
@@ -37,6 +55,8 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     let tcp = sleeper(&json!({ "HAPROXY_0_MODE": "tcp" }));
     api.put("/v2/apps/web", &web).expect(201);
     api.put("/v2/apps/tcp", &tcp).expect(201);
+    let pod = pod(&sleeper(&json!({ "HAPROXY_0_PATH": "/pod" })));
+    api.put("/v2/pods/pod", &pod).expect(201);
     let load = Load::start(&Identity::default(), proxy.http);
     api.until("/v2/apps/web", "it has grown", |one| {
         one["app"]["tasksHealthy"] == 3
@@ -51,7 +71,7 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
         println!("woken in {:?}", start.elapsed());
     };
     let until_asleep = |id: &str| {
-        api.until(&format!("/v2/apps/{id}"), "it sleeps", |one| {
+        api.until(&format!("/v2/apps/{id}?embed=pods"), "it sleeps", |one| {
             one["app"]["instances"] == 0 && one["app"]["tasks"] == json!([])
         })
     };
@@ -59,6 +79,9 @@ fn an_app_grows_with_its_requests_sleeps_and_is_woken() {
     wake(&by_name);
     until_asleep("tcp");
     wake(&at_service_port(&tcp));
+    until_asleep("pod");
+    let answer = Api(format!("127.0.0.1:{}", proxy.http)).get("/pod");
+    assert!(answer.expect(200).text().starts_with("pod "));
     // These requests meet the last instance before, while and after HAProxy drops it.
     api.until("/v2/apps/web", "it falls asleep", |one| {
         one["app"]["instances"] == 0
@@ -109,20 +132,25 @@ fn an_app_grows_and_shrinks_with_its_cpu_in_a_secure_cluster() {
     let cluster = SecureCluster::start(&[]);
     let (operator, service) = (cluster.operator(), cluster.service());
     let autoscale = json!({ "maxInstances": 2, "cpu": 0.2, "scaleDownAfterSeconds": 1 });
-    let web = app("v1", json!({ "autoscale": autoscale }));
-    operator
-        .call(service, "PUT", "/v2/apps/web", &web)
-        .expect(201);
+    let web = app("v1", json!({ "autoscale": autoscale, "labels": {} }));
+    for (path, body) in [("/v2/apps/web", &web), ("/v2/pods/pod", &pod(&web))] {
+        operator.call(service, "PUT", path, body).expect(201);
+    }
     let until_instances = |count: u64| {
-        until(&format!("{count} instances are wanted and serve"), || {
-            let app = operator.get(service, "/v2/apps/web").json()["app"].take();
-            (app["instances"] == count && app["tasksHealthy"] == count).then_some(app)
+        ["web", "pod"].map(|id| {
+            until(&format!("{id} has {count} instances"), || {
+                let path = format!("/v2/apps/{id}?embed=pods");
+                let app = operator.get(service, &path).json()["app"].take();
+                (app["instances"] == count && app["tasksHealthy"] == count).then_some(app)
+            })
         })
     };
-    let port = &until_instances(1)["tasks"][0]["ports"][0];
-    let task = Api(format!("127.0.0.1:{port}"));
-    task.get("/burn").expect(200);
-    until_instances(2);
-    task.get("/rest").expect(200);
-    until_instances(1);
+    let tasks =
+        until_instances(1).map(|app| Api(format!("127.0.0.1:{}", app["tasks"][0]["ports"][0])));
+    for (path, count) in [("/burn", 2), ("/rest", 1)] {
+        for task in &tasks {
+            task.get(path).expect(200);
+        }
+        until_instances(count);
+    }
 }
