@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// All guides with commands that must exist.
-const GUIDES: [&str; 21] = [
+const GUIDES: [&str; 27] = [
     TUTORIAL,
     include_str!("../../../docs/coming-from-mesos.md"),
     include_str!("../../../docs/containers.md"),
@@ -36,6 +36,12 @@ const GUIDES: [&str; 21] = [
     include_str!("../../../docs/masters.md"),
     include_str!("../../../docs/services.md"),
     include_str!("../../../docs/operating.md"),
+    include_str!("../../../docs/site.md"),
+    include_str!("../../../docs/rollouts.md"),
+    include_str!("../../../docs/scaling.md"),
+    include_str!("../../../docs/volumes.md"),
+    include_str!("../../../docs/moves.md"),
+    include_str!("../../../docs/pods.md"),
     include_str!("../../../docs/troubleshooting.md"),
     include_str!("../../../docs/production.md"),
     include_str!("../../../deploy/README.md"),
