@@ -41,6 +41,7 @@ pub use digest::Digest;
 pub use error::Error;
 pub use image::{ID_COUNT, Image};
 pub use images::Images;
+pub use layer::volume;
 pub use options::{Limits, Options};
 pub use pull::{LayerProgress, Progress, Pull, PullOptions, Step};
 pub use reference::Reference;

@@ -1,6 +1,8 @@
 //! Persistent volumes: folders that outlive the tasks that use them, laid out as Mesos lays them
 //! out. A `MOUNT` disk is laid out as a `PATH` disk is, while Mesos uses its root as the volume.
 
+pub mod transfer;
+
 use super::disk::trash::{Trash, delete_all};
 use super::folder::open_around;
 use super::sandbox::{create_passable, create_private};

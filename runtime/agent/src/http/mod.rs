@@ -17,6 +17,7 @@ mod providers;
 mod sandboxes;
 mod state;
 mod visible;
+mod volumes;
 
 use crate::container::Containers;
 use crate::container::disk::Figures;
@@ -148,6 +149,7 @@ fn routes(agent: &AgentHttp, executors: &ExecutorApi) -> Router {
     router
         .route("/version", get(tepui_base::http::version::answer))
         .route("/sandboxes", get(sandboxes::find))
+        .route(volumes::PATH, get(volumes::save).put(volumes::fill))
         .route("/metrics", get(metrics::for_prometheus))
         .route("/metrics/snapshot", get(metrics::snapshot))
         .route("/metrics/snapshot.json", get(metrics::snapshot))

@@ -9,6 +9,7 @@ mod attributes;
 mod compression;
 mod sparse;
 mod tree;
+pub mod volume;
 mod writer;
 
 use crate::digest::{Digest, Hasher};

@@ -6,6 +6,7 @@
 //! still answers its master. That thread also performs the effects that arrive meanwhile.
 
 use crate::container::Containers;
+use crate::container::volumes::transfer;
 use crate::http::executor::ExecutorApi;
 use crate::node::executor;
 use parking_lot::Mutex;
@@ -38,7 +39,10 @@ impl Host {
     /// Performs an effect after all before it. Does not block.
     pub fn perform(&self, effect: Effect) {
         let may_block = match &effect {
-            Effect::WipeVolumes { .. } => true,
+            Effect::WipeVolumes { .. } => {
+                transfer::wipe_is_due();
+                true
+            }
             Effect::ToExecutor { event, .. } => self.containers.needs_update(event),
             _ => false,
         };
@@ -67,7 +71,10 @@ impl Host {
                 executor::launch(launch, self.containers.clone(), self.api.clone());
             }
             Effect::Destroy { container_id } => self.containers.destroy(&container_id),
-            Effect::WipeVolumes { volumes } => self.containers.wipe(&volumes),
+            Effect::WipeVolumes { volumes } => {
+                self.containers.wipe(&volumes);
+                transfer::wipe_is_done();
+            }
             _ => unreachable!("not an effect on this host"),
         }
     }

@@ -1,0 +1,88 @@
+//! Archives of persistent volumes. They share the reader of tar with the layers of images.
+//!
+//! An archive is a POSIX tar with one folder for each volume. Every folder comes before its
+//! contents, and these follow it without interruption. The last member is [`CHECKSUM`].
+//!
+//! A volume's contents are not trusted, and neither is an archive. Both directions work relative to
+//! open folders, with one part of a name at a time, and follow no link.
+
+mod pack;
+mod unpack;
+
+pub use pack::pack;
+pub use unpack::{Target, unpack};
+
+use crate::digest::Hasher;
+use crate::error::excerpt;
+use std::io::{self, Read, Write};
+
+/// The file with the SHA-256 of all bytes before its header.
+const CHECKSUM: &[u8] = b"tepui.sha256";
+
+const BLOCK: usize = 512;
+
+/// The bytes of that file with its header, and of the two empty blocks that end an archive.
+const TRAILER: usize = 4 * BLOCK;
+
+/// Each level needs open files.
+const DEPTH_MAX: usize = 256;
+
+/// Other extended attributes belong to a host, or give a program privileges.
+fn is_copied(attribute: &[u8]) -> bool {
+    attribute.starts_with(b"user.") || attribute.starts_with(b"system.posix_acl_")
+}
+
+/// Adds the name of the file that an error is about.
+fn about(name: &[u8], error: &io::Error) -> io::Error {
+    let name = excerpt(&String::from_utf8_lossy(name));
+    io::Error::new(error.kind(), format!("{name}: {error}"))
+}
+
+/// Computes the digest of all that is written.
+struct Hashing<W> {
+    sink: W,
+    hasher: Hasher,
+}
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.sink.write(bytes)?;
+        self.hasher.update(&bytes[..count]);
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
+    }
+}
+
+/// Computes the digest of all that is read, except for the last [`TRAILER`] bytes.
+struct Checking<R> {
+    source: R,
+    hasher: Hasher,
+    tail: Vec<u8>,
+}
+
+impl<R: Read> Read for Checking<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(buffer)?;
+        self.tail.extend_from_slice(&buffer[..count]);
+        let before = self.tail.len().saturating_sub(TRAILER);
+        self.hasher.update(&self.tail[..before]);
+        self.tail.drain(..before);
+        Ok(count)
+    }
+}
+
+/// The end of an archive whose other bytes went through `hasher`.
+fn trailer(hasher: Hasher) -> Vec<u8> {
+    let line = format!("{}\n", hasher.finish().hex());
+    let mut header = pack::header(CHECKSUM, tar::EntryType::Regular, line.len() as u64);
+    header.set_cksum();
+    let mut bytes = [header.as_bytes(), line.as_bytes()].concat();
+    bytes.resize(TRAILER, 0);
+    bytes
+}
+
+#[cfg(test)]
+mod tests;

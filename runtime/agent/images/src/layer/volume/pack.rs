@@ -1,0 +1,293 @@
+//! Writes the archive of volumes.
+
+use super::super::refused;
+use super::{BLOCK, DEPTH_MAX, Hashing, about, is_copied, trailer};
+use crate::digest::Hasher;
+use rustix::fs::{
+    Dir, Mode, OFlags, ResolveFlags, SeekFrom, fgetxattr, flistxattr, openat2, readlinkat, seek,
+};
+use rustix::io::Errno;
+use std::collections::BTreeMap;
+use std::fs::{File, Metadata};
+use std::io::{self, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::PathBuf;
+use tar::{EntryType, Header};
+
+/// The memory for the names of files that have further names, in bytes.
+const LINKS_BYTES_MAX: usize = 64 << 20;
+
+/// Further holes of a file are written as zeros. The reader accepts twice as many parts.
+const PARTS_MAX: usize = 1 << 18;
+
+/// Linux' limit for the value of an extended attribute, and for the list of their names.
+const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
+
+/// The limit for all extended attributes of a file. The reader accepts twice as much.
+const ATTRIBUTES_BYTES_MAX: usize = 512 << 10;
+
+/// The length of a name in a header, and the largest id that each reader accepts there.
+const NAME_BYTES: usize = 100;
+const ID_MAX: u32 = 0o777_7777;
+
+/// Writes an archive of `volumes`: the name of each in the archive, and its folder. A folder that
+/// does not exist is left out. So are sockets and devices.
+///
+/// # Errors
+/// When a file cannot be read, when something is mounted in a volume, or when `sink` fails.
+pub fn pack(volumes: &[(String, PathBuf)], sink: impl Write) -> io::Result<()> {
+    let hasher = Hasher::new();
+    let mut packer = Packer {
+        out: Hashing { sink, hasher },
+        name: Vec::new(),
+        links: BTreeMap::new(),
+        links_bytes: 0,
+        buffer: vec![0; 2 * ATTRIBUTE_BYTES_MAX],
+    };
+    for (name, folder) in volumes {
+        // A volume gets its folder from its first task.
+        if !folder.try_exists()? {
+            continue;
+        }
+        packer.name = name.clone().into_bytes();
+        // Volumes may be on different disks when they are restored.
+        packer.links.clear();
+        packer.links_bytes = 0;
+        let written = File::open(folder).and_then(|folder| packer.add(&folder, 0));
+        written.map_err(|error| about(&packer.name, &error))?;
+    }
+    let Hashing { mut sink, hasher } = packer.out;
+    sink.write_all(&trailer(hasher))?;
+    sink.flush()
+}
+
+/// A header without its checksum. A longer name must be in an extended header too.
+pub(super) fn header(name: &[u8], kind: EntryType, size: u64) -> Header {
+    let mut header = Header::new_ustar();
+    let name = &name[..name.len().min(NAME_BYTES)];
+    header.as_old_mut().name[..name.len()].copy_from_slice(name);
+    header.set_entry_type(kind);
+    header.set_size(size);
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header
+}
+
+/// The contents of an extended header.
+#[derive(Default)]
+struct Records(Vec<u8>);
+
+impl Records {
+    fn add(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        let rest = [b" ", key.as_ref(), b"=", value.as_ref(), b"\n"].concat();
+        // The length counts its own digits.
+        let digits = |length: usize| length.to_string().len();
+        let length = rest.len() + digits(rest.len() + digits(rest.len()));
+        self.0.extend(length.to_string().bytes().chain(rest));
+    }
+}
+
+struct Packer<W> {
+    out: Hashing<W>,
+    /// The name of the current file in the archive.
+    name: Vec<u8>,
+    /// The first name of each file that has several, by its device and inode.
+    links: BTreeMap<(u64, u64), Vec<u8>>,
+    links_bytes: usize,
+    buffer: Vec<u8>,
+}
+
+impl<W: Write> Packer<W> {
+    /// `place` may be open only as a path. Opening a pipe or a device would have effects.
+    fn add(&mut self, place: &File, depth: usize) -> io::Result<()> {
+        let found = place.metadata()?;
+        let kind = found.file_type();
+        let open = || File::open(format!("/proc/self/fd/{}", place.as_raw_fd()));
+        if kind.is_dir() {
+            return self.folder(&open()?, &found, depth);
+        }
+        if !kind.is_file() && !kind.is_symlink() && !kind.is_fifo() {
+            return Ok(());
+        }
+        let (kind, link) = match self.first_name(&found)? {
+            Some(first) => (EntryType::Link, first),
+            None if kind.is_file() => return self.file(&open()?, &found),
+            None if kind.is_fifo() => (EntryType::Fifo, Vec::new()),
+            None => {
+                let target = readlinkat(place, "", Vec::new())?;
+                (EntryType::Symlink, target.into_bytes())
+            }
+        };
+        self.describe((kind, 0), &link, &found, Records::default())
+    }
+
+    fn folder(&mut self, folder: &File, found: &Metadata, depth: usize) -> io::Result<()> {
+        if depth >= DEPTH_MAX {
+            return Err(refused("it lies in too many folders"));
+        }
+        self.name.push(b'/');
+        let records = self.attributes(folder)?;
+        self.describe((EntryType::Directory, 0), b"", found, records)?;
+        let length = self.name.len();
+        for entry in Dir::read_from(folder)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if [c".", c".."].contains(&name) {
+                continue;
+            }
+            self.name.truncate(length);
+            self.name.extend_from_slice(name.to_bytes());
+            let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            match openat2(folder, name, flags, Mode::empty(), ResolveFlags::NO_XDEV) {
+                // A running task has removed it.
+                Err(Errno::NOENT) => {}
+                Err(Errno::XDEV) => return Err(refused("something is mounted there")),
+                place => self.add(&File::from(place?), depth + 1)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The name under which the archive has this file already.
+    fn first_name(&mut self, found: &Metadata) -> io::Result<Option<Vec<u8>>> {
+        let key = (found.dev(), found.ino());
+        if found.nlink() < 2 {
+            return Ok(None);
+        }
+        if let Some(first) = self.links.get(&key) {
+            return Ok(Some(first.clone()));
+        }
+        self.links_bytes += self.name.len() + size_of::<((u64, u64), Vec<u8>)>();
+        if self.links_bytes > LINKS_BYTES_MAX {
+            return Err(refused("the volume has too many hard links"));
+        }
+        self.links.insert(key, self.name.clone());
+        Ok(None)
+    }
+
+    fn file(&mut self, file: &File, found: &Metadata) -> io::Result<()> {
+        let (mut records, mut map) = (self.attributes(file)?, Vec::new());
+        let mut parts = vec![(0, found.len())];
+        if found.blocks() * 512 < found.len() {
+            // The form 1.0 of GNU tar: a map precedes the parts.
+            parts = parts_of(file, found.len())?;
+            records.add("GNU.sparse.major", "1");
+            records.add("GNU.sparse.minor", "0");
+            records.add("GNU.sparse.name", &self.name);
+            records.add("GNU.sparse.realsize", found.len().to_string());
+            writeln!(map, "{}", parts.len())?;
+            for (offset, length) in &parts {
+                writeln!(map, "{offset}\n{length}")?;
+            }
+            map.resize(map.len().next_multiple_of(BLOCK), 0);
+        }
+        let size = map.len() as u64 + parts.iter().map(|(_, length)| length).sum::<u64>();
+        self.describe((EntryType::Regular, size), b"", found, records)?;
+        self.out.write_all(&map)?;
+        for (offset, length) in parts {
+            seek(file, SeekFrom::Start(offset))?;
+            // A running task may shorten the file, but the header has its size already.
+            let mut part = file.chain(io::repeat(0)).take(length);
+            while let count @ 1.. = part.read(&mut self.buffer)? {
+                self.out.write_all(&self.buffer[..count])?;
+            }
+        }
+        self.pad(size)
+    }
+
+    fn attributes(&mut self, file: &File) -> io::Result<Records> {
+        let (names, value) = self.buffer.split_at_mut(ATTRIBUTE_BYTES_MAX);
+        let length = match flistxattr(file, &mut *names) {
+            Err(Errno::OPNOTSUPP) => 0,
+            length => length?,
+        };
+        let mut records = Records::default();
+        let names = names[..length].split(|byte| *byte == 0);
+        for name in names.filter(|name| is_copied(name)) {
+            let length = match fgetxattr(file, name, &mut *value) {
+                // A running task has removed it.
+                Err(Errno::NODATA) => continue,
+                length => length?,
+            };
+            records.add([b"SCHILY.xattr.", name].concat(), &value[..length]);
+            if name.contains(&b'=') || records.0.len() > ATTRIBUTES_BYTES_MAX {
+                return Err(refused("tar cannot store its extended attributes"));
+            }
+        }
+        Ok(records)
+    }
+
+    /// Writes the header of the current file, and before it an extended one for all that does not
+    /// fit.
+    fn describe(
+        &mut self,
+        (kind, size): (EntryType, u64),
+        link: &[u8],
+        found: &Metadata,
+        mut records: Records,
+    ) -> io::Result<()> {
+        let mut own = header(&self.name, kind, size);
+        let short = &link[..link.len().min(NAME_BYTES)];
+        own.as_old_mut().linkname[..short.len()].copy_from_slice(short);
+        own.set_mode(found.mode() & 0o7777);
+        own.set_uid(found.uid().into());
+        own.set_gid(found.gid().into());
+        own.set_mtime(found.mtime().try_into().unwrap_or(0));
+        own.set_cksum();
+        for (key, text) in [("path", &self.name[..]), ("linkpath", link)] {
+            if text.len() > NAME_BYTES {
+                records.add(key, text);
+            }
+        }
+        for (key, id) in [("uid", found.uid()), ("gid", found.gid())] {
+            if id > ID_MAX {
+                records.add(key, id.to_string());
+            }
+        }
+        if size > u64::from(u32::MAX) {
+            records.add("size", size.to_string());
+        }
+        if u32::try_from(found.mtime()).is_err() {
+            records.add("mtime", found.mtime().to_string());
+        }
+        if !records.0.is_empty() {
+            let length = records.0.len() as u64;
+            let mut extended = header(b"PaxHeader", EntryType::XHeader, length);
+            extended.set_cksum();
+            self.out.write_all(extended.as_bytes())?;
+            self.out.write_all(&records.0)?;
+            self.pad(length)?;
+        }
+        self.out.write_all(own.as_bytes())
+    }
+
+    fn pad(&mut self, size: u64) -> io::Result<()> {
+        let missing = size.wrapping_neg() % BLOCK as u64;
+        self.out.write_all(&[0; BLOCK][..missing as usize])
+    }
+}
+
+/// The offset and the length of each part of a file that is no hole.
+fn parts_of(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
+    // The error means that nothing but a hole follows.
+    let find = |wanted| match seek(file, wanted) {
+        Err(Errno::NXIO) => Ok(size),
+        found => found.map(|offset| offset.min(size)),
+    };
+    let (mut parts, mut end) = (Vec::new(), 0);
+    loop {
+        let start = find(SeekFrom::Data(end))?;
+        end = match parts.len() < PARTS_MAX {
+            true => find(SeekFrom::Hole(start))?.max(start),
+            false => size,
+        };
+        // GNU tar needs the empty part that a final hole gives.
+        parts.push((start, end - start));
+        if end == size {
+            return Ok(parts);
+        }
+    }
+}

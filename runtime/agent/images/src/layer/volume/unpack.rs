@@ -1,0 +1,272 @@
+//! Fills new folders from the archive of volumes.
+
+use super::super::archive::{Archive, Member};
+use super::super::{attributes, refused};
+use super::{CHECKSUM, Checking, DEPTH_MAX, about, is_copied, trailer};
+use crate::digest::Hasher;
+use rustix::fs::{
+    AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, chmodat, chownat, linkat, mkdirat,
+    mknodat, openat, statat, symlinkat, utimensat,
+};
+use rustix::process::{Gid, Uid, geteuid};
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use tar::EntryType;
+
+/// What a file without blocks counts for, so that the number of files is bounded too.
+const FILE_BYTES_MIN: u64 = 128;
+
+/// The bytes that may follow the last member: the rest of the trailer, and one to notice more.
+const END_BYTES_MAX: u64 = super::TRAILER as u64 + 1;
+
+const DAMAGED: &str =
+    "the archive is truncated or damaged, or was not made by `tepui volumes save`";
+
+/// Where one volume of an archive goes.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// The volume's name in the archive.
+    pub name: String,
+    /// The folder to create. No other process may have access to the folder around it.
+    pub folder: PathBuf,
+    /// The most disk space that the files may take.
+    pub bytes_max: u64,
+}
+
+/// Creates the folder of each target that the archive has. Without `trusts_programs`, files lose
+/// their set-user-id and set-group-id bits. Only root keeps the owners.
+///
+/// # Errors
+/// When the archive is invalid, truncated, damaged or too large, or when the disk refuses. The
+/// caller must then delete what was written.
+pub fn unpack(source: impl Read, targets: &[Target], trusts_programs: bool) -> io::Result<()> {
+    let mut checking = Checking {
+        source,
+        hasher: Hasher::new(),
+        tail: Vec::new(),
+    };
+    let mut archive = Archive::new(&mut checking);
+    let mut unpacker = Unpacker {
+        targets,
+        trusts_programs,
+        open: Vec::new(),
+        used: 0,
+        bytes_max: 0,
+        buffer: vec![0; 128 << 10],
+    };
+    loop {
+        let member = archive.next();
+        let member = member.map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
+        let member = member.ok_or_else(|| refused(DAMAGED))?;
+        if member.name == CHECKSUM && member.kind.is_file() {
+            break;
+        }
+        let name = member.name.clone();
+        let added = unpacker.add(member, &mut archive);
+        added.map_err(|error| about(&name, &error))?;
+    }
+    unpacker.close(0)?;
+    io::copy(&mut checking.by_ref().take(END_BYTES_MAX), &mut io::sink())?;
+    match checking.tail == trailer(checking.hasher) {
+        true => Ok(()),
+        false => Err(refused(format!("{DAMAGED}: its checksum is wrong"))),
+    }
+}
+
+struct Unpacker<'a> {
+    targets: &'a [Target],
+    trusts_programs: bool,
+    /// The folders around the current member, the volume's own first.
+    open: Vec<(File, Member)>,
+    /// The space that the current volume takes, and may take.
+    used: u64,
+    bytes_max: u64,
+    buffer: Vec<u8>,
+}
+
+impl Unpacker<'_> {
+    fn add(&mut self, member: Member, content: &mut impl Read) -> io::Result<()> {
+        let path = parts(&member.name)?;
+        let (name, around) = path.split_last().expect("a split has a part");
+        self.close(around.len())?;
+        let Some((parent, described)) = self.open.last() else {
+            return self.begin(member);
+        };
+        if parts(&described.name)? != around {
+            return Err(refused("it does not follow its folder in the archive"));
+        }
+        let parent = parent.try_clone()?;
+        // Each of these calls fails if the name exists, also as a link.
+        match member.kind {
+            EntryType::Directory => {
+                mkdirat(&parent, *name, Mode::RWXU)?;
+                self.charge(&parent, name)?;
+                let folder = open_folder(&parent, name)?;
+                self.open.push((folder, member));
+                return Ok(());
+            }
+            EntryType::Link => {
+                self.hard_link(&parent, name, &member)?;
+                return self.take(FILE_BYTES_MIN);
+            }
+            EntryType::Regular => self.file(&parent, name, &member, content)?,
+            EntryType::Symlink => symlinkat(member.link.as_slice(), &parent, *name)?,
+            EntryType::Fifo => mknodat(&parent, *name, FileType::Fifo, Mode::RUSR, 0)?,
+            _ => return Err(refused("it is no file, folder, link or pipe")),
+        }
+        self.charge(&parent, name)?;
+        self.describe(&parent, name, &member)
+    }
+
+    /// Creates the folder of a volume.
+    fn begin(&mut self, member: Member) -> io::Result<()> {
+        let name = member.name.strip_suffix(b"/").unwrap_or(&member.name);
+        let mut targets = self.targets.iter();
+        let target = targets.find(|target| target.name.as_bytes() == name);
+        let Some(target) = target.filter(|_| member.kind.is_dir()) else {
+            let names = Vec::from_iter(self.targets.iter().map(|target| target.name.as_str()));
+            let names = names.join(", ");
+            return Err(refused(format!("the app has no such volume, only {names}")));
+        };
+        std::fs::create_dir(&target.folder)?;
+        (self.used, self.bytes_max) = (0, target.bytes_max);
+        self.open.push((File::open(&target.folder)?, member));
+        Ok(())
+    }
+
+    /// Finishes all but the first `kept` open folders. Their contents would have changed their
+    /// times, and have inherited their ACLs.
+    fn close(&mut self, kept: usize) -> io::Result<()> {
+        while self.open.len() > kept {
+            let (folder, member) = self.open.pop().expect("the list is not empty");
+            let described = set_attributes(&folder, &member);
+            let described = described.and_then(|()| self.describe(&folder, b".", &member));
+            described.map_err(|error| about(&member.name, &error))?;
+        }
+        Ok(())
+    }
+
+    fn file(
+        &mut self,
+        parent: &File,
+        name: &[u8],
+        member: &Member,
+        content: &mut impl Read,
+    ) -> io::Result<()> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mut file = File::from(openat(parent, name, flags, Mode::RUSR | Mode::WUSR)?);
+        let (sparse, before) = (member.sparse.as_ref(), self.used);
+        match sparse.map(|sparse| sparse.parts(content)).transpose()? {
+            None => self.copy(content, &mut file)?,
+            Some((size, parts)) => {
+                for (offset, length) in parts {
+                    file.seek(SeekFrom::Start(offset))?;
+                    self.copy(&mut content.by_ref().take(length), &mut file)?;
+                }
+                file.set_len(size)?;
+            }
+        }
+        // The caller counts the blocks that the file has got.
+        self.used = before;
+        set_attributes(&file, member)
+    }
+
+    fn copy(&mut self, content: &mut impl Read, file: &mut File) -> io::Result<()> {
+        loop {
+            let count = content.read(&mut self.buffer);
+            let count = count.map_err(|error| refused(format!("{DAMAGED}: {error}")))?;
+            if count == 0 {
+                return Ok(());
+            }
+            self.take(count as u64)?;
+            file.write_all(&self.buffer[..count])?;
+        }
+    }
+
+    fn hard_link(&self, parent: &File, name: &[u8], member: &Member) -> io::Result<()> {
+        let (path, (root, volume)) = (parts(&member.link)?, &self.open[0]);
+        let [first, around @ .., target] = &path[..] else {
+            return Err(refused("it is a hard link to a volume"));
+        };
+        if parts(&volume.name)? != [*first] {
+            return Err(refused("it is a hard link that leads out of its volume"));
+        }
+        let mut folder = root.try_clone()?;
+        for part in around {
+            folder = open_folder(&folder, part)?;
+        }
+        Ok(linkat(folder, *target, parent, name, AtFlags::empty())?)
+    }
+
+    /// Counts the space of a new file.
+    fn charge(&mut self, parent: &File, name: &[u8]) -> io::Result<()> {
+        let blocks = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?.st_blocks;
+        let bytes = u64::try_from(blocks).unwrap_or(0) * 512;
+        self.take(bytes.max(FILE_BYTES_MIN))
+    }
+
+    fn take(&mut self, bytes: u64) -> io::Result<()> {
+        self.used += bytes;
+        match self.used > self.bytes_max {
+            true => Err(refused(format!(
+                "the data needs more than the volume's {} MiB: raise persistent.size first",
+                self.bytes_max >> 20
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// Sets the owner, the time and the mode of what was just created under this name.
+    fn describe(&self, parent: &File, name: &[u8], member: &Member) -> io::Result<()> {
+        let id = |id: u64| u32::try_from(id).ok().filter(|id| *id != u32::MAX);
+        let ids = id(member.user).zip(id(member.group));
+        let (user, group) = ids.ok_or_else(|| refused("its owner is invalid"))?;
+        if geteuid().is_root() {
+            let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
+            chownat(parent, name, user, group, AtFlags::SYMLINK_NOFOLLOW)?;
+        }
+        let time = Timespec {
+            tv_sec: member.modified,
+            tv_nsec: 0,
+        };
+        let times = Timestamps {
+            last_access: time,
+            last_modification: time,
+        };
+        utimensat(parent, name, &times, AtFlags::SYMLINK_NOFOLLOW)?;
+        let bits = match member.kind {
+            // A link has no mode, and the call would follow it.
+            EntryType::Symlink => return Ok(()),
+            EntryType::Regular if !self.trusts_programs => 0o1777,
+            _ => 0o7777,
+        };
+        // This comes last, because a change of the owner clears set-user-id bits.
+        let mode = Mode::from_raw_mode(member.mode & bits);
+        Ok(chmodat(parent, name, mode, AtFlags::empty())?)
+    }
+}
+
+/// The parts of a name. Unlike in a layer, each must be a plain name.
+fn parts(name: &[u8]) -> io::Result<Vec<&[u8]>> {
+    let name = name.strip_suffix(b"/").unwrap_or(name);
+    let parts = Vec::from_iter(name.split(|byte| *byte == b'/').take(DEPTH_MAX + 2));
+    if parts.iter().any(|part| matches!(*part, b"" | b"." | b"..")) {
+        return Err(refused("its name may lead out of the volume"));
+    }
+    match parts.len() > DEPTH_MAX + 1 {
+        true => Err(refused("it lies in too many folders")),
+        false => Ok(parts),
+    }
+}
+
+fn open_folder(parent: impl AsFd, name: &[u8]) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(openat(parent, name, flags, Mode::empty())?.into())
+}
+
+fn set_attributes(file: &File, member: &Member) -> io::Result<()> {
+    let mut copied = member.attributes.iter().filter(|(name, _)| is_copied(name));
+    copied.try_for_each(|(name, value)| attributes::set(file, name, value))
+}

@@ -1,0 +1,136 @@
+//! Saves the volumes of an instance to an archive, and fills empty ones from an archive.
+
+use super::{DOOMED, create_doomed, create_passable, delete_later, disk_root, folder_of};
+use rustix::fs::syncfs;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tepui_core::resources::{Resource, Value};
+use tepui_images::volume::{Target, pack, unpack};
+
+/// How many wipes were ordered, and are not done. A new volume is wiped after it was created, and
+/// that must not hit the data that it was filled with meanwhile.
+static WIPES: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts a wipe that waits for its turn.
+pub fn wipe_is_due() {
+    WIPES.fetch_add(1, Ordering::SeqCst);
+}
+
+/// Counts the end of such a wipe.
+pub fn wipe_is_done() {
+    WIPES.fetch_sub(1, Ordering::SeqCst);
+}
+
+/// Whether any volume is about to be wiped.
+#[must_use]
+pub fn is_wiping() -> bool {
+    WIPES.load(Ordering::SeqCst) > 0
+}
+
+/// Where a volume is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// Its folder in an archive: its path in the container, as one name.
+    name: String,
+    folder: PathBuf,
+    disk: PathBuf,
+    bytes: u64,
+}
+
+impl Stored {
+    /// `None` if `item` is no volume, or its disk has no folder. `root` is the work directory.
+    #[must_use]
+    pub fn of(root: &Path, item: &Resource) -> Option<Stored> {
+        let Value::Scalar(mebibytes) = &item.value else {
+            return None;
+        };
+        let parts = item.kind.volume()?.container_path.split('/');
+        let parts = Vec::from_iter(parts.filter(|part| !matches!(*part, "" | ".")));
+        let name = parts.join("/").replace('%', "%25").replace('/', "%2F");
+        Some(Stored {
+            name: Some(name).filter(|name| !matches!(name.as_str(), "" | ".."))?,
+            folder: folder_of(root, item)?,
+            disk: disk_root(root, item.kind.disk.as_ref())?,
+            bytes: (mebibytes.to_f64() * f64::from(1 << 20)) as u64,
+        })
+    }
+
+    /// Whether it has no files.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        match fs::read_dir(&self.folder) {
+            Ok(mut entries) => entries.next().is_none(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+}
+
+/// Writes an archive of the volumes.
+///
+/// # Errors
+/// When a file cannot be read, or `sink` fails.
+pub fn save(volumes: &[Stored], sink: impl Write) -> io::Result<()> {
+    let folders = volumes
+        .iter()
+        .map(|one| (one.name.clone(), one.folder.clone()));
+    pack(&Vec::from_iter(folders), sink)
+}
+
+/// The contents of an archive, complete and on disk, but not in their volumes yet. They lie among
+/// the destroyed volumes, so the agent's next start deletes them if it ends now.
+#[derive(Debug, Default)]
+pub struct Staged(Vec<(PathBuf, Stored)>);
+
+/// The name of a volume's data in its temporary folder.
+const DATA: &str = "data";
+
+impl Staged {
+    /// Reads a whole archive.
+    ///
+    /// # Errors
+    /// When it is invalid or too large, or the disk refuses.
+    pub fn read(volumes: &[Stored], source: impl Read, is_trusted: bool) -> io::Result<Staged> {
+        let mut staged = Staged::default();
+        for volume in volumes {
+            let around = create_doomed(&volume.disk.join(DOOMED))?;
+            staged.0.push((around, volume.clone()));
+        }
+        let targets = staged.0.iter().map(|(around, volume)| Target {
+            name: volume.name.clone(),
+            folder: around.join(DATA),
+            bytes_max: volume.bytes,
+        });
+        // Opened before the writes, so that `syncfs` reports their errors.
+        let disks = staged.0.iter().map(|(around, _)| File::open(around));
+        let disks = disks.collect::<io::Result<Vec<File>>>()?;
+        unpack(source, &Vec::from_iter(targets), is_trusted)?;
+        disks.iter().try_for_each(syncfs)?;
+        Ok(staged)
+    }
+
+    /// Gives the data to the volumes, and returns when that is durable.
+    ///
+    /// # Errors
+    /// When a volume is not empty, or the disk refuses.
+    pub fn commit(self) -> io::Result<()> {
+        for (around, volume) in &self.0 {
+            // The archive lacks a volume that no task had used.
+            if !around.join(DATA).try_exists()? {
+                continue;
+            }
+            volume.folder.parent().map_or(Ok(()), create_passable)?;
+            // The kernel replaces only an empty folder.
+            fs::rename(around.join(DATA), &volume.folder)?;
+            syncfs(File::open(around)?)?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        delete_later(self.0.drain(..).map(|(around, _)| around).collect());
+    }
+}

@@ -1,0 +1,337 @@
+//! `/volumes/archive?role=ROLE&ids=ID,ID`: `GET` saves the persistent volumes of one instance as a
+//! tar, and `PUT` fills empty ones from such a tar.
+//!
+//! A complete archive ends with zeros. If the agent fails after it began to answer, it appends a
+//! zero and the reason instead.
+
+use super::AgentHttp;
+use crate::container::volumes::transfer::{self, Staged, Stored};
+use crate::node::history::{ExecutorEntry, SharedHistory, TaskEntry};
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use http_body_util::BodyExt;
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Read, Write};
+use std::time::{Duration, Instant};
+use tepui_base::access::Caller;
+use tepui_base::http::ending;
+use tepui_base::http::hangup::Hangup;
+use tepui_base::http::records::Records;
+use tepui_base::http::reply::{Answered, Parameters, text};
+use tepui_core::access::{Action, Object};
+use tepui_core::ids::ContainerId;
+use tepui_core::model::ResourceOperation;
+use tepui_core::resources::{Resource, Resources};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::time::timeout;
+
+pub(super) const PATH: &str = "/volumes/archive";
+
+/// Each transfer has a thread, and a few chunks in memory.
+static TRANSFERS: Semaphore = Semaphore::const_new(4);
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNKS_MAX: usize = 4;
+
+/// The most volumes of one request.
+const VOLUMES_MAX: usize = 100;
+
+/// How long a client may neither send nor receive.
+const STALL: Duration = Duration::from_secs(60);
+
+/// How long a refused archive is still read, so that its sender receives the answer.
+const LINGER: Duration = Duration::from_secs(5);
+
+/// How often a save checks whether a task has started.
+const WATCH: Duration = Duration::from_secs(1);
+
+/// The volumes that a request names.
+#[derive(Clone, Debug)]
+struct Named {
+    role: String,
+    ids: Vec<String>,
+}
+
+impl Named {
+    fn has(&self, item: &Resource) -> bool {
+        let (volume, role) = (item.kind.volume(), item.kind.reserved_role());
+        role.is_some_and(|role| role.as_str() == self.role)
+            && volume.is_some_and(|volume| self.ids.iter().any(|id| **id == *volume.id))
+    }
+
+    /// The containers that the agent remembers with one of the volumes, and whether each uses it
+    /// now.
+    fn users(&self, history: &SharedHistory) -> BTreeMap<ContainerId, bool> {
+        let are_in = |resources: &Resources| resources.iter().any(|item| self.has(item));
+        let user = |executor: &ExecutorEntry, runs: bool| {
+            let tasks = executor.tasks.values().chain(&executor.completed_tasks);
+            let tasks = Vec::from_iter(tasks.filter(|task| are_in(&task.info.resources)));
+            let is_own = are_in(&executor.info.resources);
+            // A command task's processes may outlast its last update. Other executors live on.
+            let is_live = |task: &&TaskEntry| executor.command || !task.state().is_terminal();
+            let uses = runs && (is_own || tasks.iter().any(is_live));
+            (is_own || !tasks.is_empty()).then(|| (executor.container_id.clone(), uses))
+        };
+        let history = history.lock();
+        let completed = history.completed().map(|(_, framework)| framework);
+        let frameworks = history.frameworks.values().chain(completed);
+        let each = frameworks.flat_map(|framework| {
+            let ended = framework.completed_executors.iter().map(|one| (one, false));
+            ended.chain(framework.executors.values().map(|one| (one, true)))
+        });
+        each.filter_map(|(one, runs)| user(one, runs)).collect()
+    }
+
+    /// Finds the volumes, and checks the caller's right to each.
+    async fn find(&self, agent: &AgentHttp, caller: &Caller) -> Result<Vec<Stored>, Response> {
+        let named = self.clone();
+        let found = agent.node.inspect(move |node| {
+            let mut reports = node.checkpoint().operations.values();
+            let is_new = reports.any(|report| match &*report.operation {
+                ResourceOperation::Create { volumes } => volumes.iter().any(|one| named.has(one)),
+                _ => false,
+            });
+            (node.total().filter(|item| named.has(item)), is_new)
+        });
+        let (found, is_new) = found.await.ok_or_else(ending)?;
+        for item in &found {
+            match app_of(item) {
+                Some(app) => caller.require(Action::UpdateApps, &Object::app(&app))?,
+                None => caller.require(Action::Administer, &Object::CLUSTER)?,
+            }
+            let id = item.kind.volume().map_or("", |volume| &volume.id);
+            caller.specify(&format!("volume {id} of role {}", self.role));
+        }
+        let root = agent.work_dir.root();
+        let stored = Vec::from_iter(found.iter().filter_map(|item| Stored::of(root, item)));
+        if stored.len() != self.ids.len() {
+            return Err(text(StatusCode::NOT_FOUND, "it has no such volume"));
+        }
+        // The wipe of a new volume is ordered before its creation is reported.
+        if is_new || transfer::is_wiping() {
+            let why = "it is creating or deleting a volume: try again";
+            return Err(text(StatusCode::SERVICE_UNAVAILABLE, why));
+        }
+        Ok(stored)
+    }
+}
+
+/// The app for which `tepui service` has reserved a volume. Another framework could write the same
+/// label, but would only open its own volume to that app's team.
+fn app_of(item: &Resource) -> Option<String> {
+    let mut labels = item.kind.reservations.last()?.labels.iter();
+    let (_, key) = labels.find(|(name, _)| &**name == "instance")?;
+    Some(format!("/{}", key.rsplit_once('.')?.0.replace('_', "/")))
+}
+
+/// What both methods need before they begin.
+async fn admit(
+    agent: &AgentHttp,
+    caller: &Caller,
+    asked: &Parameters,
+) -> Result<(Named, Vec<Stored>, SemaphorePermit<'static>), Response> {
+    let given = asked.get("role").zip(asked.get("ids"));
+    let given = given.filter(|(_, ids)| ids.split(',').count() <= VOLUMES_MAX);
+    let Some((role, ids)) = given else {
+        let why = format!("name the volumes as ?role=ROLE&ids=ID,ID: at most {VOLUMES_MAX}");
+        return Err(text(StatusCode::BAD_REQUEST, why));
+    };
+    let named = Named {
+        role: role.to_owned(),
+        ids: ids.split(',').map(str::to_owned).collect(),
+    };
+    let stored = named.find(agent, caller).await?;
+    let busy = "it transfers too many volumes: try again";
+    let permit = TRANSFERS.try_acquire();
+    let permit = permit.map_err(|_| text(StatusCode::SERVICE_UNAVAILABLE, busy))?;
+    Ok((named, stored, permit))
+}
+
+/// Notices tasks that use the volumes during a transfer.
+struct Watch {
+    named: Named,
+    history: SharedHistory,
+    before: BTreeMap<ContainerId, bool>,
+}
+
+impl Watch {
+    /// `None` if the volumes are in use.
+    fn begin(named: Named, agent: &AgentHttp) -> Option<Watch> {
+        let before = named.users(&agent.history);
+        (!before.values().any(|uses| *uses)).then(|| Watch {
+            named,
+            history: agent.history.clone(),
+            before,
+        })
+    }
+
+    fn check(&self) -> io::Result<()> {
+        let mut users = self.named.users(&self.history).into_iter();
+        match users.any(|(id, uses)| uses || !self.before.contains_key(&id)) {
+            true => Err(io::Error::other("a task has started on the volume")),
+            false => Ok(()),
+        }
+    }
+}
+
+fn in_use() -> Response {
+    text(StatusCode::CONFLICT, "a task uses the volume")
+}
+
+/// Passes an archive from the thread that writes it to the connection.
+struct Sink {
+    chunks: mpsc::Sender<Bytes>,
+    watch: Option<Watch>,
+    checked_at: Instant,
+}
+
+impl Sink {
+    fn check(&mut self) -> io::Result<()> {
+        self.checked_at = Instant::now();
+        self.watch.as_ref().map_or(Ok(()), Watch::check)
+    }
+}
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // The agent forgets old containers, so a check at the end could miss one.
+        if self.checked_at.elapsed() > WATCH {
+            self.check()?;
+        }
+        let sent = self.chunks.blocking_send(Bytes::copy_from_slice(bytes));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes an archive, or as much of it as possible and then the reason.
+fn write_archive(stored: &[Stored], mut sink: Sink) {
+    let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut sink);
+    let saved = transfer::save(stored, &mut buffered);
+    // After a failure, the rest of the buffer is of no use.
+    let _ = buffered.into_parts();
+    if let Err(error) = saved.and_then(|()| sink.check()) {
+        let reason = format!("\0{}", error.to_string().replace('\0', ""));
+        // The client may be gone.
+        let _ = sink.chunks.blocking_send(reason.into());
+    }
+}
+
+pub(super) async fn save(
+    State(agent): State<AgentHttp>,
+    Extension(hangup): Extension<Hangup>,
+    caller: Caller,
+    asked: Parameters,
+) -> Answered {
+    let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
+    let watch = match asked.get("live") {
+        Some("true") => None,
+        _ => Some(Watch::begin(named, &agent).ok_or_else(in_use)?),
+    };
+    let ((chunks, mut written), (answer, body)) = (mpsc::channel(1), mpsc::channel(CHUNKS_MAX));
+    let sink = Sink {
+        chunks,
+        watch,
+        checked_at: Instant::now(),
+    };
+    let writer = on_thread(move || {
+        let _permit = permit;
+        write_archive(&stored, sink);
+    });
+    tokio::spawn(async move {
+        while let Some(chunk) = written.recv().await {
+            if answer.send_timeout(chunk, STALL).await.is_err() {
+                return hangup.now();
+            }
+        }
+        // After a panic, the answer must not end as a complete one does.
+        if writer.await.is_err() {
+            hangup.now();
+            answer.closed().await;
+        }
+    });
+    let kind = [(header::CONTENT_TYPE, "application/x-tar")];
+    Ok((kind, Body::new(Records::new(body))).into_response())
+}
+
+/// Not in the runtime's pool: the end of the agent would wait for the work.
+fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    let (done, result) = oneshot::channel();
+    // If there is no thread, the receiver fails.
+    let _ = std::thread::Builder::new().spawn(move || drop(done.send(work())));
+    result
+}
+
+/// Passes an archive from the connection to the thread that reads it.
+struct Source {
+    chunks: mpsc::Receiver<Bytes>,
+    rest: Bytes,
+}
+
+impl Read for Source {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() {
+            match self.chunks.blocking_recv() {
+                Some(chunk) => self.rest = chunk,
+                None => return Ok(0),
+            }
+        }
+        let count = buffer.len().min(self.rest.len());
+        buffer[..count].copy_from_slice(&self.rest.split_to(count));
+        Ok(count)
+    }
+}
+
+/// A body that breaks off or stalls ends the archive, which is then refused as truncated.
+async fn receive(mut body: Body, chunks: mpsc::Sender<Bytes>) {
+    while let Ok(Some(Ok(frame))) = timeout(STALL, body.frame()).await {
+        let chunk = frame.into_data().unwrap_or_default();
+        if chunks.send(chunk).await.is_err() {
+            // Closing with unread bytes resets the connection, and the answer could be lost.
+            let rest = async { while let Some(Ok(_)) = body.frame().await {} };
+            return drop(timeout(LINGER, rest).await);
+        }
+    }
+}
+
+pub(super) async fn fill(
+    State(agent): State<AgentHttp>,
+    caller: Caller,
+    asked: Parameters,
+    body: Body,
+) -> Answered {
+    let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
+    tokio::spawn(receive(body, sender));
+    let (named, stored, permit) = admit(&agent, &caller, &asked).await?;
+    let watch = Watch::begin(named.clone(), &agent).ok_or_else(in_use)?;
+    if !stored.iter().all(Stored::is_empty) {
+        return Err(text(StatusCode::CONFLICT, "the volume is not empty"));
+    }
+    let failed = |error: io::Error| match error.kind() {
+        io::ErrorKind::InvalidData => text(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+        _ => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    };
+    // A team must not get a program of root onto a host.
+    let (volumes, is_trusted) = (stored.clone(), caller.rights().is_admin());
+    let staged = on_thread(move || {
+        let (_permit, rest) = (permit, Bytes::new());
+        Staged::read(&volumes, Source { chunks, rest }, is_trusted)
+    });
+    let staged = staged.await.map_err(|_| ending())?.map_err(failed)?;
+    // The data of a volume that was destroyed meanwhile would never be deleted.
+    let count = move |node: &tepui_core::agent::AgentNode| {
+        node.total().iter().filter(|item| named.has(item)).count()
+    };
+    if agent.node.inspect(count).await != Some(stored.len()) {
+        return Err(text(StatusCode::GONE, "the volume was destroyed"));
+    }
+    let committed = on_thread(move || watch.check().and_then(|()| staged.commit()));
+    committed.await.map_err(|_| ending())?.map_err(failed)?;
+    Ok(StatusCode::OK.into_response())
+}
