@@ -124,6 +124,7 @@ impl SetupFlags {
         if let Some(service) = config.parts.get_mut(&Role::Service) {
             // Persistent volumes need a role.
             service.insert("mesos_role".into(), "services".into());
+            service.insert("keep_volumes".into(), "7days".into());
         }
         for (_, scheduler) in config.parts.range_mut(Role::Service..) {
             // With a named default, a principal needs no right to root to leave the user out.

@@ -11,7 +11,7 @@ tepui_addresses: >-
   {{ host.tepui_ip | default(host.ansible_host) | default(host.inventory_hostname) | regex_replace('^(.*:.*)$', '[\\1]') -}}
   :{{ host.tepui_master.port | default(5050) }}{{ '' if loop.last else ',' }}{% endfor %}
 
-# The schedulers get the same defaults as from `tepui init`.
+# The schedulers get the same role and user as from `tepui init`.
 tepui_tables:
   master: "{{ tepui_master }}"
   agent: "{{ tepui_agent }}"
