@@ -1,7 +1,8 @@
 //! The commands, as the command line names them.
 
+use crate::act::moves::rebalance;
 use crate::act::schedulers as scheduled;
-use crate::act::{agents as change, maintenance, others, roles as quota};
+use crate::act::{agents as change, maintenance, others, roles as quota, volumes};
 use crate::contexts::{To, target};
 use crate::failure::{Failure, code};
 use crate::session::{Session, TIMEOUT};
@@ -28,6 +29,9 @@ pub enum Command {
     Jobs(Box<schedulers::Jobs>),
     #[command(flatten)]
     Scheduled(Scheduled),
+    /// List the persistent volumes of apps; or save, restore, take back, move or wipe one.
+    #[command(alias = "volume")]
+    Volumes(Box<volumes::Flags>),
     /// List tasks, running or ended; or show everything about one.
     #[command(alias = "task")]
     Tasks(Box<tasks::Flags>),
@@ -76,6 +80,8 @@ pub enum Command {
     ForgetScheduler(Box<others::ForgetScheduler>),
     /// End the tasks of agents, and send them no new ones.
     Drain(Box<change::Drain>),
+    /// Move tasks of apps to even the load, or to make room. Each is replaced before it ends.
+    Rebalance(Box<rebalance::Flags>),
     /// Send agents no new tasks. Those that run go on.
     Deactivate(Box<change::Agents>),
     /// Use drained or deactivated agents again.
@@ -211,6 +217,7 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
         Command::Apps(flags) => with(around, &flags.of.to, |at| schedulers::apps(at, flags)),
         Command::Jobs(flags) => with(around, &flags.of.to, |at| schedulers::jobs(at, flags)),
         Command::Scheduled(command) => with(around, command.to(), |at| command.run(at)),
+        Command::Volumes(flags) => with(around, &flags.to, |at| volumes::run(at, flags)),
         Command::Tasks(flags) => with(around, &flags.to, |at| tasks::run(at, flags)),
         Command::Agents(flags) => with(around, &flags.to, |at| agents::run(at, flags)),
         Command::Frameworks(flags) => with(around, &flags.to, |at| frameworks::run(at, flags)),
@@ -235,6 +242,7 @@ fn dispatch(command: &Command, around: &mut Surroundings<'_>) -> Result<(), Fail
             with(around, &flags.to, |at| others::forget_scheduler(at, flags))
         }
         Command::Drain(flags) => with(around, flags.to(), |at| change::drain(at, flags)),
+        Command::Rebalance(flags) => with(around, &flags.to, |at| rebalance::run(at, flags)),
         Command::Deactivate(flags) => with(around, &flags.to, |at| {
             change::each(at, flags, |agents| Act::Deactivate { agents })
         }),

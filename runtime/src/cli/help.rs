@@ -8,7 +8,8 @@ const GROUPS: [(&str, &str); 9] = [
     ("Start here", "local init join run status logs why"),
     (
         "Apps and jobs",
-        "apps jobs scale restart rollback promote pause resume destroy disable enable abort import",
+        "apps jobs scale restart rollback promote pause resume destroy disable enable abort \
+         volumes import",
     ),
     ("Tasks", "tasks execute exec kill ls cat cp"),
     (
@@ -17,8 +18,8 @@ const GROUPS: [(&str, &str); 9] = [
     ),
     (
         "Steer the cluster",
-        "drain deactivate reactivate mark-gone maintenance quota weights teardown rescind \
-         forget-filters forget-scheduler api",
+        "drain rebalance deactivate reactivate mark-gone maintenance quota weights teardown \
+         rescind forget-filters forget-scheduler api",
     ),
     (
         "Set up hosts",

@@ -1,5 +1,6 @@
 //! Changes of agents.
 
+use super::moves::drain::start_first;
 use super::{Consent, change};
 use crate::changes::Changes;
 use crate::contexts::To;
@@ -19,6 +20,9 @@ use tepui_page::view::{AgentDetail, AgentRow};
 /// At most this many agents of one host are compared by their ports.
 const SAME_HOST: usize = 100;
 
+/// How long `--start-first` waits for replacements, without `--timeout`.
+const MOVES_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// Flags of commands that change agents.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Agents {
@@ -33,6 +37,7 @@ pub struct Agents {
 
 /// Flags of `tepui drain`.
 #[derive(Clone, Debug, Default, Args)]
+#[command(group = clap::ArgGroup::new("waits").multiple(true))]
 pub struct Drain {
     #[command(flatten)]
     agents: Agents,
@@ -43,10 +48,14 @@ pub struct Drain {
     #[arg(long)]
     mark_gone: bool,
     /// Wait until the agents are drained.
-    #[arg(short, long)]
+    #[arg(short, long, group = "waits")]
     wait: bool,
-    /// Stop waiting after this time, with exit code 124. The agents are drained all the same.
-    #[arg(long, value_name = "TIME", value_parser = span, requires = "wait")]
+    /// First move the tasks of apps: each ends only when its replacement serves on another agent.
+    #[arg(long, group = "waits")]
+    start_first: bool,
+    /// Stop waiting after this time, with exit code 124. The agents are drained all the same. With
+    /// --start-first it also limits the moves, by default to 10m: then no further task is ended.
+    #[arg(long, value_name = "TIME", value_parser = span, requires = "waits")]
     timeout: Option<Duration>,
 }
 
@@ -165,7 +174,12 @@ pub fn drain(session: &mut Session<'_, '_>, flags: &Drain) -> Result<(), Failure
             .map(|grace| grace.as_millis().div_ceil(1000) as u64),
         mark_gone: flags.mark_gone,
     };
-    if change(session, &act, flags.agents.consent)? && flags.wait {
+    let (consent, limit) = (flags.agents.consent, flags.timeout.unwrap_or(MOVES_TIMEOUT));
+    let is_made = match flags.start_first {
+        true => start_first(session, (ids(&agents), &act), consent, limit)?,
+        false => change(session, &act, consent)?,
+    };
+    if is_made && flags.wait {
         wait(session, agents, flags.timeout)?;
     }
     Ok(())

@@ -2,10 +2,13 @@
 
 pub mod agents;
 pub mod maintenance;
+pub mod moves;
 pub mod others;
 pub mod roles;
 pub mod schedulers;
 pub mod secrets;
+mod service;
+pub mod volumes;
 
 use crate::contexts::HERE;
 use crate::failure::{Failure, code};

@@ -9,8 +9,10 @@ mod failover;
 mod jepsen;
 mod marathon;
 mod masters;
+mod moves;
 mod pages;
 mod rehearse;
+mod volumes;
 
 use crate::support::cluster::Cluster;
 use std::path::PathBuf;

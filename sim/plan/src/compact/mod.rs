@@ -2,6 +2,7 @@
 //! Borg", EuroSys 2015, 5.1). Machines are removed at random until the workload does not fit any
 //! more. This is repeated with several seeds.
 
+pub mod balance;
 mod board;
 pub mod defragment;
 pub mod drain;

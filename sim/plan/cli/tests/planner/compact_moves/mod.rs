@@ -1,5 +1,6 @@
 //! Tests with small exact cases which machines can be switched off, and which moves free the most.
 
+mod balance;
 mod properties;
 mod repairs;
 

@@ -1,0 +1,144 @@
+//! `tepui drain --start-first`.
+
+use super::survey::Survey;
+use super::{Leaving, carry_out, some_of};
+use crate::act::service::{Service, advised, after, consents, done};
+use crate::act::{Consent, Done, send};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::text::{command, counted};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tepui_page::act::{Act, Preview};
+use tepui_page::time::Moment;
+use tepui_plan::compact::balance::without_room;
+
+/// What happens to a task of a drained agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Moves,
+    LacksRoom,
+    KilledFirst,
+    HasVolume,
+    OnEveryAgent,
+    Foreign,
+}
+
+impl Outcome {
+    fn sentence(self) -> &'static str {
+        match self {
+            Outcome::Moves => "Replaced first, and then ended",
+            Outcome::LacksRoom => "No other agent has room, so the command waits for",
+            Outcome::KilledFirst => "May end first, because maximumOverCapacity is 0",
+            Outcome::HasVolume => "Ended, and bound to a volume here (see `tepui volumes move`)",
+            Outcome::OnEveryAgent => "Ended, because every agent has its own",
+            Outcome::Foreign => "Ended without a replacement first, because they are of no app",
+        }
+    }
+}
+
+/// The tasks on the agents, as indices into the snapshot's.
+fn tasks_on(survey: &Survey, agents: &[String]) -> Vec<usize> {
+    let (running, machines) = (&survey.snapshot.running, &survey.snapshot.machines);
+    let is_there = |task: &usize| agents.contains(&machines[running[*task].machine].name);
+    (0..running.len()).filter(is_there).collect()
+}
+
+fn effects(mut survey: Survey, agents: &[String]) -> (Vec<String>, bool) {
+    for machine in &mut survey.snapshot.machines {
+        machine.closed |= agents.contains(&machine.name);
+    }
+    let (tasks, terms) = (tasks_on(&survey, agents), survey.terms(|_| true));
+    let stuck = without_room(&survey.snapshot, &terms, &tasks);
+    let mut names: BTreeMap<Outcome, Vec<&str>> = BTreeMap::new();
+    for task in tasks {
+        let app = survey.app(task).map(|(_, app)| app);
+        let outcome = match app {
+            None => Outcome::Foreign,
+            Some(app) if app.has_volumes() => Outcome::HasVolume,
+            Some(app) if app.tepui.every_agent => Outcome::OnEveryAgent,
+            Some(_) if stuck.contains(&task) => Outcome::LacksRoom,
+            Some(app) if app.kills_first() => Outcome::KilledFirst,
+            Some(_) => Outcome::Moves,
+        };
+        let name = app.map_or(&survey.snapshot.running[task].task.name, |app| &app.id);
+        names.entry(outcome).or_default().push(name);
+    }
+    let sentences = names.into_iter().map(|(outcome, names)| {
+        let count = counted(names.len(), "tasks");
+        format!("{}: {count} ({}).", outcome.sentence(), some_of(names))
+    });
+    (sentences.collect(), stuck.is_empty())
+}
+
+/// Deactivates the agents, moves the tasks of apps, and then makes `drain`. Returns whether the
+/// user has agreed.
+pub fn start_first(
+    session: &mut Session<'_, '_>,
+    (agents, drain): (Vec<String>, &Act),
+    consent: Consent,
+    timeout: Duration,
+) -> Result<bool, Failure> {
+    let plain: Preview = send(session, drain, "", true)?;
+    let mut services = Service::all(session)?;
+    let (mut effects, fits) = effects(Survey::read(session, &mut services)?, &agents);
+    // The masters' sentences from this one on do not depend on the tasks.
+    let rest = plain.effects.into_iter();
+    effects.extend(rest.skip_while(|effect| !effect.starts_with("No new tasks")));
+    let preview = Preview {
+        title: plain.title,
+        effects,
+        typed: plain.typed,
+        fits: Some(fits),
+        ..Preview::default()
+    };
+    if !consents(session, &preview, consent)? {
+        return Ok(false);
+    }
+    let (end, advice) = (
+        after(session, timeout),
+        command(&["reactivate", &agents[0]]),
+    );
+    let advice = format!(
+        "The other tasks go on. Repeat the command, drain without --start-first, or end the \
+         deactivation, as in `{advice}`"
+    );
+    let deactivate = Act::Deactivate {
+        agents: agents.clone(),
+    };
+    send::<Done>(session, &deactivate, "", false)?;
+    let moved = move_all(session, &mut services, &agents, end);
+    moved.map_err(|why| advised(&why, &advice))?;
+    let drained: Done = send(session, drain, "", false)?;
+    done(session, consent, &drained.done).map(|()| true)
+}
+
+fn move_all(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    agents: &[String],
+    end: Moment,
+) -> Result<(), Failure> {
+    // A task may have been launched just before the deactivation.
+    loop {
+        let survey = Survey::read(session, services)?;
+        let mut moves = Vec::new();
+        for (key, app) in survey.apps.iter().filter(|(_, app)| app.can_move()) {
+            let tasks = app
+                .tasks
+                .iter()
+                .filter(|one| agents.contains(&one.slave_id));
+            moves.extend(tasks.map(|task| Leaving {
+                app: key.clone(),
+                task_id: task.id.clone(),
+                to: None,
+                report: format!("Replaced {}.", task.id),
+            }));
+        }
+        if moves.is_empty() {
+            return Ok(());
+        }
+        session.hint(format_args!("Moving {}.", counted(moves.len(), "tasks")));
+        carry_out(session, services, moves, end)?;
+    }
+}

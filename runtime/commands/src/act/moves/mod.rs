@@ -1,0 +1,111 @@
+//! Moves tasks of apps to other agents. The scheduler starts each replacement before it kills the
+//! task, and only as long as a command repeats its request. So an interruption loses nothing.
+
+pub mod drain;
+pub mod rebalance;
+mod survey;
+
+use super::service::{Service, app_path, until};
+use crate::failure::Failure;
+use crate::session::Session;
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
+use survey::Definition;
+use tepui_page::time::Moment;
+
+/// How many moves one request has at most.
+const MOVES_AT_ONCE: usize = 500;
+
+/// How many things a sentence names.
+const NAMED: usize = 5;
+
+/// An app: the index of its scheduler, and its id.
+type AppKey = (usize, String);
+
+/// A task that is to move.
+#[derive(Clone, Debug)]
+struct Leaving {
+    app: AppKey,
+    task_id: String,
+    /// The agent for its replacement. Without one, the scheduler chooses.
+    to: Option<String>,
+    /// The line for the user when the task has ended.
+    report: String,
+}
+
+fn read_app(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    (service, id): &AppKey,
+) -> Result<Definition, Failure> {
+    #[derive(Deserialize)]
+    struct Found {
+        app: Definition,
+    }
+    let path = format!("{}?embed=tepui", app_path(id));
+    Ok(services[*service].get::<Found>(session, &path)?.app)
+}
+
+/// Requests the moves until all their tasks have ended.
+fn carry_out(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    moves: Vec<Leaving>,
+    end: Moment,
+) -> Result<(), Failure> {
+    let mut left: BTreeMap<AppKey, Vec<Leaving>> = BTreeMap::new();
+    for one in moves {
+        left.entry(one.app.clone()).or_default().push(one);
+    }
+    // The first request shows at once if the scheduler refuses, or has no such route.
+    request(session, services, &left)?;
+    until(session, end, |session| {
+        request(session, services, &left)?;
+        let mut waits = Vec::new();
+        for (key, own) in &mut left {
+            let app = match read_app(session, services, key) {
+                Err(failure) if failure.message.ends_with("does not exist") => {
+                    Definition::default()
+                }
+                app => app?,
+            };
+            let has_ended = |one: &mut Leaving| app.tasks.iter().all(|task| task.id != one.task_id);
+            for one in own.extract_if(.., has_ended) {
+                session.hint(format_args!("{}", session.shown(&one.report)));
+            }
+            let why = app.tepui.why.as_deref();
+            let why = why.unwrap_or("its replacement does not serve yet");
+            waits.extend(own.first().map(|_| format!("{}: {why}", key.1)));
+        }
+        left.retain(|_, own| !own.is_empty());
+        Ok(waits.into_iter().next().map_or(Break(()), Continue))
+    })
+}
+
+fn request(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    left: &BTreeMap<AppKey, Vec<Leaving>>,
+) -> Result<(), Failure> {
+    for (index, service) in services.iter_mut().enumerate() {
+        let own = left.values().flatten().filter(|one| one.app.0 == index);
+        let own =
+            Vec::from_iter(own.map(|one| json!({ "taskId": one.task_id, "agentId": one.to })));
+        for moves in own.chunks(MOVES_AT_ONCE) {
+            service.call(session, "POST", "/v2/moves", &json!({ "moves": moves }))?;
+        }
+    }
+    Ok(())
+}
+
+/// The first few of these names, each once.
+fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names));
+    let text = names[..names.len().min(NAMED)].join(", ");
+    match names.len().saturating_sub(NAMED) {
+        0 => text,
+        more => format!("{text} and {more} more"),
+    }
+}

@@ -1,0 +1,229 @@
+//! `tepui rebalance`: carries out the planner's moves.
+
+use super::survey::{Definition, Survey};
+use super::{AppKey, Leaving, carry_out, read_app};
+use crate::act::Consent;
+use crate::act::service::{Service, absolute, advised, after, consents, done, failed};
+use crate::contexts::To;
+use crate::failure::Failure;
+use crate::find::nothing;
+use crate::list::span;
+use crate::session::{Session, encoded};
+use crate::text::{command, counted};
+use clap::Args;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tepui_page::act::Preview;
+use tepui_page::view::FrameworkDetail;
+use tepui_plan::budget::Budget;
+use tepui_plan::compact::balance::balance;
+use tepui_plan::compact::moves::{Move, Terms};
+use tepui_plan::compact::room::make_room;
+use tepui_plan::compact::usual_steps;
+
+/// The most moves of one run, and the most waiting instances that it makes room for.
+const MOVES_MAX: usize = 1000;
+
+/// How many lines of moves a preview has.
+const SHOWN: usize = 20;
+
+/// Flags of `tepui rebalance`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    /// Make room for the waiting instances of this app, and move nothing else.
+    #[arg(long = "for", value_name = "APP")]
+    waiting: Option<String>,
+    /// How many tasks move at the same time.
+    #[arg(long, value_name = "COUNT", default_value_t = 3)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
+    at_once: u16,
+    /// Stop with exit code 124 if a replacement does not serve within this time. Its task goes on.
+    #[arg(long, value_name = "TIME", value_parser = span, default_value = "10m")]
+    timeout: Duration,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    pub to: To,
+}
+
+/// An app that is being changed, or lacks instances, has no task to spare.
+fn may_move(app: &Definition) -> bool {
+    app.tepui.status == "running" && !app.kills_first() && app.is_modelled()
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let mut services = Service::all(session)?;
+    let mut survey = Survey::read(session, &mut services)?;
+    survey.add_idle_volumes(session, &mut services)?;
+    let (terms, budget) = (
+        survey.terms(may_move),
+        Budget::of(usual_steps(&survey.snapshot)),
+    );
+    let (moves, goal) = match &flags.waiting {
+        None => {
+            let moves = balance(&survey.snapshot, &terms, MOVES_MAX, &budget);
+            (moves, "to even the load".to_owned())
+        }
+        Some(app) => room_for(session, &mut services, (&survey, &terms, &budget), app)?,
+    };
+    if moves.is_empty() {
+        return done(session, flags.consent, &format!("No move helps {goal}."));
+    }
+    let count = counted(moves.len(), "tasks");
+    let mut preview = Preview {
+        title: format!("Move {count} {goal}?"),
+        effects: effects(&survey, &moves),
+        ends: moves.len(),
+        ..Preview::default()
+    };
+    if moves.len() == MOVES_MAX || budget.has_ended() {
+        let more = "The search has reached its limit: a further run may find more moves.";
+        preview.effects.push(more.into());
+    }
+    if !consents(session, &preview, flags.consent)? {
+        return Ok(());
+    }
+    let mut rest = &moves[..];
+    while !rest.is_empty() {
+        let (batch, later) = rest.split_at(independent(&survey, rest, flags.at_once.into()));
+        let moved = make(session, &mut services, (&survey, batch), flags.timeout);
+        let advice = "No task has ended without its replacement. Repeat the command to plan anew";
+        moved.map_err(|why| advised(&why, advice))?;
+        rest = later;
+    }
+    done(session, flags.consent, &format!("Moved {count} {goal}."))
+}
+
+/// The moves after which waiting instances of an app have room, and the words for that.
+fn room_for(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    (survey, terms, budget): (&Survey, &Terms, &Budget),
+    name: &str,
+) -> Result<(Vec<Move>, String), Failure> {
+    let id = absolute(name);
+    let found = survey.apps.iter().find(|(key, _)| key.1 == id);
+    let (key, app) = found.ok_or_else(|| nothing("app", "apps", name))?;
+    let service = &mut services[key.0];
+    let queue: Value = service.get(session, "/v2/queue")?;
+    let mut queue = queue["queue"].as_array().into_iter().flatten();
+    let entry = queue.find(|entry| entry["app"]["id"] == id);
+    let count = entry.and_then(|entry| entry["count"].as_u64()).unwrap_or(0);
+    if count == 0 {
+        return Ok((Vec::new(), format!("{id}, which does not wait")));
+    }
+    let why = command(&["why", &id]);
+    let task = survey.instance(key, &role_of(session, service)?);
+    // Such an instance waits for one certain agent, which the planner would not choose.
+    let is_own = |one: &&tepui_plan::cluster::Running| one.task.application == task.application;
+    let placed = survey.snapshot.running.iter().filter(is_own).count();
+    if app.has_volumes() && placed >= app.instances || !app.is_modelled() {
+        return Err(failed(format!(
+            "{id} waits for the agent of a volume, for certain ports or for reserved resources, \
+             and no moves are planned for that: see `{why}`"
+        )));
+    }
+    let waiting = vec![task; MOVES_MAX.min(count as usize)];
+    let made = make_room(&survey.snapshot, terms, &waiting, MOVES_MAX, budget);
+    match made.places.iter().flatten().count() {
+        0 => Err(failed(format!("no moves make room for {id}: see `{why}`"))),
+        _ if made.moves.is_empty() => Ok((Vec::new(), format!("{id}: see `{why}`"))),
+        room => {
+            let all = counted(waiting.len(), "waiting instances");
+            Ok((
+                made.moves,
+                format!("to make room for {room} of {all} of {id}"),
+            ))
+        }
+    }
+}
+
+fn role_of(session: &mut Session<'_, '_>, service: &Service) -> Result<String, Failure> {
+    let path = format!("frameworks/{}", encoded(&service.framework_id));
+    let roles = session.view::<FrameworkDetail>(&path)?.row.roles;
+    Ok(roles.first().map_or("*", |role| role).to_owned())
+}
+
+fn app_of<'s>(survey: &'s Survey, one: &Move) -> (&'s AppKey, &'s Definition) {
+    survey.app(one.task).expect("only tasks of apps move")
+}
+
+fn effects(survey: &Survey, moves: &[Move]) -> Vec<String> {
+    let mut counts: BTreeMap<(&str, usize, usize), usize> = BTreeMap::new();
+    for one in moves {
+        let app = app_of(survey, one).1.id.as_str();
+        *counts.entry((app, one.from, one.to)).or_default() += 1;
+    }
+    let lines = counts.iter().take(SHOWN).map(|((app, from, to), count)| {
+        let (from, to) = (survey.place(*from), survey.place(*to));
+        format!("{} of {app} from {from} to {to}.", counted(*count, "tasks"))
+    });
+    let mut lines = Vec::from_iter(lines);
+    if counts.len() > SHOWN {
+        let more = counts.values().skip(SHOWN).sum();
+        lines.push(format!("And {}.", counted(more, "further tasks")));
+    }
+    lines.push("Each task ends only when its replacement serves.".into());
+    lines
+}
+
+/// How many of the first moves can be made together. A later one may need the room that an earlier
+/// one frees, or be allowed by its app's constraints only afterwards.
+fn independent(survey: &Survey, moves: &[Move], most: usize) -> usize {
+    let depends = |one: &Move, earlier: &Move| {
+        let (key, app) = app_of(survey, one);
+        let is_constrained = !app.constraints.is_empty() && app_of(survey, earlier).0 == key;
+        one.to == earlier.from || one.from == earlier.to || is_constrained
+    };
+    let is_dependent = |at: &usize| moves[..*at].iter().any(|one| depends(&moves[*at], one));
+    let most = most.min(moves.len());
+    (1..most).find(is_dependent).unwrap_or(most)
+}
+
+/// Makes some moves together. Fails if the cluster is not as the plan assumes.
+fn make(
+    session: &mut Session<'_, '_>,
+    services: &mut [Service],
+    (survey, batch): (&Survey, &[Move]),
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let agent = |machine: usize| &survey.snapshot.machines[machine].name;
+    let count = |app: &Definition, machine| {
+        let tasks = app.tasks.iter();
+        tasks
+            .filter(|task| task.slave_id == *agent(machine))
+            .count()
+    };
+    let (mut moves, mut taken) = (Vec::new(), BTreeSet::new());
+    let mut expected: BTreeMap<(&AppKey, usize), usize> = BTreeMap::new();
+    for one in batch {
+        // A plan may move a task twice, and then it has another id. Any other instance will do.
+        let key = app_of(survey, one).0;
+        let app = read_app(session, services, key)?;
+        let mut tasks = app
+            .tasks
+            .iter()
+            .filter(|task| task.slave_id == *agent(one.from));
+        let task = tasks.find(|task| taken.insert(task.id.clone()));
+        let task = task.ok_or_else(|| failed(format!("{} has changed meanwhile", app.id)))?;
+        *expected.entry((key, one.to)).or_insert(count(&app, one.to)) += 1;
+        moves.push(Leaving {
+            app: key.clone(),
+            task_id: task.id.clone(),
+            to: Some(agent(one.to).clone()),
+            report: format!("Replaced {} on {}.", task.id, survey.place(one.from)),
+        });
+    }
+    let end = after(session, timeout);
+    carry_out(session, services, moves, end)?;
+    for ((key, machine), expected) in expected {
+        if count(&read_app(session, services, key)?, machine) < expected {
+            let (app, place) = (&key.1, survey.place(machine));
+            return Err(failed(format!(
+                "a task of {app} has not started on {place}, as planned"
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,245 @@
+//! What changes of several steps share: requests straight to `tepui service`, and waiting for it.
+
+use super::{Consent, agree, description, would};
+use crate::credentials;
+use crate::failure::{Failure, code};
+use crate::session::{Session, encoded};
+use crate::text::{cut, json_line, plain};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::Request;
+use hyper::body::{Bytes, Incoming};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Value, json};
+use std::ops::ControlFlow;
+use std::time::Duration;
+use tepui_base::http::client::Expect;
+use tepui_page::act::Preview;
+use tepui_page::schedulers::{Rows, Scheduler};
+use tepui_page::time::{Moment, SECOND};
+use tepui_page::view::FrameworkDetail;
+use tokio::runtime::{Builder, Runtime};
+
+/// The longest answer of a scheduler, and the most of a refusal that is shown.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+const REFUSAL_MAX: usize = 1000;
+
+/// The time between two questions.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The reason for a wait is shown after this time, and another one at most this often.
+const QUIET: u64 = 5 * SECOND;
+
+/// The leader of one `tepui service`.
+#[derive(Debug)]
+pub struct Service {
+    pub framework_id: String,
+    pub runtime: Runtime,
+    /// `None` after a failure, because another instance may lead then.
+    address: Option<String>,
+}
+
+impl Service {
+    /// The scheduler with this name or id, or the usual one.
+    pub fn named(session: &mut Session<'_, '_>, name: Option<&str>) -> Result<Service, Failure> {
+        Service::of(scheduler(session, name)?.framework_id)
+    }
+
+    /// All of the cluster. Fails if there is none, as after an election: the tasks of apps would
+    /// then look like those of other frameworks.
+    pub fn all(session: &mut Session<'_, '_>) -> Result<Vec<Service>, Failure> {
+        let first = scheduler(session, None)?;
+        let others = first.others.into_iter().map(|(id, _)| id);
+        let ids = [first.framework_id].into_iter().chain(others);
+        ids.map(Service::of).collect()
+    }
+
+    fn of(framework_id: String) -> Result<Service, Failure> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        Ok(Service {
+            framework_id,
+            runtime: runtime.map_err(|error| failed(error.to_string()))?,
+            address: None,
+        })
+    }
+
+    pub fn get<T: DeserializeOwned>(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        path: &str,
+    ) -> Result<T, Failure> {
+        let body = self.call(session, "GET", path, &Value::Null)?;
+        session.parsed(&body)
+    }
+
+    /// Sends a request, with `body` unless that is null. Returns the body of a success.
+    pub fn call(
+        &mut self,
+        session: &mut Session<'_, '_>,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Bytes, Failure> {
+        let address = match self.address.take() {
+            Some(address) => address,
+            None => self.find(session)?,
+        };
+        let send = async |login: Option<String>| {
+            let mut request = Request::builder().method(method).uri(path);
+            request = request.header("Content-Type", "application/json");
+            if let Some(login) = login {
+                let login = format!("Basic {}", STANDARD.encode(login));
+                request = request.header("Authorization", login);
+            }
+            let json = (!body.is_null()).then(|| body.to_string());
+            let request = request.body(Full::from(json.unwrap_or_default()));
+            let request = request.map_err(|error| error.to_string())?;
+            Expect::Scheduler.send(&address, request).await
+        };
+        let exchange = async {
+            let mut answer = send(None).await?;
+            // The password is sent only to a scheduler that requires it.
+            let login = std::env::var("TEPUI_HTTP_CREDENTIALS").ok();
+            if answer.status() == 401 && login.is_some() {
+                answer = send(login).await?;
+            }
+            let status = answer.status().as_u16();
+            Ok((status, whole(answer.into_body(), ANSWER_BYTES_MAX).await?))
+        };
+        let limited = async { tokio::time::timeout(session.timeout, exchange).await };
+        let silent = |_| Err(format!("{address} does not answer"));
+        let (status, body) = (self.runtime.block_on(limited))
+            .unwrap_or_else(silent)
+            .map_err(failed)?;
+        if !(200..300).contains(&status) {
+            return Err(refusal(&address, status, &body));
+        }
+        self.address = Some(address);
+        Ok(body)
+    }
+
+    fn find(&self, session: &mut Session<'_, '_>) -> Result<String, Failure> {
+        let path = format!("frameworks/{}", encoded(&self.framework_id));
+        let url = session.view::<FrameworkDetail>(&path)?.webui_url;
+        let address = url
+            .split_once("://")
+            .map(|(_, rest)| rest.trim_end_matches('/'));
+        let missing = || failed("the scheduler has no address: check that an instance of it runs");
+        address.map(str::to_owned).ok_or_else(missing)
+    }
+}
+
+fn scheduler(session: &mut Session<'_, '_>, name: Option<&str>) -> Result<Scheduler, Failure> {
+    let path = format!("apps?limit=1&framework={}", encoded(name.unwrap_or("")));
+    Ok(session.view::<Rows<IgnoredAny>>(&path)?.scheduler)
+}
+
+pub async fn whole(body: Incoming, bytes_max: usize) -> Result<Bytes, String> {
+    let body = Limited::new(body, bytes_max).collect().await;
+    let body = body.map_err(|error| format!("an answer broke off: {error}"))?;
+    Ok(body.to_bytes())
+}
+
+/// `text` may come from a server.
+pub fn failed(text: impl AsRef<str>) -> Failure {
+    Failure::new(code::FAILED, plain(text.as_ref()))
+}
+
+/// The failure for an error of a scheduler or an agent.
+pub fn refusal(address: &str, status: u16, body: &[u8]) -> Failure {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let details = json["details"].as_array().into_iter().flatten();
+    let errors = details.filter_map(|detail| detail["errors"][0].as_str());
+    let text = Some(Vec::from_iter(errors).join(" ")).filter(|text| !text.is_empty());
+    let text = text.or(json["message"].as_str().map(str::to_owned));
+    let text = text.unwrap_or_else(|| String::from_utf8_lossy(body).into_owned());
+    if let Some(refused) = credentials::refusal(address, status, text.as_bytes()) {
+        return Failure::new(code::REFUSED, refused.message);
+    }
+    let text = cut(text.trim(), REFUSAL_MAX);
+    let code = match status {
+        404 => code::MISSING,
+        _ => code::FAILED,
+    };
+    Failure::new(code, plain(&format!("{address} answers {status}: {text}")))
+}
+
+/// Repeats `look` until it breaks. It continues with the reason for the wait. Its failures count as
+/// such reasons, because an election causes them.
+pub fn until<T>(
+    session: &mut Session<'_, '_>,
+    end: Moment,
+    mut look: impl FnMut(&mut Session<'_, '_>) -> Result<ControlFlow<T, String>, Failure>,
+) -> Result<T, Failure> {
+    let (mut shown, mut shown_at) = (String::new(), session.now());
+    loop {
+        let why = match look(session) {
+            Ok(ControlFlow::Break(result)) => return Ok(result),
+            Ok(ControlFlow::Continue(why)) => session.shown(&why),
+            Err(failure) if failure.code == code::REFUSED => return Err(failure),
+            Err(failure) => failure.message,
+        };
+        if session.now() >= end {
+            let text = format!(
+                "the time of --timeout is over: {}",
+                why.trim_end_matches('.')
+            );
+            return Err(Failure::new(code::TIMEOUT, text));
+        }
+        if why != shown && session.now().since(shown_at) >= QUIET {
+            session.hint(format_args!("  {why}"));
+            (shown, shown_at) = (why, session.now());
+        }
+        session.around.world.sleep(PAUSE);
+    }
+}
+
+/// The moment at which `time` from now has passed.
+pub fn after(session: &Session<'_, '_>, time: Duration) -> Moment {
+    let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    Moment(session.now().0.saturating_add(millis))
+}
+
+/// Adds what the user should know or do after a failure.
+pub fn advised(failure: &Failure, advice: &str) -> Failure {
+    let message = format!("{}. {advice}", failure.message.trim_end_matches('.'));
+    Failure::new(failure.code, message)
+}
+
+/// Shows a change in a dry run, or else asks the user. Returns whether to make it.
+pub fn consents(
+    session: &mut Session<'_, '_>,
+    preview: &Preview,
+    consent: Consent,
+) -> Result<bool, Failure> {
+    if !consent.dry_run {
+        return agree(session, preview, consent).map(|()| true);
+    }
+    let text = match consent.json {
+        true => json_line(&json!(preview).to_string()).into_owned(),
+        false => description(session, preview, &would(&preview.title)),
+    };
+    session.say(format_args!("{text}")).map(|()| false)
+}
+
+/// Writes the outcome of a change.
+pub fn done(session: &mut Session<'_, '_>, consent: Consent, text: &str) -> Result<(), Failure> {
+    let json = json!({ "done": text }).to_string();
+    let text = match consent.json {
+        true => json_line(&json),
+        false => plain(text),
+    };
+    session.say(format_args!("{text}"))
+}
+
+/// An app's id as the scheduler writes it.
+pub fn absolute(app: &str) -> String {
+    format!("/{}", app.trim_matches('/'))
+}
+
+/// The path of an app at its scheduler.
+pub fn app_path(app: &str) -> String {
+    let parts = Vec::from_iter(app.split('/').map(encoded));
+    format!("/v2/apps{}", parts.join("/"))
+}

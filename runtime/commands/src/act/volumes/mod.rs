@@ -1,0 +1,282 @@
+//! `tepui volumes`: the persistent volumes of apps.
+
+mod change;
+mod transfer;
+
+use super::Consent;
+use super::service::{Service, absolute, failed};
+use crate::contexts::To;
+use crate::failure::Failure;
+use crate::find::short;
+use crate::list::span;
+use crate::session::Session;
+use crate::table::{Cell, Head, Table};
+use crate::text::{Tone, clock, json_line, mib};
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use std::time::Duration;
+use tepui_page::time::Moment;
+
+/// Flags of `tepui volumes`.
+#[derive(Clone, Debug, Args)]
+pub struct Flags {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    /// Only the volumes of this app, or of the apps in this group.
+    app: Option<String>,
+    /// Write one JSON object a line, and nothing else.
+    #[arg(long)]
+    json: bool,
+    /// The scheduler's framework, if the cluster has several: its name or id.
+    #[arg(
+        long,
+        value_name = "FRAMEWORK",
+        help_heading = "Cluster",
+        global = true
+    )]
+    framework: Option<String>,
+    #[command(flatten)]
+    pub to: To,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum Verb {
+    /// Write the data of a volume to a tar file on this host.
+    Save(transfer::Save),
+    /// Give an app a new volume with the data of a saved file. Its present volume is kept.
+    Restore {
+        app: String,
+        /// A file of `tepui volumes save`.
+        file: PathBuf,
+        /// The agent for the new volume. Without it: that of the volume that is replaced.
+        #[arg(long, value_name = "AGENT")]
+        agent: Option<String>,
+        /// The volume to replace, if the app has several.
+        #[arg(long, value_name = "ID")]
+        replace: Option<String>,
+        #[command(flatten)]
+        steps: Steps,
+    },
+    /// Give a kept or replaced volume back to its app. A destroyed app is created again.
+    TakeBack {
+        /// A volume's id; or an app, for the volumes that it has lost last.
+        #[arg(value_name = "APP|ID")]
+        name: String,
+        /// The volumes to replace, if the app has more than it takes back.
+        #[arg(long, value_name = "ID")]
+        replace: Vec<String>,
+        #[command(flatten)]
+        steps: Steps,
+    },
+    /// Stop an instance, copy its volume to another agent, and start it there.
+    Move {
+        /// A volume's id, or an app that has one volume.
+        #[arg(value_name = "APP|ID")]
+        name: String,
+        /// The agent: its whole id, host or IP, or host:port.
+        #[arg(long = "to", value_name = "AGENT")]
+        agent: String,
+        #[command(flatten)]
+        steps: Steps,
+    },
+    /// Destroy a volume that no task uses, with its data.
+    Wipe {
+        /// The volume's whole id.
+        id: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+/// Flags of changes that wait for the scheduler.
+#[derive(Clone, Copy, Debug, Args)]
+struct Steps {
+    /// How long to wait for a new volume, or for the app to stop or to start. Copying has no limit.
+    #[arg(long, value_name = "TIME", value_parser = span, default_value = "5m")]
+    timeout: Duration,
+    /// Replace a deployment of the app that is under way.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// All volumes of one instance. The scheduler writes the names in camel case.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all(deserialize = "camelCase"))]
+struct Volume {
+    id: String,
+    app_id: String,
+    /// `used`, `idle`, `kept`, `replaced`, `creating` or `spare`.
+    state: String,
+    agent_id: String,
+    host: Option<String>,
+    agent_port: Option<u16>,
+    role: String,
+    task_id: Option<String>,
+    kept_since: Option<Moment>,
+    kept_until: Option<Moment>,
+    paths: Vec<Mounted>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all(deserialize = "camelCase"))]
+struct Mounted {
+    container_path: String,
+    #[serde(rename(deserialize = "sizeMiB"))]
+    size_mib: u32,
+    persistence_id: String,
+}
+
+impl Volume {
+    /// Whether it belongs to an instance of its app.
+    fn is_attached(&self) -> bool {
+        matches!(&*self.state, "used" | "idle")
+    }
+
+    fn can_be_taken_back(&self) -> bool {
+        matches!(&*self.state, "kept" | "replaced")
+    }
+
+    /// The agent, as commands accept it.
+    fn place(&self) -> String {
+        match (&self.host, self.agent_port) {
+            (Some(host), Some(5051) | None) => host.clone(),
+            (Some(host), Some(port)) => format!("{host}:{port}"),
+            (None, _) => self.agent_id.clone(),
+        }
+    }
+}
+
+fn read(session: &mut Session<'_, '_>, service: &mut Service) -> Result<Vec<Volume>, Failure> {
+    #[derive(Deserialize)]
+    struct Listed {
+        volumes: Vec<Volume>,
+    }
+    Ok(service.get::<Listed>(session, "/v2/volumes")?.volumes)
+}
+
+/// The volumes of an app's instances.
+fn attached<'v>(all: &'v [Volume], app: &str) -> Vec<&'v Volume> {
+    let is_own = |one: &&Volume| one.app_id == app && one.is_attached();
+    all.iter().filter(is_own).collect()
+}
+
+/// The volume with this id, or the only one of this app's instances. If these have none, it is the
+/// only other one of the app.
+fn one<'v>(all: &'v [Volume], name: &str) -> Result<&'v Volume, Failure> {
+    let app = absolute(name);
+    let mut found = match all.iter().find(|one| one.id == name) {
+        Some(volume) => vec![volume],
+        None => attached(all, &app),
+    };
+    if found.is_empty() {
+        found.extend(all.iter().filter(|one| one.app_id == app));
+    }
+    match found[..] {
+        [volume] => Ok(volume),
+        [] => Err(missing(name)),
+        _ => Err(several(&app, "name one by its id")),
+    }
+}
+
+fn missing(name: &str) -> Failure {
+    let name = short(name);
+    Failure::missing(format!(
+        "there is no volume of or named {name}: see `tepui volumes`"
+    ))
+}
+
+fn several(app: &str, advice: &str) -> Failure {
+    let app = short(app);
+    Failure::missing(format!(
+        "{app} has several volumes: {advice}. `tepui volumes` lists them"
+    ))
+}
+
+pub fn run(session: &mut Session<'_, '_>, flags: &Flags) -> Result<(), Failure> {
+    let mut service = Service::named(session, flags.framework.as_deref())?;
+    let all = read(session, &mut service)?;
+    let Some(verb) = &flags.verb else {
+        return list(session, all, flags);
+    };
+    let mut at = change::Changer {
+        session,
+        service,
+        all: &all,
+    };
+    match verb {
+        Verb::Save(flags) => transfer::save(at.session, &at.service, &all, flags),
+        Verb::Restore {
+            app,
+            file,
+            agent,
+            replace,
+            steps,
+        } => {
+            let whose = (agent.as_deref(), replace.as_slice());
+            at.restore(&absolute(app), file, whose, *steps)
+        }
+        Verb::TakeBack {
+            name,
+            replace,
+            steps,
+        } => at.take_back(name, replace, *steps),
+        Verb::Move { name, agent, steps } => match one(&all, name)? {
+            volume if volume.is_attached() => at.relocate(volume, agent, *steps),
+            volume => Err(failed(format!(
+                "{} is {}: only the volume of an instance can move",
+                volume.id, volume.state
+            ))),
+        },
+        Verb::Wipe { id, consent } => {
+            let volume = all.iter().find(|one| one.id == *id);
+            at.wipe(volume.ok_or_else(|| missing(id))?, *consent)
+        }
+    }
+}
+
+fn list(session: &mut Session<'_, '_>, mut all: Vec<Volume>, flags: &Flags) -> Result<(), Failure> {
+    let group = absolute(flags.app.as_deref().unwrap_or_default());
+    let group = format!("{}/", group.trim_end_matches('/'));
+    all.retain(|one| format!("{}/", one.app_id).starts_with(&group));
+    all.sort_by(|one, other| one.app_id.cmp(&other.app_id));
+    if flags.json {
+        return all.iter().try_for_each(|one| {
+            let json = serde_json::to_string(one).expect("plain data");
+            session.say(format_args!("{}", json_line(&json)))
+        });
+    }
+    if all.is_empty() {
+        session.hint(format_args!("There are no volumes."));
+        return Ok(());
+    }
+    let head = |title| Head {
+        title,
+        is_number: title == "SIZE",
+    };
+    let heads = ["APP", "STATE", "AGENT", "SIZE", "KEPT UNTIL", "ID"].map(head);
+    // An id that was cut to fit the terminal would be of no use.
+    let mut table = Table::new(heads.to_vec(), None, session.around.has_colour);
+    let now = session.now();
+    let rows = all.iter().map(|one| {
+        let size: i64 = one.paths.iter().map(|path| i64::from(path.size_mib)).sum();
+        let tone = match one.is_attached() {
+            true => Tone::Plain,
+            false => Tone::Quiet,
+        };
+        let until = one.kept_until.map_or("-".into(), |until| clock(until, now));
+        let (app, id) = (one.app_id.clone(), one.id.clone());
+        let texts = [
+            app,
+            one.state.clone(),
+            one.place(),
+            mib(size * 1000),
+            until,
+            id,
+        ];
+        texts.map(|text| Cell::new(text, tone)).to_vec()
+    });
+    Ok(table.write(session.around.out, rows.collect())?)
+}

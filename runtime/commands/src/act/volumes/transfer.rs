@@ -1,0 +1,242 @@
+//! Copies archives of volumes from and to agents.
+
+use super::{Volume, one};
+use crate::act::service::{Service, failed, refusal, whole};
+use crate::agents::find_agent;
+use crate::failure::{Failure, code};
+use crate::session::{Session, encoded};
+use crate::text::{bytes, command};
+use clap::Args;
+use http_body_util::{BodyExt, Empty};
+use hyper::body::{Body, Bytes, Incoming};
+use hyper::{Request, Response};
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tepui_base::http::client::Expect;
+use tepui_base::http::records::Records;
+use tepui_base::net::socket::Patience;
+use tepui_core::ids::AgentId;
+use tepui_http::Link;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNKS_MAX: usize = 4;
+
+/// The longest reason of an agent that is read.
+const REASON_BYTES_MAX: usize = 64 << 10;
+
+/// The scheduler reports a new volume, or the end of a task, a moment before its agent is done.
+const SETTLING: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How long an agent may send nothing of an archive.
+const STALL: Duration = Duration::from_secs(120);
+
+/// Flags of `tepui volumes save`.
+#[derive(Clone, Debug, Args)]
+pub struct Save {
+    /// A volume's id, or an app that has one volume.
+    #[arg(value_name = "APP|ID")]
+    name: String,
+    file: PathBuf,
+    /// Save it although a task uses it. Files that change meanwhile may not fit together.
+    #[arg(long)]
+    live: bool,
+    /// Replace a file that exists.
+    #[arg(short, long)]
+    force: bool,
+}
+
+/// A volume at its agent.
+pub struct Endpoint {
+    address: String,
+    path: String,
+}
+
+/// Where the archive for a new volume comes from.
+pub enum Origin<'a> {
+    File(&'a Path),
+    Volume(&'a Endpoint),
+}
+
+impl Endpoint {
+    pub fn of(
+        session: &Session<'_, '_>,
+        service: &Service,
+        volume: &Volume,
+    ) -> Result<Endpoint, Failure> {
+        let masters = session.target.masters.parse().map_err(Failure::usage)?;
+        let agent_id = AgentId::new(&volume.agent_id).map_err(|why| failed(why.to_string()))?;
+        let address = service.runtime.block_on(find_agent(&masters, &agent_id));
+        let unreachable = |why| failed(format!("cannot reach {}: {why}", volume.place()));
+        let ids = Vec::from_iter(volume.paths.iter().map(|one| encoded(&one.persistence_id)));
+        let role = encoded(&volume.role);
+        Ok(Endpoint {
+            address: address.map_err(unreachable)?,
+            path: format!("/volumes/archive?role={role}&ids={}", ids.join(",")),
+        })
+    }
+
+    fn broken(&self, why: impl Display) -> Failure {
+        failed(format!("the transfer with {} failed: {why}", self.address))
+    }
+
+    async fn send<B>(&self, method: &str, body: B) -> Result<Response<Incoming>, Failure>
+    where
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
+        let sending = async {
+            let wire = tepui_http::secure::connect(&self.address, &Expect::Agent).await?;
+            // The agent answers only when its disk has all data. A lost host is noticed by TCP.
+            let _ = Patience::HTTP.apply(wire.tcp());
+            let request = Request::builder().method(method).uri(&self.path);
+            let request = request.body(body).map_err(io::Error::other)?;
+            let link = Link::over(wire, &self.address).await?;
+            link.send(request).await.map_err(io::Error::other)
+        };
+        sending.await.map_err(|error| self.broken(error))
+    }
+
+    /// Repeats a request while the agent is not ready for it. Returns the body of a success.
+    async fn settled(
+        &self,
+        send: impl AsyncFn() -> Result<Response<Incoming>, Failure>,
+    ) -> Result<Incoming, Failure> {
+        let end = Instant::now() + SETTLING;
+        loop {
+            let answer = send().await?;
+            let status = answer.status().as_u16();
+            if status == 200 {
+                return Ok(answer.into_body());
+            }
+            let why = whole(answer.into_body(), REASON_BYTES_MAX).await;
+            let why = match why.unwrap_or_default() {
+                why if why.is_empty() && status == 404 => "upgrade this agent first".into(),
+                why => why,
+            };
+            if ![404, 409, 503].contains(&status) || Instant::now() > end {
+                return Err(refusal(&self.address, status, &why));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Passes the volume's archive to `write`, and returns its size if it is complete.
+    async fn download(
+        &self,
+        mut write: impl AsyncFnMut(Bytes) -> Result<(), Failure>,
+    ) -> Result<u64, Failure> {
+        let get = async || self.send("GET", Empty::new()).await;
+        let (mut body, mut size) = (self.settled(get).await?, 0);
+        // An archive ends with zeros. After a failure, the agent sends a zero and the reason.
+        let mut reason = Vec::new();
+        let stalled = |_| self.broken("it sends nothing");
+        while let Some(frame) = timeout(STALL, body.frame()).await.map_err(stalled)? {
+            let chunk = frame.map_err(|error| self.broken(error))?.into_data();
+            let chunk = chunk.unwrap_or_default();
+            let zero = chunk.iter().rposition(|byte| *byte == 0);
+            if zero.is_some() {
+                reason.clear();
+            }
+            reason.extend_from_slice(&chunk[zero.map_or(0, |at| at + 1)..]);
+            reason.truncate(REASON_BYTES_MAX);
+            size += chunk.len() as u64;
+            write(chunk).await?;
+        }
+        match reason.is_empty() && size > 0 {
+            true => Ok(size),
+            false => Err(self.broken(String::from_utf8_lossy(&reason))),
+        }
+    }
+
+    /// Fills the volume, which must be empty. Returns when the data is on its disk.
+    pub async fn fill(&self, origin: &Origin<'_>) -> Result<(), Failure> {
+        let put = async || {
+            let (chunks, body) = mpsc::channel(CHUNKS_MAX);
+            let read = async move {
+                // If the agent takes no more, its answer has the reason.
+                let pass = async |chunk| match chunks.send(chunk).await {
+                    Ok(()) => Ok(()),
+                    Err(_) => std::future::pending().await,
+                };
+                match origin {
+                    Origin::File(path) => read_file(path, pass).await,
+                    Origin::Volume(source) => source.download(pass).await.map(drop),
+                }
+            };
+            tokio::select! {
+                // The agent refuses an archive that ends early, but the cause is known only here.
+                biased;
+                Err(failure) = read => Err(failure),
+                answer = self.send("PUT", Records::new(body)) => answer,
+            }
+        };
+        self.settled(put).await.map(drop)
+    }
+}
+
+pub fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    failed(format!("cannot read {}: {error}", path.display()))
+}
+
+async fn read_file(
+    path: &Path,
+    pass: impl AsyncFn(Bytes) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let file = File::open(path).map_err(|error| unreadable(path, &error))?;
+    loop {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        match (&file).take(CHUNK_BYTES as u64).read_to_end(&mut chunk) {
+            Ok(0) => return Ok(()),
+            Ok(_) => pass(chunk.into()).await?,
+            Err(error) => return Err(unreadable(path, &error)),
+        }
+    }
+}
+
+pub fn save(
+    session: &mut Session<'_, '_>,
+    service: &Service,
+    all: &[Volume],
+    flags: &Save,
+) -> Result<(), Failure> {
+    let (volume, path) = (one(all, &flags.name)?, &flags.file);
+    if volume.task_id.is_some() && !flags.live {
+        return Err(failed(format!(
+            "a task of {} uses the volume: stop it first with `{}`, or add --live",
+            volume.app_id,
+            command(&["scale", &volume.app_id, "0"])
+        )));
+    }
+    let unwritable = |error: io::Error| failed(format!("cannot write {}: {error}", path.display()));
+    match path.symlink_metadata() {
+        // The file is renamed into its place, which would replace a device or a link.
+        Ok(found) if !found.is_file() => return Err(unwritable(io::Error::other("it is no file"))),
+        Ok(_) if !flags.force => {
+            let text = format!("{} exists: add --force to replace it", path.display());
+            return Err(Failure::new(code::REFUSED, text));
+        }
+        _ => {}
+    }
+    let mut source = Endpoint::of(session, service, volume)?;
+    source.path += &format!("&live={}", flags.live);
+    let folder = path.parent().filter(|folder| *folder != Path::new(""));
+    let folder = folder.unwrap_or(Path::new("."));
+    let mut name = tempfile::Builder::new();
+    let part = name.prefix("tepui-").suffix(".part").tempfile_in(folder);
+    let mut part = part.map_err(unwritable)?;
+    let write = async |chunk: Bytes| part.write_all(&chunk).map_err(unwritable);
+    let size = service.runtime.block_on(source.download(write))?;
+    let finish = || {
+        part.as_file().sync_all()?;
+        part.persist(path)?;
+        File::open(folder)?.sync_all()
+    };
+    finish().map_err(unwritable)?;
+    session.say(format_args!("{}: {}", path.display(), bytes(size)))
+}

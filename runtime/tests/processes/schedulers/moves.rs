@@ -1,0 +1,94 @@
+//! `tepui drain --start-first` and `tepui rebalance`.
+
+use super::pages::{file, run, says};
+use crate::support::cluster::Cluster;
+use crate::support::free_stretch;
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tepui_testkit::client::Api;
+
+fn add_agent(site: &mut Cluster) {
+    let first = free_stretch(10);
+    let ports = format!("ports:[{first}-{}]", first + 9);
+    site.add_agent(&[&format!("--resources=cpus:4;mem:1024;disk:99;{ports}")]);
+}
+
+fn app(id: &str, cpus: u32, instances: u32) -> Value {
+    json!({ "id": id, "cmd": "sleep 600", "cpus": cpus, "mem": 32, "instances": instances })
+}
+
+/// How many tasks of an app each agent has, the fewest first.
+fn spread(api: &Api, app: &str) -> Vec<usize> {
+    let mut tasks = api.get(&format!("/v2/apps/{app}")).json()["app"]["tasks"].take();
+    let tasks = tasks.as_array_mut().unwrap();
+    tasks.sort_by_key(|task| task["slaveId"].to_string());
+    let each = tasks.chunk_by(|one, other| one["slaveId"] == other["slaveId"]);
+    let mut counts = Vec::from_iter(each.map(<[Value]>::len));
+    counts.sort_unstable();
+    counts
+}
+
+/// Runs a command, and checks all the while that the four instances of `/web` serve.
+fn without_gap(site: &Cluster, api: &Api, words: &[&str]) -> (i32, String, String) {
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            crate::support::until("the command ends", || {
+                let app = api.get("/v2/apps/web?embed=tepui").json();
+                assert!(app["app"]["tepui"]["serving"].as_u64() >= Some(4), "{app}");
+                is_over.load(Ordering::SeqCst).then_some(())
+            });
+        });
+        let ran = run(site, words);
+        is_over.store(true, Ordering::SeqCst);
+        ran
+    })
+}
+
+#[test]
+fn tasks_move_without_a_gap() {
+    let mut site = Cluster::start(1, 0);
+    add_agent(&mut site);
+    let service = site.service(&["--task_min_uptime=300", "--task_drain_time=0"]);
+    let (api, first) = (&service.api, site.agent_id());
+    (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    says(&site, &["run", &file(&site, &app("web", 1, 4))]);
+
+    // Without room, the time passes and nothing is killed.
+    let drain = ["drain", &first, "--start-first", "--yes"];
+    let preview = says(&site, &[&drain[..], &["--dry-run"]].concat());
+    assert!(
+        preview.contains("has room, so the command waits for: 4 tasks (/web)"),
+        "{preview}"
+    );
+    let (code, _, errors) = without_gap(&site, api, &[&drain[..], &["--timeout=1s"]].concat());
+    assert!(
+        code == 124 && errors.contains("tepui reactivate"),
+        "{errors}"
+    );
+    says(&site, &["reactivate", &first, "--yes"]);
+
+    add_agent(&mut site);
+    let ran = without_gap(&site, api, &[&drain[..], &["--wait"]].concat());
+    assert!(ran.0 == 0 && ran.1.contains("is drained"), "{ran:?}");
+    assert_eq!(spread(api, "web"), [4]);
+
+    says(&site, &["reactivate", &first, "--yes"]);
+    let preview = says(&site, &["rebalance", "--dry-run"]);
+    assert!(preview.contains("2 tasks of /web from"), "{preview}");
+    let ran = without_gap(&site, api, &["rebalance", "--yes"]);
+    assert_eq!((ran.0, spread(api, "web")), (0, vec![2, 2]), "{ran:?}");
+    assert!(says(&site, &["rebalance"]).starts_with("No move helps"));
+
+    says(
+        &site,
+        &["run", "--no-wait", &file(&site, &app("large", 3, 1))],
+    );
+    api.until("/v2/queue", "it waits", |all| all["queue"][0]["count"] == 1);
+    let ran = without_gap(&site, api, &["rebalance", "--for=large", "--yes"]);
+    assert_eq!((ran.0, spread(api, "web")), (0, vec![1, 3]), "{ran:?}");
+    api.until("/v2/apps/large", "it runs", |one| {
+        one["app"]["tasksRunning"] == 1
+    });
+    assert!(says(&site, &["rebalance", "--for=large"]).contains("does not wait"));
+}

@@ -1,0 +1,95 @@
+//! Moves for a running cluster: those that even the load of machines, and those that empty some.
+//!
+//! The load of a machine is the larger of the shares of its cpus and its memory that tasks request.
+
+use super::board::Board;
+use super::moves::{Move, Terms};
+use crate::budget::Budget;
+use crate::cluster::Snapshot;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// After a move, the new machine has at most this share of the load that the old one had. Smaller
+/// gains are not worth a restart.
+const WORTHWHILE: f64 = 0.9;
+
+/// At most `most` moves, in order, after which no single move is worthwhile. Each lowers the load
+/// of one machine and leaves the other below that, so the search ends.
+#[must_use]
+pub fn balance(snapshot: &Snapshot, terms: &Terms, most: usize, budget: &Budget) -> Vec<Move> {
+    let mut board = Board::new(snapshot, terms);
+    // The machines from which no move was found.
+    let (mut stuck, mut made) = (BTreeSet::new(), 0);
+    while board.moves.len() < most && board.spend(budget) {
+        let load = |machine: &usize| load(snapshot, &board, *machine, None);
+        let left = (0..board.free.len()).filter(|one| terms.open[*one] && !stuck.contains(one));
+        let Some(from) = left.max_by(|one, other| load(one).total_cmp(&load(other))) else {
+            // Later moves may have made room for the tasks of these machines.
+            if std::mem::replace(&mut made, board.moves.len()) == made {
+                break;
+            }
+            stuck.clear();
+            continue;
+        };
+        board.steps += (board.free.len() * (1 + board.on[from].len())) as u64;
+        match best_move(snapshot, &board, from) {
+            Some((task, to)) => board.go(task, board.usual(task, to)),
+            None => drop(stuck.insert(from)),
+        }
+    }
+    board.moves
+}
+
+/// The load of a machine, if a task is added to it (1) or removed from it (-1).
+fn load(snapshot: &Snapshot, board: &Board<'_>, machine: usize, with: Option<(usize, i64)>) -> f64 {
+    let (all, free) = (&snapshot.machines[machine].capacity, &board.free[machine]);
+    let (cpus, memory) = with.map_or((0, 0), |(task, sign)| {
+        let shape = board.shape(task);
+        (sign * shape.cpu_milli, sign * shape.memory_mib)
+    });
+    let share = |all: i64, free: i64| (all - free) as f64 / all.max(1) as f64;
+    let cpus = share(all.cpu_milli, free.cpu_milli - cpus);
+    cpus.max(share(all.memory_mib, free.memory_mib - memory))
+}
+
+/// The task of a machine, and its new machine, for which the higher of both loads is lowest.
+fn best_move(snapshot: &Snapshot, board: &Board<'_>, from: usize) -> Option<(usize, usize)> {
+    let before = load(snapshot, board, from, None);
+    let movable = board.on[from]
+        .iter()
+        .filter(|one| board.terms.movable[**one]);
+    let each = movable.filter_map(|&task| {
+        let left =
+            Some(load(snapshot, board, from, Some((task, -1)))).filter(|now| *now < before)?;
+        let all = (0..board.free.len()).map(|to| (load(snapshot, board, to, Some((task, 1))), to));
+        let allowed =
+            all.filter(|(load, to)| *load <= WORTHWHILE * before && board.allows(task, *to));
+        let (there, to) = allowed.min_by(|one, other| one.0.total_cmp(&other.0))?;
+        let application = |one: &usize| &snapshot.running[*one].task.application;
+        let count = |machine: usize| {
+            let own = board.on[machine].iter();
+            own.filter(|one| application(one) == application(&task))
+                .count() as i64
+        };
+        // Positive numbers are ordered as their bits are. Of equal moves, the one that spreads its
+        // application most wins.
+        let higher = there.max(left).to_bits();
+        Some((higher, Reverse(count(from) - count(to)), task, to))
+    });
+    each.min().map(|(_, _, task, to)| (task, to))
+}
+
+/// Those movable `tasks` for which no open machine has room. Their own machines must be closed.
+/// The largest are placed first, so a better packing may exist.
+#[must_use]
+pub fn without_room(snapshot: &Snapshot, terms: &Terms, tasks: &[usize]) -> BTreeSet<usize> {
+    let mut board = Board::new(snapshot, terms);
+    let mut tasks = Vec::from_iter(tasks.iter().copied().filter(|task| terms.movable[*task]));
+    tasks
+        .sort_by_key(|task| Reverse((board.shape(*task).cpu_milli, board.shape(*task).memory_mib)));
+    // A scheduler does not count tasks that leave, neither for constraints nor for room.
+    tasks.iter().for_each(|task| board.lift(*task));
+    board.stays_even = false;
+    tasks.retain(|task| board.first(*task).map(|at| board.put(*task, at)).is_none());
+    tasks.into_iter().collect()
+}
