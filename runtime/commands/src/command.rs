@@ -21,7 +21,7 @@ use tepui_page::schedulers::{Change, definition_schema};
 pub enum Command {
     /// Show what is wrong, who leads, and what is used.
     Status(Box<status::Flags>),
-    /// List the apps of `tepui service`; or show everything about one.
+    /// List the apps and pods of `tepui service`; or show everything about one.
     #[command(alias = "app")]
     Apps(Box<schedulers::Apps>),
     /// List the jobs of `tepui cron`; or show everything about one. Times are in UTC.
@@ -136,7 +136,7 @@ pub enum Scheduled {
     Pause(Box<scheduled::OfDeployment>),
     /// Go on with an upgrade that is paused.
     Resume(Box<scheduled::Resume>),
-    /// Remove an app or a job, and end its tasks.
+    /// Remove an app, a pod or a job, and end its tasks.
     Destroy(Box<scheduled::Destroy>),
     /// Start no new runs of a job.
     Disable(Box<scheduled::OfJob>),

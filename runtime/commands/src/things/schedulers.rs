@@ -207,7 +207,11 @@ fn find<D: DeserializeOwned>(session: &mut Session<'_, '_>, list: &str, name: &s
 /// The id of a task of the app with this id.
 pub fn task_of_app(session: &mut Session<'_, '_>, id: &str) -> Option<String> {
     let view: AppDetail = find(session, "apps", id)?;
-    let running = view.instances.into_iter().next().map(|one| one.id);
+    let running = view.instances.into_iter().next().map(|one| {
+        // In a pod, only the containers are tasks.
+        let first = one.service.containers.into_iter().next();
+        first.map_or(one.id, |container| container.task_id)
+    });
     running.or(view.last_failure.map(|last| last.task_id))
 }
 
@@ -306,7 +310,10 @@ fn app_facts(session: &Session<'_, '_>, view: &AppDetail) -> Facts {
         } else {
             &endpoints
         };
-        joined(&[&one.id, &one.status(), place, one.note()])
+        let containers = one.service.containers.iter();
+        let containers = containers.map(|one| format!("{} {}", one.name, one.status()));
+        let containers = containers.collect::<Vec<_>>().join(", ");
+        joined(&[&one.id, &one.status(), place, &containers, one.note()])
     });
     facts.add("instances", lines(instances));
     if view.instance_count > SHOWN {
@@ -375,7 +382,13 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         let AppDetail {
             app, last_failure, ..
         } = view;
-        let state = format!("App {} is {}: {}.", app.id, app.word(), app.summary());
+        let state = format!(
+            "{} {} is {}: {}.",
+            if app.progress.pod { "Pod" } else { "App" },
+            app.id,
+            app.word(),
+            app.summary()
+        );
         sentences.push(state);
         if app.progress.status == "waiting" {
             sentences.extend(attention::of_agents(session));

@@ -217,6 +217,10 @@ impl Task {
         } else {
             &self.name
         };
+        // The task of a pod's container is named `CONTAINER.web.shop`.
+        if let Some((_, pod)) = flat_pod_of(&self.id).and(name.split_once('.')) {
+            return pod;
+        }
         // The number in `/web-2` is a part of the name that its user chose.
         if job_of(&self.id).or(flat_app_of(&self.id)).is_some() {
             return name;
@@ -255,7 +259,14 @@ pub fn flat_app_of(task_id: &str) -> Option<&str> {
     (uuid.len() == UUID_BYTES).then_some(flat)
 }
 
-/// The app that an id of the form `shop_web.UUID` names, as in `/shop/web`.
+/// For the task of a container, whose id is that of its instance with `_CONTAINER`.
+fn flat_pod_of(task_id: &str) -> Option<&str> {
+    let (instance, container) = task_id.rsplit_once('_')?;
+    flat_app_of(instance).filter(|_| !container.contains('.'))
+}
+
+/// The app or pod that an id of the form `shop_web.UUID` names, as in `/shop/web`.
 pub fn app_of(task_id: &str) -> Option<String> {
-    Some(format!("/{}", flat_app_of(task_id)?.replace('_', "/")))
+    let flat = flat_app_of(task_id).or(flat_pod_of(task_id))?;
+    Some(format!("/{}", flat.replace('_', "/")))
 }

@@ -1,8 +1,9 @@
 //! Apps and their deployments, from Marathon's API.
 
 use super::connection::unreadable;
+use super::definitions::definition;
 use super::deployments::{DEPLOYMENTS, Deployment};
-use super::{Autoscale, Rollout, Setback, Volume};
+use super::{Autoscale, Container, Rollout, Setback, Volume, pods};
 use super::{Call, Connection, Reply, Rows, Scheduler, Stop, Wanted, counted, with_query};
 use crate::answer::Refusal;
 use crate::html::link::encoded;
@@ -17,34 +18,8 @@ const INSTANCES_MAX: usize = 100;
 /// The most versions in the view of an app.
 const LISTED_MAX: usize = 50;
 
-/// The most ports of one instance.
+/// The most ports of one instance, and the most containers.
 const ENDPOINTS_MAX: usize = 8;
-
-/// Keys that are no part of a definition, or that repeat another key in an older spelling.
-pub(super) const REDUNDANT: [&str; 16] = [
-    "version",
-    "versionInfo",
-    "tasks",
-    "tasksStaged",
-    "tasksRunning",
-    "tasksHealthy",
-    "tasksUnhealthy",
-    "deployments",
-    "lastTaskFailure",
-    "readinessCheckResults",
-    "taskStats",
-    "tepui",
-    "uris",
-    "ports",
-    "ipAddress",
-    "residency",
-];
-
-/// Settings that answers without `embed=tepui` have as JSON text in a label.
-const IN_LABELS: [(&str, &str); 2] = [
-    ("rollout", "TEPUI_ROLLOUT"),
-    ("autoscale", "TEPUI_AUTOSCALE"),
-];
 
 /// An app in a list.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -89,6 +64,8 @@ pub struct Progress {
     pub setback: Option<Setback>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pod: bool,
 }
 
 impl App {
@@ -209,17 +186,24 @@ pub struct Service {
     pub healthy: Option<bool>,
     /// `host:port` for each port.
     pub endpoints: Vec<String>,
+    /// Only in a pod.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<Container>,
+}
+
+pub(super) fn status(state: &str, healthy: Option<bool>) -> String {
+    match (state, healthy) {
+        ("TASK_RUNNING", Some(true)) => "healthy".to_string(),
+        ("TASK_RUNNING", Some(false)) => "unhealthy".to_string(),
+        _ => state.trim_start_matches("TASK_").to_lowercase(),
+    }
 }
 
 impl Instance {
     /// State and health in one word.
     #[must_use]
     pub fn status(&self) -> String {
-        match (self.state.as_str(), self.service.healthy) {
-            ("TASK_RUNNING", Some(true)) => "healthy".to_string(),
-            ("TASK_RUNNING", Some(false)) => "unhealthy".to_string(),
-            (state, _) => state.trim_start_matches("TASK_").to_lowercase(),
-        }
+        status(&self.state, self.service.healthy)
     }
 
     /// Why it does not count as serving. Empty if it does, or if its state is the reason.
@@ -359,6 +343,7 @@ pub(crate) fn app(to: &mut Connection<'_>, id: &str) -> Result<AppDetail, Stop> 
     own.tasks.truncate(INSTANCES_MAX);
     for one in &mut own.tasks {
         one.service.endpoints.truncate(ENDPOINTS_MAX);
+        one.service.containers.truncate(ENDPOINTS_MAX);
     }
     let mut running = running.read::<Vec<Deployment>>()?.into_iter();
     let (versions, history) = newest(versions, &app.version)?;
@@ -386,11 +371,11 @@ pub(crate) fn definition_at(
     id: &str,
     version: &str,
 ) -> Result<Value, Stop> {
-    let path = path("apps", id);
     if !version.is_empty() {
-        let path = format!("{path}/versions/{}", encoded(version));
-        return Ok(definition(to.get(path)?));
+        let [app, pod] = to.ask([false, true].map(|is_pod| pods::version(id, version, is_pod)))?;
+        return Ok(definition(if pod.is_success() { pod } else { app }.read()?));
     }
+    let path = path("apps", id);
     let [reply] = to.ask([Call::get(format!("{path}?embed=tepui"))])?;
     Ok(definition(found(reply)?.ok_or_else(|| unknown(id))?))
 }
@@ -420,47 +405,6 @@ fn newest(reply: &Reply, current: &str) -> Result<(Vec<String>, History), Refusa
     });
     history.never_served.truncate(LISTED_MAX);
     Ok((versions, history))
-}
-
-/// Moves the settings that can also be labels to their own keys.
-pub(super) fn lift_labels(app: &mut Value) {
-    for (key, label) in IN_LABELS {
-        let text = app["labels"][label].as_str();
-        let settings = text.and_then(|text| serde_json::from_str(text).ok());
-        if let Some((settings, labels)) = settings.zip(app.get_mut("labels")) {
-            labels.as_object_mut().map(|labels| labels.remove(label));
-            if app[key].is_null() {
-                app[key] = settings;
-            }
-        }
-    }
-}
-
-/// What a user would write: no status, and each setting in one spelling. With two spellings, an
-/// edit of one would contradict the other.
-pub(super) fn definition(mut app: Value) -> Value {
-    lift_labels(&mut app);
-    // `instances` is the number that the load needs now. Sending back its 0 would suspend the app.
-    if let Some(defined) = app.pointer("/tepui/autoscale/definedInstances").cloned() {
-        app["instances"] = defined;
-    }
-    let has_mappings = app.pointer("/container/portMappings").is_some();
-    let docker = app.pointer_mut("/container/docker");
-    if let Some(docker) = docker.and_then(Value::as_object_mut) {
-        docker.remove("portMappings");
-        // `networks` has no spelling for this one.
-        if docker.get("network").is_some_and(|mode| mode != "NONE") {
-            docker.remove("network");
-        }
-    }
-    if let Some(keys) = app.as_object_mut() {
-        keys.retain(|key, value| match key.as_str() {
-            // An app without this key would get one port.
-            "portDefinitions" => !has_mappings,
-            key => !REDUNDANT.contains(&key) && !super::editor::is_empty(value),
-        });
-    }
-    app
 }
 
 #[cfg(test)]

@@ -1,9 +1,35 @@
-//! The definitions of many apps or jobs in one answer, for `tepui rehearse`.
+//! Definitions as their users write them.
 
-use super::apps::definition;
-use super::{Api, Call, Connection, Rows, Stop, Wanted};
+use super::{Api, Call, Connection, Rows, Stop, Wanted, pods};
 use serde_json::{Value, json};
 
+/// Keys that are no part of a definition, or that repeat another key in an older spelling.
+pub(super) const REDUNDANT: [&str; 16] = [
+    "version",
+    "versionInfo",
+    "tasks",
+    "tasksStaged",
+    "tasksRunning",
+    "tasksHealthy",
+    "tasksUnhealthy",
+    "deployments",
+    "lastTaskFailure",
+    "readinessCheckResults",
+    "taskStats",
+    "tepui",
+    "uris",
+    "ports",
+    "ipAddress",
+    "residency",
+];
+
+/// Settings that answers without `embed=tepui` have as JSON text in a label.
+const IN_LABELS: [(&str, &str); 2] = [
+    ("rollout", "TEPUI_ROLLOUT"),
+    ("autoscale", "TEPUI_AUTOSCALE"),
+];
+
+/// The definitions of many apps or jobs in one answer, for `tepui rehearse`.
 /// Each item has a `definition`. That of an app also has its `progress`.
 pub(crate) fn definitions(
     to: &mut Connection<'_>,
@@ -34,4 +60,50 @@ pub(crate) fn definitions(
         Api::Chronos => json!({ "definition": one }),
     });
     Ok(wanted.rows(to.scheduler(), items.collect(), total))
+}
+
+/// Moves the settings that can also be labels to their own keys.
+pub(super) fn lift_labels(app: &mut Value) {
+    for (key, label) in IN_LABELS {
+        let text = app["labels"][label].as_str();
+        let settings = text.and_then(|text| serde_json::from_str(text).ok());
+        if let Some((settings, labels)) = settings.zip(app.get_mut("labels")) {
+            labels.as_object_mut().map(|labels| labels.remove(label));
+            if app[key].is_null() {
+                app[key] = settings;
+            }
+        }
+    }
+}
+
+/// What a user would write: no status, and each setting in one spelling. With two spellings, an
+/// edit of one would contradict the other.
+pub(super) fn definition(mut app: Value) -> Value {
+    let defined = app.pointer("/tepui/autoscale/definedInstances").cloned();
+    if let Some(pod) = app.pointer_mut("/tepui/spec") {
+        app = pod.take();
+    }
+    lift_labels(&mut app);
+    // The answer has the number that the load needs now. Sending back its 0 would suspend the app.
+    let at = pods::instances_at(&app);
+    if let Some((defined, instances)) = defined.zip(app.pointer_mut(at)) {
+        *instances = defined;
+    }
+    let has_mappings = app.pointer("/container/portMappings").is_some();
+    let docker = app.pointer_mut("/container/docker");
+    if let Some(docker) = docker.and_then(Value::as_object_mut) {
+        docker.remove("portMappings");
+        // `networks` has no spelling for this one.
+        if docker.get("network").is_some_and(|mode| mode != "NONE") {
+            docker.remove("network");
+        }
+    }
+    if let Some(keys) = app.as_object_mut() {
+        keys.retain(|key, value| match key.as_str() {
+            // An app without this key would get one port.
+            "portDefinitions" => !has_mappings,
+            key => !REDUNDANT.contains(&key) && !super::editor::is_empty(value),
+        });
+    }
+    app
 }

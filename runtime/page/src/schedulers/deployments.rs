@@ -48,8 +48,15 @@ pub(super) struct Actions {
 
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Action {
+    /// As for an app, also if it concerns a pod.
+    #[serde(deserialize_with = "as_for_apps")]
     pub action: String,
+    #[serde(alias = "pod")]
     pub app: String,
+}
+
+fn as_for_apps<'de, D: serde::Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    Ok(String::deserialize(from)?.replace("Pod", "Application"))
 }
 
 /// The apps of a deployment's current step.

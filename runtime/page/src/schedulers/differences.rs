@@ -4,6 +4,9 @@ use crate::query::start;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+/// Objects whose keys have no defaults.
+pub(super) const COMPLETE: [&str; 4] = ["env", "environment", "labels", "secrets"];
+
 /// One setting with both of its values. An absent value is null.
 pub(super) struct Difference<'a> {
     /// Such as `container.portMappings[0].containerPort`.
@@ -16,12 +19,18 @@ impl Difference<'_> {
     /// As in `image shop:v2 to shop:v3`, if the setting is the name of the image.
     pub fn of_image(&self) -> Option<String> {
         let is_image = ["container.docker.image", "container.image"].contains(&&*self.path);
+        let is_image = is_image || self.path.ends_with("].image.id");
         let (old, new) = (self.old.as_str()?, self.new.as_str()?);
         is_image.then(|| format!("image {} to {}", start(old, 200), start(new, 200)))
     }
 
     pub fn may_be_secret(&self) -> bool {
-        self.path.starts_with("env") || self.path.contains(".parameters")
+        let has = |part| self.path.contains(part);
+        // The containers of a pod have variables.
+        self.path.starts_with("env")
+            || self.path == "containers"
+            || has(".parameters")
+            || has(".environment")
     }
 }
 
@@ -44,8 +53,7 @@ pub(super) fn below<'a>(
         old: &old[key],
         new: &new[key],
     };
-    // Variables, labels and secrets have no defaults.
-    let is_complete = is_stored || ["env", "labels", "secrets"].contains(&key);
+    let is_complete = is_stored || COMPLETE.contains(&key);
     let mut found = Vec::new();
     descend(whole, is_complete, &mut found);
     found

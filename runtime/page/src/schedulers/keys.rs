@@ -1,6 +1,6 @@
 //! The keys of definitions, from the table in `keys.txt`, and their JSON schema.
 
-use super::{apps::REDUNDANT, jobs::STATUS};
+use super::{definitions::REDUNDANT, jobs::STATUS};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

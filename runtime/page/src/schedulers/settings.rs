@@ -54,6 +54,13 @@ fn volume(volume: &Value) -> String {
     }
 }
 
+/// A container of a pod, as in `web (nginx:1.27)`.
+fn member(one: &Value) -> String {
+    let runs = [&one["image"]["id"], &one["exec"]["command"]["shell"]];
+    let runs = joined(runs.into_iter().map(word), ": ");
+    format!("{} ({runs})", word(&one["name"]))
+}
+
 /// As in `canaries 1, deadlineSeconds 120`.
 fn keys(settings: &Value) -> String {
     let all = settings.as_object().into_iter().flatten();
@@ -88,10 +95,13 @@ impl AppDetail {
         ];
         let pairs = |key: &str| app[key].as_object().into_iter().flatten();
         let labels = pairs("labels").map(|(key, value)| format!("{key}={}", word(value)));
-        let variables = pairs("env").map(|(key, _)| key.clone());
+        let variables = pairs("env")
+            .chain(pairs("environment"))
+            .map(|(key, _)| key.clone());
         given([
             ("command", word(&app["cmd"])),
             ("image", word(&container["docker"]["image"])),
+            ("containers", each(&app["containers"], member)),
             ("service ports", joined(ports.into_iter(), ", ")),
             ("health checks", each(&app["healthChecks"], health_check)),
             ("rollout", keys(&app["rollout"])),
@@ -99,6 +109,10 @@ impl AppDetail {
             ("limits", keys(&app["resourceLimits"])),
             ("constraints", each(&app["constraints"], constraint)),
             ("volumes", each(&container["volumes"], volume)),
+            (
+                "shared volumes",
+                each(&app["volumes"], |one| word(&one["name"])),
+            ),
             ("starts after", each(&app["dependencies"], word)),
             ("labels", joined(labels, ", ")),
             ("variables", joined(variables, ", ")),

@@ -1,9 +1,8 @@
 //! What the versions of an app have changed, so that an operator can choose one to return to.
 
-use super::apps::{definition, path};
+use super::definitions::definition;
 use super::differences::{below, different_keys};
-use super::{AppDetail, Call, Connection, Stop};
-use crate::html::link::encoded;
+use super::{AppDetail, Connection, Stop, pods};
 use serde_json::Value;
 
 /// How many of the newest versions are read. Each costs a request.
@@ -17,9 +16,8 @@ pub(crate) fn describe_versions(to: &mut Connection<'_>, view: &mut AppDetail) -
     if view.versions.len() < 2 {
         return Ok(());
     }
-    let path = path("apps", &view.app.id);
     let calls = view.versions.iter().take(READ_MAX);
-    let calls = calls.map(|version| Call::get(format!("{path}/versions/{}", encoded(version))));
+    let calls = calls.map(|version| pods::version(&view.app.id, version, view.app.progress.pod));
     let replies = to.ask_all(calls.collect())?;
     // The scheduler may have removed the oldest version meanwhile.
     let read = replies.iter().map_while(|reply| reply.read().ok());

@@ -7,7 +7,7 @@
 use super::keys::Type;
 use crate::query::start;
 use serde_json::{Map, Number, Value};
-use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle};
+use serde_saphyr::granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -40,6 +40,15 @@ fn error(at: Marker, why: &str) -> String {
     format!("line {} column {}: {why}", at.line(), at.col() + 1)
 }
 
+/// The parser's words, and a probable cause that the user cannot see.
+fn cause(text: &str, why: &ScanError) -> String {
+    let before = text.lines().take(why.marker().line()).enumerate();
+    match before.filter(|(_, line)| line.contains('\u{a0}')).last() {
+        Some((index, _)) => format!("{}. Line {} has a no-break space", why.info(), index + 1),
+        None => why.info(),
+    }
+}
+
 /// One value for each document that is not empty.
 ///
 /// # Errors
@@ -70,7 +79,7 @@ impl<'a> Tree<'a> {
         let (mut nodes, mut documents) = (Vec::new(), Vec::new());
         let (mut open, mut anchors) = (Vec::<usize>::new(), BTreeMap::new());
         for event in Parser::new_from_str(text) {
-            let (event, span) = event.map_err(|why| error(*why.marker(), &why.info()))?;
+            let (event, span) = event.map_err(|why| error(*why.marker(), &cause(text, &why)))?;
             let (index, anchor, alias) = (nodes.len(), event.anchor_id(), event.alias_id());
             let is_text = event.tag().map(|tag| tag.is_yaml_core_schema_tag("str"));
             if is_text == Some(false) {
@@ -277,7 +286,11 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
     #[test]
     fn an_error_names_its_place() {
         let level = |n: usize| format!("k{}: &k{0} [{}]\n", n + 1, format!("*k{n}, ").repeat(9));
-        let bomb = format!("k0: &k0 x\n{}", (0..12).map(level).collect::<String>());
+        let bomb = format!(
+            "k0: &k0 {}\n{}",
+            "x".repeat(999),
+            String::from_iter((0..12).map(level))
+        );
         for (text, wanted) in [
             ("id: a\nmem: 512M", "line 2 column 6: 512M is invalid"),
             ("id: a\nmem: .inf", "line 2 column 6: .inf is invalid"),
@@ -287,6 +300,7 @@ environmentVariables: [{ name: N, value: 007 }, { name: M, value: null }]
             ("id: a\nid: b", "line 2 column 1: the key id is repeated"),
             ("id: a\ncmd: echo a: b", "line 2 column"),
             ("id: a\ncmd: ! test -f x", "line 2 column 6: tags"),
+            ("id:\u{a0}a\ncmd: b", "Line 1 has a no-break space"),
             ("id: *none", "line 1 column 5"),
             ("id: a\n<<: 1", "needs keys"),
             ("words", "expected keys"),

@@ -35,6 +35,13 @@ fn a_sleeping_app_is_saved_with_its_settings_and_is_not_suspended() {
 }
 
 #[test]
+fn an_empty_maximum_ends_the_scaling_by_load() {
+    let shown = encoded(&definition("admin").to_string());
+    let form = format!("definition={shown}&most=&was-most=4");
+    assert!(text(&send(Asked::post("/ui/define/app", &form)).0).contains("Removes autoscale,"));
+}
+
+#[test]
 fn a_preview_compares_a_rollout_in_either_spelling() {
     let mut app = definition("db");
     let rollout = app.as_object_mut().unwrap().remove("rollout").unwrap();

@@ -10,6 +10,7 @@ mod jepsen;
 mod marathon;
 mod masters;
 mod moves;
+mod outcomes;
 mod pages;
 mod rehearse;
 mod volumes;

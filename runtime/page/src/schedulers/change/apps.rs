@@ -3,10 +3,10 @@
 use super::{Change, NAMED, Plan, REPLACES, rollout, volumes};
 use crate::answer::Refusal;
 use crate::html as h;
-use crate::schedulers::apps::{
-    absolute, definition, definition_at, found, lift_labels, path, unknown,
-};
-use crate::schedulers::deployments::{Action, Actions};
+use crate::schedulers::apps::{absolute, definition_at, found, path, unknown};
+use crate::schedulers::definitions::{definition, lift_labels};
+use crate::schedulers::deployments::{Action, Actions, DEPLOYMENTS};
+use crate::schedulers::pods::{as_app, instances_at, is_pod};
 use crate::schedulers::volumes::persistent;
 use crate::schedulers::{Call, Connection, Deployment, Reply, Stop, counted, with_query};
 use serde::Deserialize;
@@ -34,6 +34,9 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     let put = |path, body: &Value| Call::new("PUT", path, Some(body));
     let call = match change {
         Change::PutApp { definition } => put(format!("{own}?partialUpdate=false"), definition),
+        Change::PutPod { definition } => {
+            put(format!("{}?embed=tepui", path("pods", &id)), definition)
+        }
         Change::PutGroup { definition } => {
             // Relative ids in the body are resolved against the path, which has the id already.
             let mut group = definition.clone();
@@ -58,7 +61,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     };
     let [current, running, forced] = to.ask([
         Call::get(current),
-        Call::get("/v2/deployments".to_string()),
+        Call::get(DEPLOYMENTS.to_string()),
         Call {
             path: with_query(&with("true", "true").path, &[("embed", "tepui")]),
             ..call.clone()
@@ -66,7 +69,7 @@ pub(super) fn plan(change: &Change, to: &mut Connection<'_>, force: bool) -> Res
     ])?;
     let current = match change {
         Change::PutGroup { .. } => current.is_success().then(|| current.parse()).transpose()?,
-        Change::PutApp { .. } => found(current)?,
+        Change::PutApp { .. } | Change::PutPod { .. } => found(current)?,
         _ => Some(found(current)?.ok_or_else(|| unknown(&id))?),
     };
     let locks = locks(&id, forced, running)?;
@@ -103,12 +106,17 @@ fn say_effects(
         plan.say_all_differences(&old, &definition);
         reverted = Some(comparable(&Change::PutApp { definition }, Some(current)));
     }
-    let same = reverted.as_ref().unwrap_or(change);
+    let same = &match reverted.as_ref().unwrap_or(change) {
+        Change::PutApp { definition } | Change::PutPod { definition } => Change::PutApp {
+            definition: as_app(definition),
+        },
+        other => other.clone(),
+    };
     say_steps(plan, dry_run, same, current)?;
     let replaces = replaces(dry_run)?;
     match same {
         Change::PutApp { definition } if replaces => {
-            volumes::say_resizing(plan, &old, definition);
+            volumes::say_resizing(plan, &as_app(&old), definition);
             rollout::say_course(plan, &id, definition);
         }
         Change::Restart { .. } => rollout::say_course(plan, &id, &old),
@@ -127,15 +135,18 @@ fn say_effects(
 /// The change, with a definition that differs from `current` only where something changes.
 fn comparable(change: &Change, current: Option<&Value>) -> Change {
     let mut change = change.clone();
-    let (Change::PutApp { definition: new }, Some(current)) = (&mut change, current) else {
+    let (Change::PutApp { definition: new } | Change::PutPod { definition: new }, Some(current)) =
+        (&mut change, current)
+    else {
         return change;
     };
     lift_labels(new);
+    let old = definition(current.clone());
     for (outer, keys) in INNER_WITHOUT_DEFAULT {
         match new.get_mut(outer) {
             Some(given) if *given == json!({}) => *given = Value::Null,
             Some(Value::Object(given)) => {
-                for key in keys.iter().filter(|key| !current[outer][**key].is_null()) {
+                for key in keys.iter().filter(|key| !old[outer][**key].is_null()) {
                     given.entry(*key).or_insert(Value::Null);
                 }
             }
@@ -144,11 +155,21 @@ fn comparable(change: &Change, current: Option<&Value>) -> Change {
     }
     // The scheduler keeps the number that the load needs, unless the file has another one now.
     let defined = current["tepui"]["autoscale"]["definedInstances"].as_u64();
-    let given = new["instances"].as_u64().unwrap_or(1);
-    if new["autoscale"].is_object() && defined == Some(given) {
-        new["instances"] = current["instances"].clone();
+    let (at, scales) = (instances_at(new), new["autoscale"].is_object());
+    if scales && defined == new.pointer(at).map_or(Some(1), Value::as_u64) {
+        set_instances(new, &current["instances"]);
     }
     change
+}
+
+fn set_instances(definition: &mut Value, count: &Value) {
+    match is_pod(definition) {
+        true if definition["scaling"].is_object() => {
+            definition["scaling"]["instances"] = count.clone();
+        }
+        true => definition["scaling"] = json!({ "instances": count }),
+        false => definition["instances"] = count.clone(),
+    }
 }
 
 /// Whether a dry run replaces instances.
@@ -186,6 +207,8 @@ fn locks(id: &str, dry_run: &Reply, running: &Reply) -> Result<Vec<Deployment>, 
 fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> Plan {
     let what = match change {
         Change::PutGroup { .. } => format!("group {id}"),
+        Change::PutPod { .. } => format!("pod {id}"),
+        _ if current.is_some_and(|one| one["tepui"]["pod"] == true) => format!("pod {id}"),
         _ => format!("app {id}"),
     };
     let Some(current) = current else {
@@ -209,7 +232,7 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
     };
     let mut plan = Plan::new(words, &what, call);
     match change {
-        Change::PutApp { definition: new } => {
+        Change::PutApp { definition: new } | Change::PutPod { definition: new } => {
             let mut old = definition(current.clone());
             // A file can use the spellings that `definition` removes.
             for key in ["uris", "ports", "container"]
@@ -219,8 +242,8 @@ fn describe(change: &Change, id: &str, current: Option<&Value>, call: Call) -> P
                 old[key] = current[key].clone();
             }
             // Only a number that is neither the defined one nor the current one is a change.
-            if new["instances"] == current["instances"] {
-                old["instances"] = current["instances"].clone();
+            if old["autoscale"].is_object() && as_app(new)["instances"] == current["instances"] {
+                set_instances(&mut old, &current["instances"]);
             }
             plan.say(REPLACES);
             plan.say_differences(&old, new);
@@ -286,7 +309,9 @@ fn say_steps(plan: &mut Plan, reply: &Reply, change: &Change, current: &Value) -
         let more = effects.drain(NAMED..).count();
         effects.push(format!("And {more} more of such changes."));
     }
-    if effects.is_empty() {
+    // Where the load has chosen another number than the defined one, a scaling has no steps.
+    let rescales = matches!(change, Change::Scale { .. }) && before != after;
+    if effects.is_empty() && !rescales {
         effects.push("No instance starts or ends.".to_string());
     }
     plan.planned.preview.effects.extend(effects);
@@ -328,7 +353,10 @@ fn of_deployment(change: &Change, to: &mut Connection<'_>) -> Result<Plan, Stop>
     let id = change.name();
     let own = format!("/v2/deployments/{}", crate::html::link::encoded(id));
     let delete = |query: &str| Call::new("DELETE", format!("{own}{query}"), None);
-    let [current, dry_run] = to.ask([Call::get(own.clone()), delete("?dryRun=true")])?;
+    let [current, dry_run] = to.ask([
+        Call::get(format!("{own}?embed=tepui")),
+        delete("?dryRun=true"),
+    ])?;
     let current: Deployment = current.read()?;
     let what = current.subject();
     if matches!(change, Change::Cancel { .. }) {

@@ -23,12 +23,14 @@ pub(super) fn of_app(
         }
         Change::Restart { .. } => (vec!["--restart".into(), id.clone()], current, None),
         Change::PutApp { definition } => (vec!["FILE".into()], definition, None),
-        Change::PutGroup { .. } => return rehearse(plan, to, vec!["FILE".into()]),
+        Change::PutGroup { .. } | Change::PutPod { .. } => {
+            return rehearse(plan, to, vec!["FILE".into()]);
+        }
         _ => return,
     };
     rehearse(plan, to, arguments);
-    // The arithmetic cannot place persistent volumes.
-    if !persistent(app).is_empty() {
+    // The arithmetic cannot place persistent volumes, and takes each task for an instance.
+    if !persistent(app).is_empty() || app["tepui"]["pod"] == true {
         return;
     }
     let count = count.or(app["instances"].as_u64()).unwrap_or(1);

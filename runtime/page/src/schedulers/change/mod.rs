@@ -8,7 +8,7 @@ mod rollout;
 mod volumes;
 
 use super::apps::absolute;
-use super::differences::{Difference, below, different_keys, is_within};
+use super::differences::{COMPLETE, Difference, below, different_keys, is_within};
 use super::keys::Type;
 use super::{Api, Call, Connection, Stop};
 use crate::act::Preview;
@@ -23,7 +23,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 const NAMED: usize = 10;
 
 /// Settings that are absent unless a definition has them.
-const WITHOUT_DEFAULT: [&str; 15] = [
+const WITHOUT_DEFAULT: [&str; 17] = [
     "args",
     "autoscale",
     "check",
@@ -32,6 +32,7 @@ const WITHOUT_DEFAULT: [&str; 15] = [
     "container",
     "dependencies",
     "env",
+    "environment",
     "environmentVariables",
     "fetch",
     "healthChecks",
@@ -39,6 +40,7 @@ const WITHOUT_DEFAULT: [&str; 15] = [
     "resourceLimits",
     "rollout",
     "secrets",
+    "volumes",
 ];
 
 const REPLACES: &str = "It exists already. Its whole definition is replaced, and settings that are \
@@ -351,7 +353,7 @@ impl Plan {
             // The scheduler stores `uris` as `fetch`.
             (_, Value::Null) if *key == "fetch" && !new["uris"].is_null() => false,
             (before, Value::Null) => WITHOUT_DEFAULT.contains(&key.as_str()) && !before.is_null(),
-            (Value::Object(_), _) if ["env", "labels", "secrets"].contains(&key.as_str()) => true,
+            (Value::Object(_), _) if COMPLETE.contains(&key.as_str()) => true,
             (before, after) => *key != "id" && !is_within(after, before),
         };
         let keys = different_keys(old, new).into_iter().filter(is_changed);
@@ -391,13 +393,19 @@ impl Plan {
         replies.iter().try_for_each(|reply| reply.check())?;
         // Several changes are answered without a body.
         let body: Value = replies[0].parse().unwrap_or_default();
-        let text = |key: &str| body[key].as_str().map(str::to_string);
+        // The answer for a pod is the pod.
+        let text = |key: &str| {
+            body["tepui"][key]
+                .as_str()
+                .or(body[key].as_str())
+                .map(str::to_string)
+        };
         let deployment = text("deploymentId");
         let first = body["deployments"][0]["id"].as_str().map(str::to_string);
         Ok(Done {
             done,
-            deployment: deployment.or(first).or(self.continued.deployment),
-            version: text("version").or(self.continued.version),
+            deployment: self.continued.deployment.or(deployment).or(first),
+            version: self.continued.version.or(text("version")),
             apps: self.apps,
             run: body.get("due").map_or(Value::Null, |_| body["id"].clone()),
         })

@@ -138,6 +138,12 @@ impl Field {
             // The other settings of a health check, or of an image, mean nothing without these.
             ("health", true) => set(definition, &["healthChecks", "0"], Value::Null),
             ("image", true) => set(definition, &path[..path.len() - 1], Value::Null),
+            // The same holds for what the scheduler has added to `autoscale` and `rollout`.
+            ("most", true) => set(definition, &["autoscale"], Value::Null),
+            ("fewest", _) if text != "0" => {
+                set(definition, &["autoscale", "sleepAfterSeconds"], Value::Null)
+            }
+            ("deadline", true) => set(definition, &["rollout", "autoRevert"], Value::Null),
             ("image", false) if definition["container"]["type"].is_null() => {
                 set(definition, &["container", "type"], json!("DOCKER"));
             }

@@ -6,11 +6,13 @@ use super::field::Kind::{
 use super::field::{Field, Kind};
 use crate::schedulers::Api;
 
-pub fn of(api: Api) -> &'static [Field] {
-    match api {
-        Api::Marathon => APP,
-        Api::Chronos => JOB,
-    }
+pub fn of(api: Api, is_pod: bool) -> impl Iterator<Item = &'static Field> {
+    let parts: [&[Field]; 2] = match api {
+        Api::Marathon if is_pod => [POD, CHANGES],
+        Api::Marathon => [APP, CHANGES],
+        Api::Chronos => [JOB, &[]],
+    };
+    parts.into_iter().flatten()
 }
 
 const fn field([name, label, hint]: [&'static str; 3], pointer: &'static str, kind: Kind) -> Field {
@@ -131,7 +133,34 @@ const APP: &[Field] = &[
         Number,
     ),
     field(
-        ["deadline", "Upgrade fails after, s", "never"],
+        ["cpus-limit", "Limit of CPUs", "as requested"],
+        "/resourceLimits/cpus",
+        Number,
+    ),
+    field(
+        ["mem-limit", "Limit of memory, MiB", "as requested"],
+        "/resourceLimits/mem",
+        Number,
+    ),
+];
+
+/// Its containers are only in the JSON.
+const POD: &[Field] = &[
+    field(["id", "Id", "e.g. /shop/web"], "/id", Text),
+    field(
+        ["instances", "Instances", "1"],
+        "/scaling/instances",
+        Number,
+    ),
+    field(["user", "User", "e.g. nobody"], "/user", Text),
+    field(["env", "Environment", "NAME=value"], "/environment", Map),
+    field(["labels", "Labels", "e.g. team=shop"], "/labels", Map),
+];
+
+/// Apps and pods have these.
+const CHANGES: &[Field] = &[
+    field(
+        ["deadline", "Deadline, s", "never"],
         "/rollout/deadlineSeconds",
         Number,
     ),
@@ -159,16 +188,6 @@ const APP: &[Field] = &[
     field(
         ["rate", "Wanted requests a second", "e.g. 50"],
         "/autoscale/requestsPerSecond",
-        Number,
-    ),
-    field(
-        ["cpus-limit", "Limit of CPUs", "as requested"],
-        "/resourceLimits/cpus",
-        Number,
-    ),
-    field(
-        ["mem-limit", "Limit of memory, MiB", "as requested"],
-        "/resourceLimits/mem",
         Number,
     ),
 ];

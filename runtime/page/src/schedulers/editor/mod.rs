@@ -10,6 +10,7 @@ mod volumes;
 pub use field::Field;
 
 use super::Api;
+use super::pods::is_pod;
 use crate::answer::Parameters;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -56,7 +57,9 @@ pub(super) fn is_empty(value: &Value) -> bool {
 fn in_order(api: Api, definition: &Value) -> String {
     let place = |key: &str| {
         let is_own = |field: &Field| field.pointer.split('/').nth(1) == Some(key);
-        forms::of(api).iter().position(is_own).unwrap_or(usize::MAX)
+        forms::of(api, is_pod(definition))
+            .position(is_own)
+            .unwrap_or(usize::MAX)
     };
     let mut keys: Vec<_> = definition.as_object().into_iter().flatten().collect();
     keys.sort_by_cached_key(|(key, _)| place(key));
@@ -77,7 +80,7 @@ impl Editor {
     }
 
     pub fn of(api: Api, definition: Value) -> Editor {
-        let fields = forms::of(api).iter().map(|field| Filled {
+        let fields = forms::of(api, is_pod(&definition)).map(|field| Filled {
             field,
             value: field.read(&definition),
             was: field.read(&definition),
@@ -93,12 +96,18 @@ impl Editor {
     pub fn sent(api: Api, form: &Parameters) -> Editor {
         // Browsers send the ends of lines as CR LF.
         let text = |name: &str| form.get(name).replace("\r\n", "\n");
-        let fields = forms::of(api).iter().map(|field| Filled {
-            field,
-            value: text(field.name),
-            was: text(&format!("was-{}", field.name)),
-        });
-        let error = match serde_json::from_str(form.get("definition")) {
+        let parsed = serde_json::from_str(form.get("definition"));
+        // The form of a pod stays while its JSON has a mistake.
+        let has_containers = |_| form.get("definition").contains("\"containers\"");
+        let fields =
+            forms::of(api, parsed.as_ref().map_or_else(has_containers, is_pod)).map(|field| {
+                Filled {
+                    field,
+                    value: text(field.name),
+                    was: text(&format!("was-{}", field.name)),
+                }
+            });
+        let error = match parsed {
             Ok(mut definition @ Value::Object(_)) => {
                 for changed in fields.filter(|one| one.value != one.was) {
                     changed.field.write(&mut definition, &changed.value);

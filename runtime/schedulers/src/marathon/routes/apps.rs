@@ -5,6 +5,7 @@ use super::rights::sees;
 use crate::marathon::error::Error;
 use crate::marathon::read::{self, Problems};
 use crate::marathon::request::{Embed, Query, Selector};
+use crate::marathon::write::adaptive::has_setback;
 use crate::marathon::write::hints::Advice;
 use crate::marathon::write::status::Context;
 use crate::marathon::write::{self, Timestamp};
@@ -71,8 +72,11 @@ pub async fn list(call: &Call, group: &str, key: &'static str) -> Answer {
             apps.retain(|view| {
                 let own = context.status(view);
                 *counts.entry(own).or_default() += 1;
-                // There are six statuses. The bound limits the work for a very long parameter.
-                let has = |words: &String| words.split(',').take(6).any(|word| word == own);
+                // There are seven words. The bound limits the work for a very long parameter.
+                let has = |words: &String| {
+                    let mut words = words.split(',').take(7);
+                    words.any(|word| word == own || word == "setback" && has_setback(view))
+                };
                 status.as_ref().is_none_or(has)
             });
         }

@@ -79,6 +79,7 @@ pub fn status(
     let share = |milli: u64| Number((milli as f64 / cpus * 100.0).round() / 100.0);
     json.object("autoscale", |json| {
         json.put("instances", view.instances);
+        json.put("definedInstances", view.definition.app.instances);
         json.put("sleeping", load.is_sleeping);
         json.put("cpu", load.cpu_milli.map(share));
         let rate = load.rate_milli.map(|milli| Number(milli as f64 / 1000.0));
@@ -120,5 +121,16 @@ fn setback(json: &mut Object<'_>, view: &AppView, last: &Setback) {
         "successorId",
         last.successor.as_ref().map(DeploymentId::as_str),
     );
-    json.put("isCurrent", view.definition.version <= last.settled);
+    json.put("isCurrent", is_current(view, last));
+}
+
+fn is_current(view: &AppView, last: &Setback) -> bool {
+    view.definition.version <= last.settled
+}
+
+/// Whether the app's last deployment has failed, and the app was not changed since.
+pub fn has_setback(view: &AppView) -> bool {
+    view.setback.iter().any(|last| {
+        is_current(view, last) && matches!(last.outcome, Outcome::Failed | Outcome::Reverted(_))
+    })
 }

@@ -1,0 +1,67 @@
+//! Pods. With `embed=tepui`, the scheduler reports one as an app, with another definition.
+
+use super::apps::path;
+use super::{Call, keys::Type};
+use crate::html::link::encoded;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// One container of a pod's instance. Its output and its files belong to its own task.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Container {
+    pub name: String,
+    #[serde(alias = "taskId")]
+    pub task_id: String,
+    /// Mesos' name, such as `TASK_RUNNING`.
+    pub state: String,
+    pub healthy: Option<bool>,
+    pub message: Option<String>,
+}
+
+impl Container {
+    /// State and health in one word.
+    #[must_use]
+    pub fn status(&self) -> String {
+        super::apps::status(&self.state, self.healthy)
+    }
+}
+
+pub(crate) fn is_pod(definition: &Value) -> bool {
+    Type::of_definition(|key| key == "id" || definition.get(key).is_some()) == Type("pod")
+}
+
+/// The request for a version of an app or a pod.
+pub(super) fn version(id: &str, version: &str, is_pod: bool) -> Call {
+    Call::get(match is_pod {
+        true => format!("{}::versions/{}", path("pods", id), encoded(version)),
+        false => format!("{}/versions/{}", path("apps", id), encoded(version)),
+    })
+}
+
+/// The JSON pointer of the number of instances.
+pub(super) fn instances_at(definition: &Value) -> &'static str {
+    match is_pod(definition) {
+        true => "/scaling/instances",
+        false => "/instances",
+    }
+}
+
+/// The settings that a preview computes with, under the keys of an app.
+pub(super) fn as_app(definition: &Value) -> Value {
+    if !is_pod(definition) {
+        return definition.clone();
+    }
+    let sum = |key: &str, of_executor: f64| {
+        let containers = definition["containers"].as_array().into_iter().flatten();
+        let each = containers.filter_map(|one| one["resources"][key].as_f64());
+        let executor = definition["executorResources"][key].as_f64();
+        each.sum::<f64>() + executor.unwrap_or(of_executor)
+    };
+    json!({
+        "cpus": sum("cpus", 0.1), "mem": sum("mem", 32.0), "disk": sum("disk", 10.0),
+        "instances": definition["scaling"]["instances"],
+        "upgradeStrategy": definition["scheduling"]["upgrade"],
+        "rollout": definition["rollout"], "volumes": definition["volumes"],
+    })
+}

@@ -1,0 +1,77 @@
+//! What `tepui run` reports to a pipeline, and pods in the commands.
+
+use super::pages::{file, run, says};
+use crate::support::cluster::Cluster;
+use crate::support::until;
+use serde_json::json;
+
+#[test]
+fn a_broken_version_returns_and_a_good_one_is_promoted() {
+    let site = Cluster::start(1, 1);
+    let (master, service) = (&site.masters[0].api, site.service(&[]));
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let path = site.path("web.yaml");
+    let deploy = |settings: &str| {
+        let text = format!("id: web\ncmd: sleep 600\ninstances: 2\nmem: 32\n{settings}");
+        std::fs::write(&path, text).unwrap();
+        let (code, _, errors) = run(&site, &["run", path.to_str().unwrap(), "--yes"]);
+        (code, errors)
+    };
+    let app = || service.api.get("/v2/apps/web").json()["app"].take();
+    assert_eq!(deploy("cpus: 0.1\nenv: {V: 1.10}").0, 0);
+
+    // No agent has so many CPUs.
+    let (code, errors) = deploy("cpus: 640\nrollout: {deadlineSeconds: 1}");
+    assert!(code == 6 && errors.contains("reverted"), "{code}: {errors}");
+    assert_eq!(app()["env"]["V"], "1.10");
+    let status = says(&site, &["status"]);
+    assert!(status.contains("deployment of /web failed"), "{status}");
+
+    let (code, errors) = deploy("cpus: 0.2\nrollout: {canaries: 1}");
+    assert!(
+        code == 0 && errors.contains("tepui promote /web"),
+        "{errors}"
+    );
+    says(&site, &["pause", "web", "--yes"]);
+    assert!(says(&site, &["apps"]).contains("paused"));
+    says(&site, &["resume", "web", "--yes"]);
+    assert_eq!(app()["tasksRunning"], 3);
+    let (code, _, errors) = run(&site, &["promote", "web", "--yes"]);
+    assert!(
+        code == 0 && errors.contains("Done. /web: 2 of 2"),
+        "{errors}"
+    );
+    assert!(!says(&site, &["status"]).contains("deployment of /web"));
+}
+
+#[test]
+fn a_pod_is_changed_by_the_commands_of_apps() {
+    let site = Cluster::start(1, 1);
+    let (master, service) = (&site.masters[0].api, site.service(&[]));
+    master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let member = |name: &str| {
+        let command = json!({ "shell": format!("echo from-{name}; sleep 600") });
+        let resources = json!({ "cpus": 0.1, "mem": 32 });
+        json!({ "name": name, "exec": { "command": command }, "resources": resources })
+    };
+    let pod = json!({ "id": "shop/pair", "containers": [member("a"), member("b")] });
+    assert!(says(&site, &["run", &file(&site, &pod)]).contains("Created pod /shop/pair"));
+    assert!(says(&site, &["apps", "shop/pair"]).contains("a running, b running"));
+    until("both containers have written", || {
+        let logs = run(&site, &["logs", "/shop/pair"]).1;
+        (logs.contains("from-a") && logs.contains("from-b")).then_some(())
+    });
+
+    // What the editor shows can be sent back, and then replaces no task.
+    let shown = || master.get("/tepui/v1/apps/shop%2Fpair").json()["definition"].take();
+    let (_, same, warnings) = run(&site, &["run", &file(&site, &shown()), "--dry-run"]);
+    assert!(same.contains("No instance starts or ends"), "{same}");
+    assert_eq!(warnings, "");
+
+    says(&site, &["scale", "shop/pair", "2", "--yes"]);
+    assert!(says(&site, &["why", "shop/pair"]).contains("Pod /shop/pair is running: 2 of 2"));
+    let back = says(&site, &["rollback", "shop/pair", "--dry-run"]);
+    assert!(back.contains("scaling.instances from 2 to 1"), "{back}");
+    says(&site, &["destroy", "shop/pair", "--yes"]);
+    service.api.get("/v2/pods/shop/pair").expect(404);
+}
