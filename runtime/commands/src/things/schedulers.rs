@@ -397,7 +397,10 @@ pub fn why(session: &mut Session<'_, '_>, name: &str, json: bool) -> Result<bool
         let (rollout, load) = (app.progress.rollout, app.progress.autoscale);
         sentences.extend(rollout.map(|one| format!("Upgrade: {}.", one.text())));
         sentences.extend(load.map(|one| format!("It scales by load: {}", one.text())));
-        let setback = app.progress.setback.filter(|last| last.is_current);
+        // The scheduler's own sentence is about the setback, unless the app has another problem.
+        let is_said = |reason: &String| sentences.iter().any(|one| one.contains(reason.as_str()));
+        let setback = app.progress.setback;
+        let setback = setback.filter(|last| last.is_current && !last.reason.iter().any(is_said));
         sentences.extend(setback.map(|last| {
             let at = day_clock(last.at, now);
             format!("At {at} UTC, its last deployment {}", last.text())

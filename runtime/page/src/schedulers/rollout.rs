@@ -104,7 +104,11 @@ impl Setback {
             _ => "failed".to_string(),
         };
         match self.reason.as_deref().filter(|_| self.is_failure()) {
-            Some(reason) => format!("{what}: {}", ended(reason)),
+            Some(reason) => {
+                // The scheduler's sentence begins with what `what` has said already.
+                let reason = reason.trim_start_matches("The deployment failed in ");
+                format!("{what}: {}", ended(reason))
+            }
             None => ended(&what),
         }
     }

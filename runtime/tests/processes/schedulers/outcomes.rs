@@ -8,7 +8,9 @@ use serde_json::json;
 #[test]
 fn a_broken_version_returns_and_a_good_one_is_promoted() {
     let site = Cluster::start(1, 1);
-    let (master, service) = (&site.masters[0].api, site.service(&[]));
+    // A deadline must be longer than the time after which a task serves.
+    let service = site.service(&["--task_min_uptime=200"]);
+    let master = &site.masters[0].api;
     master.until("/tepui/v1/apps", "the scheduler is found", |_| true);
     let path = site.path("web.yaml");
     let deploy = |settings: &str| {

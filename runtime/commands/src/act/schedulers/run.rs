@@ -63,7 +63,7 @@ fn run_file(session: &mut Session<'_, '_>, file: &Path, flags: &Flags) -> Result
     let changes = read(file)?.into_iter().map(|one| with_user(one, flags));
     let changes: Vec<Change> = changes.collect();
     let common = Common {
-        source: Some(file.display().to_string()),
+        source: (file != "-").then(|| file.display().to_string()),
         ..flags.common.clone()
     };
     // A mistake in a later definition must not leave half of the file deployed.
