@@ -19,7 +19,7 @@ fn app(id: &str, cpus: u32, instances: u32) -> Value {
 
 /// How many tasks of an app each agent has, the fewest first.
 fn spread(api: &Api, app: &str) -> Vec<usize> {
-    let mut tasks = api.get(&format!("/v2/apps/{app}")).json()["app"]["tasks"].take();
+    let mut tasks = api.get(&format!("/v2/apps/{app}?embed=tepui")).json()["app"]["tasks"].take();
     let tasks = tasks.as_array_mut().unwrap();
     tasks.sort_by_key(|task| task["slaveId"].to_string());
     let each = tasks.chunk_by(|one, other| one["slaveId"] == other["slaveId"]);
@@ -91,4 +91,27 @@ fn tasks_move_without_a_gap() {
         one["app"]["tasksRunning"] == 1
     });
     assert!(says(&site, &["rebalance", "--for=large"]).contains("does not wait"));
+}
+
+#[test]
+fn the_containers_of_a_pod_move_together() {
+    let mut site = Cluster::start(1, 0);
+    add_agent(&mut site);
+    let service = site.service(&["--task_min_uptime=0", "--task_drain_time=0"]);
+    let (api, first) = (&service.api, site.agent_id());
+    (site.masters[0].api).until("/tepui/v1/apps", "the scheduler is found", |_| true);
+    let containers = ["one", "two"].map(|name| {
+        let exec = json!({ "command": { "shell": "sleep 600" } });
+        json!({ "name": name, "resources": { "cpus": 0.5, "mem": 32 }, "exec": exec })
+    });
+    let scaling = json!({ "kind": "fixed", "instances": 2 });
+    let pod = json!({ "id": "/pod", "containers": containers, "scaling": scaling });
+    says(&site, &["run", &file(&site, &pod)]);
+    add_agent(&mut site);
+    assert!(says(&site, &["rebalance", "--yes"]).starts_with("Moved 1 task "));
+    assert_eq!(spread(api, "pod"), [1, 1]);
+    let preview = says(&site, &["drain", &first, "--start-first", "--dry-run"]);
+    assert!(preview.contains("then ended: 1 task (/pod)"), "{preview}");
+    says(&site, &["drain", &first, "--start-first", "--yes"]);
+    assert_eq!(spread(api, "pod"), [2]);
 }

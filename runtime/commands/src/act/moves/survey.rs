@@ -41,6 +41,7 @@ pub struct Definition {
 pub struct Instance {
     pub id: String,
     pub slave_id: String,
+    local_volumes: Vec<Value>,
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -54,7 +55,9 @@ impl Definition {
     }
 
     pub fn has_volumes(&self) -> bool {
-        self.volumes().next().is_some()
+        // A pod lists its volumes elsewhere.
+        let is_bound = |task: &Instance| !task.local_volumes.is_empty();
+        self.volumes().next().is_some() || self.tasks.iter().any(is_bound)
     }
 
     /// Whether the scheduler can replace its tasks on other agents.
@@ -103,6 +106,31 @@ fn application((service, id): &AppKey) -> Arc<str> {
     format!("{service}\n{id}").into()
 }
 
+/// Makes one task of the containers of each instance of a pod. Their ids are `INSTANCE_NAME`, so
+/// they follow one another in the sorted list.
+fn join_containers(running: &mut Vec<Running>, is_instance: impl Fn(&str) -> bool) {
+    for name in running.iter_mut().map(|one| &mut one.task.name) {
+        if let Some(end) = name.rfind('_').filter(|end| is_instance(&name[..*end])) {
+            name.truncate(end);
+        }
+    }
+    running.dedup_by(|next, first| {
+        let is_same = next.task.name == first.task.name && next.machine == first.machine;
+        if !is_same || !is_instance(&first.task.name) {
+            return false;
+        }
+        let (sum, more) = (&mut first.task.shape, next.task.shape);
+        sum.cpu_milli += more.cpu_milli;
+        sum.memory_mib += more.memory_mib;
+        sum.disk_mib += more.disk_mib;
+        sum.ports += more.ports;
+        sum.gpus += more.gpus;
+        sum.gpu_milli = sum.gpu_milli.max(more.gpu_milli);
+        first.devices.0 |= next.devices.0;
+        true
+    });
+}
+
 #[derive(Debug)]
 pub struct Survey {
     pub snapshot: Snapshot,
@@ -146,6 +174,7 @@ impl Survey {
             let constraints = constraints.map_err(|why| failed(format!("{}: {why}", app.id)))?;
             snapshot.constraints.insert(application(key), constraints);
         }
+        join_containers(&mut snapshot.running, |id| by_task.contains_key(id));
         let owner = |running: &mut Running| {
             let key = *by_task.get(running.task.name.as_str())?;
             running.task.application = application(key);

@@ -77,7 +77,8 @@ impl<'c> Changer<'c, '_, '_> {
 
     /// Fails before any data is copied if the app is missing, or a deployment locks it.
     fn unlocked(&mut self, app: &str, steps: Steps) -> Result<u32, Failure> {
-        let found = &self.call("GET", &app_path(app), &Value::Null)?["app"];
+        let path = format!("{}?embed=tepui", app_path(app));
+        let found = &self.call("GET", &path, &Value::Null)?["app"];
         if !steps.force && found["deployments"][0].is_object() {
             return Err(failed(format!(
                 "{app} is being deployed: wait, or add --force"
