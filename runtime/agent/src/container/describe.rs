@@ -126,6 +126,7 @@ impl Containers {
             }
         }
         spec.is_process_1 = is_process_1(&spec);
+        isolation.shorten_filter(&mut spec);
         let common = Common {
             has_root,
             is_docker: false,

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tepui_isolation::cgroup::{Controller, Group, Groups, Limits};
 use tepui_isolation::launch::{Helper, ImagePlaces, Part, Support, host_support};
-use tepui_isolation::spec::{Capabilities, ContainerSpec, Namespace, Seccomp};
+use tepui_isolation::spec::{self, Capabilities, ContainerSpec, Namespace, Seccomp};
 
 /// One protection of a container. All are on by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,6 +121,8 @@ pub struct Isolation {
     seccomp: Option<Seccomp>,
     /// The filter for containers with images.
     image_seccomp: Option<Seccomp>,
+    /// What `seccomp` does to programs without capabilities, in a shorter form.
+    plain_seccomp: Option<Seccomp>,
     options: Options,
     /// The isolators that are off, each with the reason.
     missing: BTreeMap<Isolator, String>,
@@ -154,6 +156,7 @@ impl Isolation {
             image_seccomp: seccomp
                 .as_ref()
                 .and_then(|_| Seccomp::docker_default(Some(Capabilities::docker())).ok()),
+            plain_seccomp: Seccomp::docker_default(Capabilities::named([], None).ok()).ok(),
             seccomp,
             options,
             missing,
@@ -226,6 +229,15 @@ impl Isolation {
 
     pub(super) fn image_filter(&self) -> Option<Seccomp> {
         self.image_seccomp.clone()
+    }
+
+    /// Chooses the form of the usual filter that the kernel compiles faster, if that fits.
+    pub(super) fn shorten_filter(&self, spec: &mut ContainerSpec) {
+        let is_plain = matches!(&spec.user, spec::User::Ids(ids) if ids.uid != 0);
+        let is_usual = spec.seccomp.is_some() && spec.seccomp == self.seccomp;
+        if is_plain && is_usual && spec.capabilities.is_none() && self.plain_seccomp.is_some() {
+            spec.seccomp.clone_from(&self.plain_seccomp);
+        }
     }
 
     /// The files of devices that images lack.

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub(super) mod abi;
+mod shorten;
 #[cfg(test)]
 mod tests;
 
@@ -198,7 +199,8 @@ impl Rules {
         u16::try_from(index + 1).map_err(|_| String::from("the Seccomp profile is too long"))
     }
 
-    pub(super) fn compile(&self) -> Result<Seccomp, String> {
+    /// The filter, with an answer at the end of each branch.
+    fn search(&self) -> BpfProgram {
         let mut program = vec![instruction(LOAD, ARCHITECTURE)];
         for table in &self.tables {
             let tree = tree(&table.ranges(&self.default), &self.default);
@@ -209,6 +211,11 @@ impl Rules {
             program.extend(tree);
         }
         program.push(instruction(RETURN, SeccompAction::KillProcess.into()));
+        program
+    }
+
+    pub(super) fn compile(&self) -> Result<Seccomp, String> {
+        let program = shorten::share_answers(&self.search());
         if program.len() > INSTRUCTIONS_MAX {
             let count = program.len();
             return Err(format!(

@@ -264,6 +264,40 @@ fn what_a_profile_refuses_stays_refused_in_other_forms() {
 }
 
 #[test]
+fn a_shortened_filter_gives_the_same_answers() {
+    let admin = Scope {
+        with: 1,
+        without: 0,
+    };
+    // With many different answers, some are too far away to be shared.
+    for kinds in [2, 7, 90] {
+        let mut rules = Rules::new(&[X86_64, X86], SeccompAction::Errno(1), None);
+        for (place, name) in (0_u32..).zip(X86_64.calls().into_keys()) {
+            let scope = if place % 5 == 0 { admin } else { Scope::ANY };
+            let seven = [Condition::first(SeccompCmpOp::Eq, 7)];
+            let conditions = if place % 11 == 0 { &seven[..] } else { &[] };
+            let action = SeccompAction::Errno(place % kinds);
+            rules.add(name, scope, &action, conditions).unwrap();
+        }
+        let short = rules.compile().unwrap();
+        let long = Seccomp {
+            program: rules.search().iter().map(pack).collect(),
+            ..short.clone()
+        };
+        assert!(short.program.len() < long.program.len());
+        for (capabilities, argument) in [(0, 0), (0, 7), (1, 0), (1, 7)] {
+            let both = [&short, &long].map(|filter| filter.fit(capabilities));
+            for abi in [X86_64, X86, ARM] {
+                for number in (0..600).chain([X32]) {
+                    let answer = |filter: &BpfProgram| run(filter, &abi, number, &[argument]);
+                    assert_eq!(answer(&both[0]), answer(&both[1]), "{abi:?} {number}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn instructions_survive_the_record() {
     let jump = sock_filter {
         jt: 3,

@@ -1,0 +1,59 @@
+//! Shortens a filter. The kernel compiles it to machine code for each container, at a cost that
+//! grows with its length.
+
+use super::{JUMP, RETURN};
+use seccompiler::{BpfProgram, sock_filter};
+use std::collections::BTreeMap;
+
+/// The bits of an instruction's code that tell its class.
+const CLASS: u16 = 0x07;
+
+fn is_conditional(one: &sock_filter) -> bool {
+    one.code & CLASS == JUMP && one.code != JUMP
+}
+
+/// The same filter, in which the branches with the same answer end at the same instruction.
+pub(super) fn share_answers(program: &[sock_filter]) -> BpfProgram {
+    let mut longest_jump_to = vec![0; program.len()];
+    for (place, one) in program.iter().enumerate() {
+        let lengths = [one.jt, one.jf].map(usize::from);
+        for length in lengths.into_iter().filter(|_| is_conditional(one)) {
+            let longest = &mut longest_jump_to[place + 1 + length];
+            *longest = length.max(*longest);
+        }
+    }
+    // Jumps only lead forward, so the result is built from its end. Places in it count from there.
+    let (mut result, mut moved_to) = (BpfProgram::new(), vec![0; program.len()]);
+    let mut answers = BTreeMap::new();
+    for (place, one) in program.iter().enumerate().rev() {
+        let next = result.len();
+        if one.code == RETURN {
+            // Any other instruction may continue with this one, also a gate.
+            let before = program[..place].last();
+            let is_only_jumped_to =
+                before.is_some_and(|before| before.code == RETURN || is_conditional(before));
+            let reaches = |same: &&usize| {
+                longest_jump_to[place] + (next - 1 - **same) <= usize::from(u8::MAX)
+            };
+            if let Some(same) = answers.get(&one.k).filter(reaches)
+                && is_only_jumped_to
+            {
+                moved_to[place] = *same;
+                continue;
+            }
+            answers.insert(one.k, next);
+        }
+        let jump = |length: usize| next - 1 - moved_to[place + 1 + length];
+        let short = |length: u8| u8::try_from(jump(length.into())).expect("it was checked above");
+        let mut one = one.clone();
+        if is_conditional(&one) {
+            (one.jt, one.jf) = (short(one.jt), short(one.jf));
+        } else if one.code == JUMP {
+            one.k = u32::try_from(jump(one.k as usize)).expect("a filter is short");
+        }
+        moved_to[place] = next;
+        result.push(one);
+    }
+    result.reverse();
+    result
+}
