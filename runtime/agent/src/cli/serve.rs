@@ -12,6 +12,7 @@ use crate::http;
 use crate::node::agent::forward_reports;
 use crate::node::executor::{Resumed, resume_all};
 use crate::node::history::{AgentHistory, SharedHistory};
+use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
@@ -88,7 +89,17 @@ pub(super) async fn serve(flags: &Flags, info: AgentInfo) -> Result<ExitCode, Fa
     let accepting = tokio::spawn(accept_all(listener, frames, served));
     tracing::info!(ip = %flags.listen.ip, port = flags.port, "agent serves");
     tepui_base::cli::notify::ready();
-    let ended = run_until_told(&mut signals, &node, node_loop.run(clock, inputs, progress)).await;
+    // As a task, the loop shares a thread with the connections and executors that wake it.
+    let running = tokio::spawn(async move {
+        let running = node_loop.run(clock, inputs, progress);
+        (
+            run_until_told(&mut signals, &node, running).await,
+            node_loop,
+        )
+    });
+    let (ended, _node_loop) = running
+        .await
+        .unwrap_or_else(|error| resume_unwind(error.into_panic()));
     accepting.abort();
     finish(flags, &containers, ended).await
 }

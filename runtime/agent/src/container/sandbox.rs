@@ -200,6 +200,10 @@ impl WorkDir {
         create_private(&sandbox)?;
         let executor = runs.parent().ok_or(io::ErrorKind::InvalidInput)?;
         plain_folder::link(executor, launch.executor_id.as_str())?;
+        // Only an executor that has run before has a link to replace.
+        if symlink(launch.container_id.as_str(), runs.join("latest")).is_ok() {
+            return Ok(sandbox);
+        }
         let fresh = runs.join(format!(".latest-{}", launch.container_id.as_str()));
         match symlink(launch.container_id.as_str(), &fresh) {
             // An agent that ended before the next step has made the link.

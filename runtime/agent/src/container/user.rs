@@ -2,8 +2,12 @@
 
 use super::Containers;
 use nix::unistd::{Gid, Uid, chown, fchown, geteuid};
-use std::fs::File;
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 use tepui_core::model::CommandInfo;
 use tepui_isolation::spec::{self, Ids};
 
@@ -11,6 +15,45 @@ use tepui_isolation::spec::{self, Ids};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
     other: Option<Ids>,
+}
+
+/// How long an account that was looked up is used again. This only delays changes in a directory
+/// such as LDAP: those in [`ACCOUNT_FILES`] are noticed at once.
+const ACCOUNT_AGE_MAX: Duration = Duration::from_secs(1);
+
+const ACCOUNT_FILES: [&str; 2] = ["/etc/passwd", "/etc/group"];
+
+/// The most accounts that are kept.
+const ACCOUNTS_MAX: usize = 64;
+
+/// An account that was looked up.
+struct Recent {
+    user: spec::User,
+    at: Instant,
+    /// The inode, length and time of the last change of each of [`ACCOUNT_FILES`].
+    files: [Option<(u64, u64, i64, i64)>; 2],
+}
+
+/// As [`spec::User::of_host`], but once for many tasks that start together.
+fn look_up(name: &str) -> Result<spec::User, String> {
+    static RECENT: Mutex<BTreeMap<String, Recent>> = Mutex::new(BTreeMap::new());
+    let files = ACCOUNT_FILES.map(|path| {
+        let found = fs::metadata(path).ok()?;
+        Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
+    });
+    let at = Instant::now();
+    let mut recent = RECENT.lock();
+    recent.retain(|_, one| one.files == files && at.duration_since(one.at) < ACCOUNT_AGE_MAX);
+    if let Some(found) = recent.get(name) {
+        return Ok(found.user.clone());
+    }
+    // A slow directory must not delay the tasks of other users.
+    let user = MutexGuard::unlocked(&mut recent, || spec::User::of_host(name))?;
+    if recent.len() < ACCOUNTS_MAX {
+        let user = user.clone();
+        recent.insert(name.to_owned(), Recent { user, at, files });
+    }
+    Ok(user)
 }
 
 impl User {
@@ -25,7 +68,7 @@ impl User {
             return Ok(User::default());
         };
         Ok(User {
-            other: match spec::User::of_host(name)? {
+            other: match look_up(name)? {
                 spec::User::Ids(ids) => Some(ids),
                 spec::User::Unchanged | spec::User::OfImage(_) => None,
             },

@@ -1,8 +1,8 @@
 //! Reads and writes the kernel's control files. Errors name the file and the value.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Write};
 use std::path::Path;
 
 /// Writes `value` with one system call, as the kernel requires.
@@ -49,9 +49,17 @@ pub fn try_write(path: &Path, value: &str) -> io::Result<()> {
     file.write_all(value.as_bytes())
 }
 
+/// The text of a file.
+pub fn text(path: &Path) -> io::Result<String> {
+    // Control files report no length, so `fs::read_to_string` would read them in small steps.
+    let mut text = String::with_capacity(4_096);
+    File::open(path)?.take(u64::MAX).read_to_string(&mut text)?;
+    Ok(text)
+}
+
 /// The number in the file; `u64::MAX` for `max`. `None` if the file does not exist.
 pub fn number(path: &Path) -> Option<u64> {
-    let text = fs::read_to_string(path).ok()?;
+    let text = text(path).ok()?;
     match text.trim() {
         "max" => Some(u64::MAX),
         number => number.parse().ok(),
@@ -60,7 +68,7 @@ pub fn number(path: &Path) -> Option<u64> {
 
 /// The lines `NAME NUMBER` of the file. Empty if the file does not exist.
 pub fn numbers(path: &Path) -> BTreeMap<String, u64> {
-    fs::read_to_string(path)
+    text(path)
         .map(|text| parse_numbers(&text))
         .unwrap_or_default()
 }

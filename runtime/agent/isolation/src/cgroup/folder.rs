@@ -1,5 +1,6 @@
 //! One folder of a group: its part in one hierarchy.
 
+use super::files::text;
 use super::hierarchy::{Controller, Version};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -20,7 +21,7 @@ const INNER_MAX: usize = 100_000;
 
 /// The permissions for other users than the agent's: a container can read its own folders, and pass
 /// through those above them without listing other containers.
-const READABLE: u32 = 0o055;
+const READABLE: u32 = 0o755;
 const PASSABLE: u32 = 0o011;
 
 /// The part of a group that is in one hierarchy.
@@ -83,11 +84,11 @@ impl Folder {
             }
             fs::create_dir(&self.path).map_err(failed)?;
         }
-        permit(&self.path, READABLE);
+        make_readable(&self.path);
         if self.version == Version::Two {
             let leaf = self.path.join(LEAF);
             fs::create_dir(&leaf).map_err(failed)?;
-            permit(&leaf, READABLE);
+            make_readable(&leaf);
         }
         Ok(())
     }
@@ -97,7 +98,7 @@ impl Folder {
         match self.version {
             Version::One => !self.processes().is_empty(),
             Version::Two => {
-                let events = fs::read_to_string(self.path.join("cgroup.events"));
+                let events = text(&self.path.join("cgroup.events"));
                 events.is_ok_and(|events| events.lines().any(|line| line == "populated 1"))
             }
         }
@@ -150,6 +151,12 @@ pub fn make(path: &Path) -> io::Result<()> {
     }
     permit(path, PASSABLE);
     Ok(())
+}
+
+/// Sets the permissions of a folder that this process has just created.
+fn make_readable(path: &Path) {
+    // Its limits hold even if they cannot be read.
+    let _ = fs::set_permissions(path, fs::Permissions::from_mode(READABLE));
 }
 
 /// Adds permissions that the agent's umask has removed.

@@ -31,7 +31,10 @@ impl Group {
     /// have only one thread.
     #[must_use]
     pub fn procs_files(&self) -> Vec<PathBuf> {
-        let own = self.folders.iter().map(Folder::entry);
+        let mut own = Vec::from_iter(&self.folders);
+        // The first allocations in a new memory group are slow, so that is entered last.
+        own.sort_by_key(|folder| folder.version == Version::One && folder.has(Controller::Memory));
+        let own = own.into_iter().map(Folder::entry);
         own.chain(self.shared.iter().cloned()).collect()
     }
 

@@ -35,6 +35,9 @@ use trash::Trash;
 /// How often free space is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long to wait for more ended containers, so that the disk is not measured for each of them.
+const GATHER: Duration = Duration::from_millis(100);
+
 /// How many sandboxes are moved to the trash before the disk is measured again.
 const STEP_SANDBOXES: usize = 64;
 
@@ -134,6 +137,9 @@ impl Collector {
             match ended.recv_timeout(pause) {
                 Ok(sandbox) => {
                     self.queue.add(SystemTime::now(), sandbox);
+                    if !self.full {
+                        thread::sleep(pause.min(GATHER));
+                    }
                     for sandbox in ended.try_iter() {
                         self.queue.add(SystemTime::now(), sandbox);
                     }

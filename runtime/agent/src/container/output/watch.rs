@@ -218,6 +218,8 @@ impl Watcher {
                 let (length, is_same) = (found.len(), file.identity == Some(identity(&found)));
                 match &mut file.fine {
                     Some(fine) if is_same && fine.contains(&length) => *fine = length..=*fine.end(),
+                    // Many containers never write. The first check waits for the first byte.
+                    None if length == 0 => file.remember_sandbox(entry),
                     _ => file.rotate(entry, length, (&self.work_dir, &self.run_dir)),
                 }
             }
@@ -227,6 +229,14 @@ impl Watcher {
 }
 
 impl Watched {
+    /// Lets [`Watched::rotate_in`] distinguish the sandbox from a later one with the same path.
+    fn remember_sandbox(&mut self, entry: &Entry) {
+        if self.sandbox.is_none() {
+            let found = fs::symlink_metadata(&entry.sandbox).ok();
+            self.sandbox = found.filter(Metadata::is_dir).as_ref().map(identity);
+        }
+    }
+
     fn rotate(&mut self, entry: &Entry, length: u64, (work_dir, run_dir): (&WorkDir, &RunDir)) {
         let may_shorten = |inode| all_append(run_dir, &entry.id, inode);
         let folder = work_dir.enter(&entry.sandbox);
