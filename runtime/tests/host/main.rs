@@ -21,6 +21,7 @@ mod images;
 mod isolation;
 mod kills;
 mod lacking;
+mod launcher;
 mod launches;
 mod libmesos;
 mod mesos_cli;

@@ -28,6 +28,7 @@ use tepui_core::ids::{ContainerId, TaskId};
 use tepui_core::model::TaskInfo;
 use tepui_docker::Running;
 use tepui_isolation::cgroup::Group;
+use tepui_isolation::launch::first_pid;
 use tepui_mesos::v1;
 use tokio::sync::watch;
 
@@ -196,7 +197,9 @@ impl Containers {
             ..self.order(launch, (task, kind), &prepared, stop)?
         };
         let Begun { child, tree, .. } = self.start(&order, self.files(&prepared)?)?;
-        let pid = self.store_pid(id, &tree);
+        // The supervisor has just started, so `store_pid` need not check that it is still the same.
+        let pid = first_pid(tree.root).unwrap_or(tree.root);
+        self.settings().history.lock().set_pid(id, pid);
         if let Ok(Some(attached)) = self.settings().networks.recover(id.as_str()) {
             self.show_networks(launch, kind, &attached);
         }

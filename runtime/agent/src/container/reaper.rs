@@ -3,7 +3,9 @@
 //! might leave them as zombies.
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::process::{Pid, WaitOptions, WaitStatus, set_child_subreaper, wait};
+use rustix::process::{
+    Pid, WaitId, WaitIdOptions, WaitOptions, WaitStatus, set_child_subreaper, wait, waitid,
+};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -70,6 +72,19 @@ impl Reaper {
         let (end, exited) = oneshot::channel();
         waiting.insert(pid, end);
         Ok(Child { pid, exited })
+    }
+
+    /// Waits for a child that another process has forked for this one. `None` if it has ended and
+    /// was reaped already.
+    #[must_use]
+    pub fn adopt(&self, pid: u32) -> Option<Child> {
+        let child = WaitId::Pid(Pid::from_raw(i32::try_from(pid).ok()?)?);
+        let only_look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let mut waiting = self.waiting();
+        waitid(child, only_look).ok()?;
+        let (end, exited) = oneshot::channel();
+        waiting.insert(pid, end);
+        Some(Child { pid, exited })
     }
 
     /// Whether this process has adopted any orphan. If not, a child that was reaped has left

@@ -337,8 +337,8 @@ impl RunDir {
 
     /// Deletes the files of a container.
     pub fn forget(&self, id: &str) {
-        // The status file is missing if the container never started, or was killed. If
-        // it was killed while it wrote a file, another one is there.
+        // The status file is missing if the container never started, or was killed. An unfinished
+        // one may then be there.
         if fs::remove_file(self.status_file(id)).is_err() {
             for ending in UNFINISHED {
                 let _ = fs::remove_file(self.pid_file(id).with_extension(ending));

@@ -2,10 +2,10 @@
 
 use super::end::remove;
 use super::environment::mark;
+use super::folder::enter_folder;
 use super::launch::Containers;
 use super::networks::requested;
 use super::pid_file::PidFile;
-use super::proc_fs::Process;
 use super::reaper::Child;
 use super::registry::fetched_logins;
 use super::roots::RootFs;
@@ -15,16 +15,17 @@ use super::stop::Stop;
 use super::tree::{Tree, adopters};
 use super::user::User;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::CWD;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tepui_core::model::CommandInfo;
 use tepui_core::resources::Resources;
 use tepui_isolation::cgroup::Group;
-use tepui_isolation::launch::{Report, Started as Launched, Waiting};
+use tepui_isolation::launch::{Inherited, Report, Started as Launched, Waiting};
 use tepui_isolation::network::Attached;
 use tepui_mesos::v1;
 
@@ -100,8 +101,8 @@ pub(super) struct Parts {
 pub(super) struct Streams {
     /// `None` for an empty input.
     pub(super) stdin: Option<OwnedFd>,
-    pub(super) stdout: Stdio,
-    pub(super) stderr: Stdio,
+    pub(super) stdout: OwnedFd,
+    pub(super) stderr: OwnedFd,
     /// Whether a client of the agent receives the output. Otherwise it goes to files.
     pub(super) for_client: bool,
 }
@@ -119,6 +120,7 @@ pub(super) struct Begun {
 /// A supervisor that waits for the record of its container.
 struct Supervisor {
     child: Child,
+    start_ticks: u64,
     waiting: Waiting,
     /// As in [`Streams`].
     stdin: Option<OwnedFd>,
@@ -196,19 +198,27 @@ impl Containers {
         })
     }
 
-    /// Starts the supervisor of a container. It is loaded while the other parts are made, and ends
-    /// by itself if that fails.
+    /// Starts the supervisor of a container. It ends by itself if the other parts cannot be made.
     fn spawn_supervisor(&self, order: &Order<'_>, streams: Streams) -> Result<Supervisor, String> {
-        let (mut command, waiting) = self.settings().isolation.helper().ahead()?;
-        command
-            // Operators see in the environment of a supervisor which container it has.
-            .env("MESOS_SANDBOX", order.sandbox)
-            .current_dir(order.inside)
-            .stdout(streams.stdout)
-            .stderr(streams.stderr);
-        let child = self.reaper().spawn(&mut command);
+        // `inside` itself may be a link in `/proc`.
+        let folder = enter_folder(CWD, order.inside.join("."));
+        let folder = folder.map_err(|error| format!("cannot enter its sandbox: {error}"))?;
+        // Operators see in the environment of a supervisor which container it has.
+        let mut label = OsString::from("MESOS_SANDBOX=");
+        label.push(order.sandbox);
+        let inherited = Inherited {
+            label: &label,
+            folder: folder.as_fd(),
+            stdout: streams.stdout.as_fd(),
+            stderr: streams.stderr.as_fd(),
+        };
+        let (helper, reaper) = (self.settings().isolation.helper(), self.reaper());
+        let (process, waiting) =
+            helper.supervisor(inherited, |command| reaper.spawn(command).map(drop))?;
+        let child = reaper.adopt(process.pid);
         Ok(Supervisor {
-            child: child.map_err(|error| format!("cannot start a process for it: {error}"))?,
+            child: child.ok_or("the container was killed before its program was started")?,
+            start_ticks: process.start_ticks,
             waiting,
             stdin: streams.stdin,
             for_client: streams.for_client,
@@ -226,9 +236,7 @@ impl Containers {
         let child = supervisor.child;
         let tree = Tree {
             root: child.pid,
-            // If the child has ended already, its start time cannot be read. It is not needed then:
-            // only the processes that the child left behind must still be ended.
-            root_start_ticks: Process::read(child.pid).map_or(0, |process| process.start_ticks),
+            root_start_ticks: supervisor.start_ticks,
             marker: mark(order.id),
             group: parts.group.clone(),
         };
@@ -288,7 +296,8 @@ pub(super) fn wait(mut report: Report, stop: &Stop) -> Result<Launched, String> 
                 "the host did not start it within {START_TIMEOUT:?}"
             ));
         }
-        let mut waiting = [PollFd::new(&report, PollFlags::IN)];
+        // The report is short, and complete only when it is closed.
+        let mut waiting = [PollFd::new(&report, PollFlags::RDHUP)];
         // A wait that is interrupted is like one that timed out.
         let _ = poll(&mut waiting, Some(&STOP_POLL));
     }

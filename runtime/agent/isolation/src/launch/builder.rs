@@ -18,6 +18,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Arc, Mutex};
 
 /// The program that serves as the helper processes. Find it once, when the agent starts.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct Helper {
     path: PathBuf,
     /// Keeps `path` valid.
     _file: Option<OwnedFd>,
+    /// The connection to the launcher, once it was started.
+    pub(super) launcher: Mutex<Option<Arc<OwnedFd>>>,
 }
 
 /// A container that can be started.
@@ -41,7 +44,7 @@ pub struct Launch {
 
 /// A supervisor that has no record yet. It ends if this value is dropped.
 #[derive(Debug)]
-pub struct Waiting(UnixStream);
+pub struct Waiting(pub(super) UnixStream);
 
 impl Helper {
     /// This program itself. Its `main` must serve [`HELPER`].
@@ -60,11 +63,13 @@ impl Helper {
             Ok(file) => Helper {
                 path: PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())),
                 _file: Some(file),
+                launcher: Mutex::default(),
             },
             // An ordinary user cannot protect it. Neither can their containers harm it.
             Err(_) => Helper {
                 path: path.to_owned(),
                 _file: None,
+                launcher: Mutex::default(),
             },
         }
     }
@@ -77,22 +82,18 @@ impl Helper {
     /// # Errors
     /// When the record contradicts itself, or when the host has no more files.
     pub fn launch(&self, spec: &ContainerSpec, stdin: Option<OwnedFd>) -> Result<Launch, String> {
-        let (command, waiting) = self.ahead()?;
-        let report = waiting.send(spec, stdin)?;
+        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
+        let report = Waiting(ours).send(spec, stdin)?;
+        let command = self.command(theirs.into());
         Ok(Launch { command, report })
     }
 
-    /// The [command](Launch::command) of a supervisor whose record follows later. Loading the
-    /// helper takes about as long as creating control groups, so both can be done at the same time.
-    ///
-    /// # Errors
-    /// When the host has no more files.
-    pub fn ahead(&self) -> Result<(Command, Waiting), String> {
-        let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
+    /// The command of a helper process that receives its work over `socket`.
+    pub(super) fn command(&self, socket: OwnedFd) -> Command {
         let mut command = Command::new(&self.path);
         command.arg0("tepui").arg(HELPER);
-        command.env_clear().stdin(OwnedFd::from(theirs));
-        Ok((command, Waiting(ours)))
+        command.env_clear().stdin(socket);
+        command
     }
 }
 

@@ -1,11 +1,12 @@
 //! The second stage: process 1 of a container.
 
 use super::attend::Signals;
-use super::program::Program;
+use super::program::{Program, Running};
 use super::stage::{Role, Stage};
-use super::{Explain, mounts, namespaces, privileges};
-use crate::spec::Namespace;
+use super::{Explain, mounts, namespaces, privileges, starter};
+use crate::spec::{ContainerSpec, Namespace};
 use rustix::process::{DumpableBehavior, Pid, Signal, set_child_subreaper, set_dumpable_behavior};
+use std::os::fd::OwnedFd;
 
 pub(super) const ROLE: Role = Role {
     name: c"tepui-init",
@@ -20,25 +21,35 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the init")?;
     // Process 1 adopts orphans anyway. A container may share the host's process ids, though.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
-    let spec = stage.spec()?;
+    let spec = stage.spec;
     let stop = spec.stop_signal.map_or(Ok(Signal::TERM), signal_of)?;
-    namespaces::enter(&spec)?;
-    if spec.is_process_1 {
-        // This process stays above the program, so that its end still ends the whole container.
-        namespaces::choose_pids(&Namespace::New)?;
-    }
-    // The starter gets ready while the mounts are being made.
-    let mut program = Program::start(stage)?;
-    let made = mounts::make(&spec, &mut program)?;
-    let running = program.release(stage, &spec, &made.tree, made.owned)?;
-    privileges::keep_only_kill(made.user_namespace.as_ref())?;
-    drop((made.tree, made.user_namespace, spec));
+    namespaces::enter(spec)?;
+    let (running, user_namespace) = start(stage, spec)?;
+    privileges::keep_only_kill(user_namespace.as_ref())?;
+    drop(user_namespace);
     // The kernel forgets this setting when a process changes its privileges.
     stage.end_with_parent()?;
     stage.release_files()?;
     Ok(signals.attend(running.pid, |signal| {
         running.signal(if signal == Signal::TERM { stop } else { signal });
     }))
+}
+
+/// Makes the mounts, and starts the program. Also returns the container's user namespace.
+fn start(stage: &mut Stage, spec: &ContainerSpec) -> Result<(Running, Option<OwnedFd>), String> {
+    if starter::prepare_to_share_memory(spec) {
+        let made = mounts::make(spec, None)?;
+        return Ok((Running::at_once(stage, made)?, None));
+    }
+    if spec.is_process_1 {
+        // This process stays above the program, so that its end still ends the whole container.
+        namespaces::choose_pids(&Namespace::New)?;
+    }
+    // The starter gets ready while the mounts are being made.
+    let mut program = Program::start(stage)?;
+    let made = mounts::make(spec, Some(&mut program))?;
+    let running = program.release(stage, spec, &made.tree, made.owned)?;
+    Ok((running, made.user_namespace))
 }
 
 /// The signal with this number. Images with systemd stop on a real-time signal, which has no name.

@@ -13,9 +13,15 @@ use std::os::fd::OwnedFd;
 /// ended.
 #[must_use]
 pub fn first_process(supervisor: u32) -> Option<Process> {
+    Process::read(first_pid(supervisor)?)
+}
+
+/// Only the pid of the [`first_process`].
+#[must_use]
+pub fn first_pid(supervisor: u32) -> Option<u32> {
     let path = format!("/proc/{supervisor}/task/{supervisor}/children");
     let children = fs::read_to_string(path).ok()?;
-    Process::read(children.split_ascii_whitespace().next()?.parse().ok()?)
+    children.split_ascii_whitespace().next()?.parse().ok()
 }
 
 /// Opens the process whose container is joined, and the container's files. The processes that this

@@ -1,7 +1,8 @@
 //! Starts containers.
 //!
 //! The agent has threads, and a process with threads cannot prepare a container safely. So the
-//! agent starts its own binary again, which becomes up to three processes with a single thread:
+//! agent starts its own binary again, as the **launcher**. For each container, that forks into up
+//! to three processes with a single thread:
 //!
 //! 1. The **supervisor** is the agent's child. It enters the control groups, writes the pid file,
 //!    and later stores the exit status. It stays on the host's side.
@@ -12,13 +13,15 @@
 //!
 //! The supervisor has a socket as its standard input. Over the socket it receives the record and
 //! the program's real input. Nothing of a container is in arguments or environment variables of
-//! these processes, where other users could read it, or where it could change them. The others are
-//! forks: to load the binary three times would take longer than all the rest.
+//! these processes, where other users could read it, or where it could change them.
+//!
+//! [`Helper::launch`] loads the binary for a single supervisor instead, without a launcher.
 
 mod attend;
 mod builder;
 mod init;
 mod join;
+mod launcher;
 mod mounts;
 mod namespaces;
 mod privileges;
@@ -33,13 +36,15 @@ mod terminal;
 mod user;
 
 pub use builder::{Helper, Launch, Waiting};
-pub use join::first_process;
+pub use join::{first_pid, first_process};
+pub use launcher::Inherited;
 pub use mounts::uncover;
 pub use record::stat_line;
 pub use report::{Report, Started};
 pub use support::{ImagePlaces, Part, Support, host_support, nearest_folder};
 pub use terminal::{resize, terminal_of};
 
+use crate::spec::Process;
 use stage::Stage;
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -53,17 +58,37 @@ const NOT_STARTED: u8 = 125;
 /// Serves [`HELPER`]. Call it before anything else: the process must have a single thread.
 pub fn helper() -> ExitCode {
     stage::close_others();
-    // Leave the agent's terminal before the wait for the record. This fails only for the leader of
-    // a process group, and no agent starts one.
-    let _ = rustix::process::setsid();
-    match Stage::receive() {
-        Ok(Some(mut stage)) => ExitCode::from(stage.play(&supervisor::ROLE)),
-        Ok(None) => ExitCode::from(NOT_STARTED),
+    let served = stage::reset_signals().and_then(|()| match launcher::environment() {
+        None => Ok(supervise(None)),
+        Some(environment) => {
+            leave_terminal();
+            launcher::serve(environment).map(|()| 0)
+        }
+    });
+    ExitCode::from(served.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        NOT_STARTED
+    }))
+}
+
+/// Receives a record, and runs its container. Returns the exit status. `me` is this process, if it
+/// was read already.
+fn supervise(me: Option<Process>) -> u8 {
+    leave_terminal();
+    match Stage::receive(me) {
+        Ok(Some(mut stage)) => stage.play(&supervisor::ROLE),
+        Ok(None) => NOT_STARTED,
         Err(error) => {
             eprintln!("this command is started by an agent, not by hand: {error}");
-            ExitCode::from(NOT_STARTED)
+            NOT_STARTED
         }
     }
+}
+
+/// Starts a session, so that this process does not end with the agent's terminal.
+fn leave_terminal() {
+    // This fails only for the leader of a process group, and no agent starts one.
+    let _ = rustix::process::setsid();
 }
 
 /// Adds to an error what failed.

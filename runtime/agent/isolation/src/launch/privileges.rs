@@ -5,6 +5,7 @@ use crate::spec::{Capabilities, IdMap, Ids};
 use nix::sched::{CloneFlags, setns};
 use rustix::fs::{Gid, Uid};
 use rustix::io::Errno;
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::thread::{
     CapabilitiesSecureBits, CapabilitySet, CapabilitySets, capabilities,
     clear_ambient_capability_set, configure_capability_in_ambient_set,
@@ -99,6 +100,8 @@ fn become_user(ids: &Ids) -> Result<(), String> {
     set_thread_groups(&groups)
         .and_then(|()| set_thread_res_gid(group, group, group))
         .and_then(|()| set_thread_res_uid(user, user, user))
+        // With `fs.suid_dumpable=1`, the kernel has just opened this process to its new user.
+        .and_then(|()| set_dumpable_behavior(DumpableBehavior::NotDumpable))
         .cannot(format_args!("become user {uid} with group {gid}"))
 }
 

@@ -1,6 +1,6 @@
 //! The program of a container, as the process sees it that starts and attends it.
 
-use super::mounts::{self, Tree};
+use super::mounts::{self, Made, Tree};
 use super::stage::{Stage, receive, send};
 use super::terminal::Terminal;
 use super::user::{self, Account};
@@ -30,7 +30,7 @@ pub(super) struct Running {
     pub(super) pid: Pid,
     is_process_1: bool,
     /// While it is open, the starter finds that this process runs.
-    _line: UnixStream,
+    _line: Option<UnixStream>,
     _terminal: Option<OwnedFd>,
 }
 
@@ -42,6 +42,18 @@ pub(super) struct Order {
 }
 
 impl Running {
+    /// Starts the program after [`starter::prepare_to_share_memory`].
+    pub(super) fn at_once(stage: &Stage, made: Made) -> Result<Running, String> {
+        let account = give_files(stage, &made.tree, made.owned)?;
+        drop(made.tree);
+        Ok(Running {
+            pid: starter::start_sharing_memory(stage, account.as_ref())?,
+            is_process_1: false,
+            _line: None,
+            _terminal: None,
+        })
+    }
+
     /// Passes a signal on to the program and what it has started: a shell, for example, does not
     /// tell its children.
     pub(super) fn signal(&self, signal: Signal) {
@@ -122,20 +134,7 @@ impl Program {
         owned: Vec<OwnedFd>,
     ) -> Result<Running, String> {
         self.wait_until_ready()?;
-        let account = user::find(spec, tree)?;
-        if let Some(account) = &account {
-            let owner = account.on_host(spec.id_map)?;
-            for file in &owned {
-                mounts::give(file, owner)?;
-            }
-            // A program can open its output again by a path such as /dev/stdout, if it owns it.
-            let files = [stage.stdin()?.as_fd(), stdout(), stderr()];
-            files
-                .into_iter()
-                .for_each(|file| mounts::give_output(file, owner));
-        }
-        // These are files of the host. The program must not find them open in this process.
-        drop(owned);
+        let account = give_files(stage, tree, owned)?;
         let terminal = match spec.terminal {
             Some(size) => Some(Terminal::open(tree, size, account.as_ref(), spec.id_map)?),
             None => None,
@@ -143,11 +142,8 @@ impl Program {
         if let (Some(terminal), Some(_)) = (&terminal, &spec.root) {
             mounts::make_console(tree, &terminal.program_end)?;
         }
-        for limit in &spec.rlimits {
-            // Set them from here: the starter may have no right to raise them any more.
-            prlimit(Some(self.pid), limit.resource(), limit.values())
-                .cannot(format_args!("set {}", limit.name()))?;
-        }
+        // Set them from here: the starter may have no right to raise them any more.
+        set_limits(Some(self.pid), spec)?;
         if let (Some(terminal), Some(to)) = (&terminal, stage.report()) {
             report::terminal(to, &terminal.master);
         }
@@ -166,8 +162,36 @@ impl Program {
         Ok(Running {
             pid: self.pid,
             is_process_1: spec.is_process_1,
-            _line: self.line,
+            _line: Some(self.line),
             _terminal: terminal.map(|terminal| terminal.master),
         })
     }
+}
+
+/// Finds the program's user, and makes it the owner of `owned` and of the program's output.
+fn give_files(stage: &Stage, tree: &Tree, owned: Vec<OwnedFd>) -> Result<Option<Account>, String> {
+    let account = user::find(stage.spec, tree)?;
+    if let Some(account) = &account {
+        let owner = account.on_host(stage.spec.id_map)?;
+        for file in &owned {
+            mounts::give(file, owner)?;
+        }
+        // A program can open its output again by a path such as /dev/stdout, if it owns it.
+        let files = [stage.stdin()?.as_fd(), stdout(), stderr()];
+        files
+            .into_iter()
+            .for_each(|file| mounts::give_output(file, owner));
+    }
+    // These are files of the host. The program must not find them open in this process.
+    drop(owned);
+    Ok(account)
+}
+
+/// Sets the limits of a starter. `None` is this process.
+pub(super) fn set_limits(starter: Option<Pid>, spec: &ContainerSpec) -> Result<(), String> {
+    for limit in &spec.rlimits {
+        prlimit(starter, limit.resource(), limit.values())
+            .cannot(format_args!("set {}", limit.name()))?;
+    }
+    Ok(())
 }

@@ -5,9 +5,10 @@ use crate::spec::{PidFile, Process};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 impl Process {
     /// The process with this pid; `None` if there is none.
@@ -65,43 +66,66 @@ impl PidFile {
 }
 
 impl Claim<'_> {
-    /// Writes the file for this process, and releases the lock.
-    pub(super) fn write(self) -> Result<(), String> {
+    /// Writes the file for this process, `me`, and releases the lock. The announcement is kept for
+    /// [`write_status`], because creating a file costs more than all else here.
+    pub(super) fn write(self, me: Process, status_file: Option<&Path>) -> Result<(), String> {
         let PidFile { path, fields } = self.file;
-        let Process { pid, start_ticks } =
-            Process::read(std::process::id()).ok_or("/proc does not show this process")?;
-        let boot =
-            fs::read_to_string("/proc/sys/kernel/random/boot_id").cannot("read the boot id")?;
-        let boot = boot.trim();
+        let (Process { pid, start_ticks }, boot) = (me, boot_id()?);
         let own = format!(r#"{{"pid":{pid},"start_ticks":{start_ticks},"boot_id":"{boot}""#);
         // The fields are an object: continue it.
         let others = fields.trim_start_matches('{');
         let comma = if others == "}" { "" } else { "," };
-        let text = format!("{own}{comma}{others}");
-        let written = beside(path, text.as_bytes()).and_then(|fresh| {
+        let status_file = status_file.filter(|file| file.parent() == path.parent());
+        let fresh = unfinished(status_file.unwrap_or(path));
+        let written = fs::write(&fresh, [&own, comma, others].concat()).and_then(|()| {
             // Ext4 writes a file to the disk at once if a plain rename replaces another one.
             match renameat_with(CWD, &fresh, CWD, path, RenameFlags::EXCHANGE) {
-                Ok(()) => fs::remove_file(fresh),
-                Err(_) => fs::rename(fresh, path),
+                Ok(()) if status_file.is_some() => Ok(()),
+                Ok(()) => fs::remove_file(&fresh),
+                Err(_) => fs::rename(&fresh, path),
             }
         });
         written.cannot(format_args!("write {}", path.display()))
     }
 }
 
-/// Stores the exit status. It is of use only to an agent that was restarted meanwhile.
-pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
-    fs::rename(beside(path, format!("{status}\n").as_bytes())?, path)
+/// This process, with its pid on the host.
+pub(super) fn this_process() -> Result<Process, String> {
+    let found = Process::read(std::process::id());
+    found.ok_or_else(|| String::from("/proc does not show this process"))
 }
 
-/// Writes a file under another name, so that it is never seen half written. It needs no fsync:
-/// after a power cut there is no container left to find.
-fn beside(path: &Path, contents: &[u8]) -> io::Result<PathBuf> {
+/// The id of the host's current boot.
+pub(super) fn boot_id() -> Result<&'static str, String> {
+    static ID: OnceLock<String> = OnceLock::new();
+    if let Some(id) = ID.get() {
+        return Ok(id);
+    }
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").cannot("read the boot id")?;
+    Ok(ID.get_or_init(|| id.trim().to_owned()))
+}
+
+/// Stores the exit status. It is of use only to an agent that was restarted meanwhile.
+pub(super) fn write_status(path: &Path, status: u8) -> io::Result<()> {
+    let (fresh, text) = (unfinished(path), format!("{status}\n"));
+    let mut options = File::options();
+    // Ext4 writes a file to the disk at once if it was emptied first.
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(&fresh)?;
+    file.write_all(text.as_bytes())?;
+    file.set_len(text.len() as u64)?;
+    fs::rename(fresh, path)
+}
+
+/// The name under which a file is written, so that it is never seen half written. It needs no
+/// fsync: after a power cut there is no container left to find.
+fn unfinished(path: &Path) -> PathBuf {
     let mut fresh = OsString::from(path);
     fresh.push(".new");
-    let fresh = PathBuf::from(fresh);
-    fs::write(&fresh, contents)?;
-    Ok(fresh)
+    fresh.into()
 }
 
 #[cfg(test)]
@@ -118,9 +142,9 @@ mod tests {
             let _ = fs::remove_file(&path);
             assert!(file.claim().is_err(), "it is not announced");
             fs::write(&path, "").unwrap();
-            file.claim().unwrap().write().unwrap();
+            let me = this_process().unwrap();
+            file.claim().unwrap().write(me, None).unwrap();
             let read: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-            let me = Process::read(std::process::id()).unwrap();
             assert!(me.exists());
             assert_eq!(
                 (&read["pid"], &read["start_ticks"]),
@@ -130,5 +154,21 @@ mod tests {
         }
         assert!(PidFile::new(path, &1).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn the_announcement_becomes_the_status_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, status] = ["c", "c.status"].map(|name| folder.path().join(name));
+        fs::write(&path, "longer than a status").unwrap();
+        let announcement = File::open(&path).unwrap();
+        let file = PidFile::new(path, &json!({})).unwrap();
+        let claim = file.claim().unwrap();
+        claim.write(this_process().unwrap(), Some(&status)).unwrap();
+        assert!(!status.exists());
+        write_status(&status, 137).unwrap();
+        assert_eq!(fs::read_to_string(&status).unwrap(), "137\n");
+        assert_eq!(io::read_to_string(announcement).unwrap(), "137\n");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
     }
 }

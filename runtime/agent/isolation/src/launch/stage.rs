@@ -1,8 +1,10 @@
 //! What the helper processes of a launch work with, and how the next one is started.
 
 use super::{Explain, NOT_STARTED, report};
-use crate::spec::ContainerSpec;
-use nix::unistd::{ForkResult, fork};
+use crate::spec::{ContainerSpec, Process};
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::signal::{self, SigHandler};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags, open};
 use rustix::net::{
@@ -20,7 +22,6 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
-use std::process::exit;
 
 /// A process that takes part in a launch, see the [parent module](super).
 pub(super) struct Role {
@@ -31,7 +32,7 @@ pub(super) struct Role {
 }
 
 /// How many files a stage receives at most.
-const FILES_MAX: usize = 3;
+const FILES_MAX: usize = 4;
 
 /// What a stage works with.
 pub(super) struct Stage {
@@ -39,8 +40,10 @@ pub(super) struct Stage {
     pub(super) line: UnixStream,
     /// The pid of the agent.
     pub(super) agent_pid: u32,
-    /// The pid of the container's supervisor on the host.
-    pub(super) supervisor_pid: u32,
+    /// The container's supervisor, with its pid on the host.
+    pub(super) supervisor: Process,
+    /// The record. It is never freed: each process would have to copy the pages that it is in.
+    pub(super) spec: &'static ContainerSpec,
     /// The process whose container is joined.
     pub(super) target: Option<OwnedFd>,
     /// `None` as soon as the program was started, or is another stage's task.
@@ -49,8 +52,6 @@ pub(super) struct Stage {
 
 /// The files of a container that is being started.
 struct Files {
-    /// The encoded [`ContainerSpec`]. The stages share the file's position, so none may use it.
-    record: File,
     /// The program's standard input.
     stdin: OwnedFd,
     /// Where errors are reported. The agent takes the program for started when all copies of this
@@ -60,8 +61,8 @@ struct Files {
 
 impl Stage {
     /// Receives what the agent has sent to this process' standard input. `None` if the agent has
-    /// given up the launch, or has ended.
-    pub(super) fn receive() -> Result<Option<Stage>, String> {
+    /// given up the launch, or has ended. `me` is this process, if it was read already.
+    pub(super) fn receive(me: Option<Process>) -> Result<Option<Stage>, String> {
         let mut pid = [0; 4];
         let (count, files) = receive(stdin(), &mut pid).cannot("receive the container's record")?;
         if count == 0 {
@@ -75,30 +76,25 @@ impl Stage {
         let line = stdin().try_clone_to_owned().cannot("keep the line")?;
         let nothing = open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty());
         dup2_stdin(nothing.cannot("open /dev/null")?).cannot("replace the input")?;
+        let me = me.map_or_else(super::record::this_process, Ok);
+        let (supervisor, spec) = match me.and_then(|me| Ok((me, decode(&record.into())?))) {
+            Ok(both) => both,
+            Err(error) => {
+                report::fail(Some(&report), &error);
+                return Ok(None);
+            }
+        };
         Ok(Some(Stage {
             line: line.into(),
             agent_pid: u32::from_le_bytes(pid),
-            supervisor_pid: std::process::id(),
+            supervisor,
+            spec: Box::leak(Box::new(spec)),
             target: None,
             files: Some(Files {
-                record: record.into(),
                 stdin: input,
                 report,
             }),
         }))
-    }
-
-    /// Reads the record.
-    pub(super) fn spec(&self) -> Result<ContainerSpec, String> {
-        let record = &self.files()?.record;
-        let length = record
-            .metadata()
-            .cannot("read the container's record")?
-            .len();
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        let read = record.read_exact_at(&mut bytes, 0);
-        read.cannot("read the container's record")?;
-        postcard::from_bytes(&bytes).cannot("understand the container's record")
     }
 
     fn files(&self) -> Result<&Files, String> {
@@ -119,21 +115,12 @@ impl Stage {
     /// Starts a process for the next stage. Returns its pid and the connection to it.
     pub(super) fn start(&mut self, role: &Role) -> Result<(Pid, UnixStream), String> {
         let (ours, theirs) = UnixStream::pair().cannot("make a socket")?;
-        // SAFETY: this process has a single thread, so no lock is held by another one, and the
-        // child may do all that this process may.
-        #[allow(unsafe_code)]
-        let forked = unsafe { fork() };
-        match forked.cannot("start a helper process")? {
-            ForkResult::Parent { child } => {
-                let pid = Pid::from_raw(child.as_raw()).ok_or("a helper process has no pid")?;
-                Ok((pid, ours))
-            }
-            ForkResult::Child => {
-                drop(ours);
-                self.line = theirs;
-                exit(i32::from(self.play(role)));
-            }
+        if let Some(pid) = fork(Parent::This)? {
+            return Ok((pid, ours));
         }
+        drop(ours);
+        self.line = theirs;
+        end(self.play(role))
     }
 
     /// Does the work of this process, and reports errors. Returns its exit status.
@@ -175,6 +162,61 @@ impl Stage {
         dup2_stdout(stdin()).cannot("close the output")?;
         dup2_stderr(stdin()).cannot("close the error output")
     }
+}
+
+fn decode(record: &File) -> Result<ContainerSpec, String> {
+    let what = "read the container's record";
+    let length = record.metadata().cannot(what)?.len();
+    let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+    record.read_exact_at(&mut bytes, 0).cannot(what)?;
+    postcard::from_bytes(&bytes).cannot("understand the container's record")
+}
+
+/// The parent of a new process.
+#[derive(Clone, Copy)]
+pub(super) enum Parent {
+    /// This process.
+    This,
+    /// The parent of this process.
+    Same,
+}
+
+/// Copies this process. Returns the pid of the copy, and `None` in the copy.
+pub(super) fn fork(parent: Parent) -> Result<Option<Pid>, String> {
+    let flags = match parent {
+        Parent::This => libc::SIGCHLD,
+        Parent::Same => libc::SIGCHLD | libc::CLONE_PARENT,
+    };
+    let (flags, none) = (libc::c_long::from(flags), std::ptr::null_mut::<u8>());
+    // SAFETY: this process has a single thread, so no lock is held by another one, and the copy may
+    // do all that this process may. The C library keeps the former thread id, which it only needs
+    // for threads. Its own `fork` takes no flags, and writes to several pages to reset locks.
+    #[allow(unsafe_code)]
+    let forked = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
+    let pid = Errno::result(forked).cannot("start a helper process")?;
+    Ok(i32::try_from(pid).ok().and_then(Pid::from_raw))
+}
+
+/// Ends this process without the clean-up of its libraries, which has nothing to do in a helper.
+pub(super) fn end(status: u8) -> ! {
+    // SAFETY: the call has no preconditions.
+    #[allow(unsafe_code)]
+    unsafe {
+        libc::_exit(status.into())
+    }
+}
+
+/// Gives all signals their usual effect. The program would inherit those that the agent ignores,
+/// for example after `nohup`, and a shell could not even trap them.
+pub(super) fn reset_signals() -> Result<(), String> {
+    let fixed = [signal::SIGKILL, signal::SIGSTOP];
+    for one in signal::Signal::iterator().filter(|one| !fixed.contains(one)) {
+        // SAFETY: no handler is installed, and the former one is not used.
+        #[allow(unsafe_code)]
+        let reset = unsafe { signal::signal(one, SigHandler::SigDfl) };
+        reset.cannot(format_args!("reset {one}"))?;
+    }
+    Ok(())
 }
 
 /// Sends bytes and open files over a socket. There must be at least one byte.

@@ -1,18 +1,19 @@
 //! The last stage: becomes the program.
 
 use super::mounts::{self, Tree};
-use super::program::Order;
+use super::program::{Order, set_limits};
 use super::stage::{Role, Stage, receive, send};
-use super::{Explain, join, privileges, report};
+use super::user::Account;
+use super::{Explain, NOT_STARTED, join, privileges, report};
 use crate::spec::{ContainerSpec, Mount, Namespace};
-use nix::sched::{CloneFlags, unshare};
-use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+use nix::sched::{CloneFlags, clone, unshare};
+use nix::sys::signal::{SigSet, Signal};
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::process::{
-    DumpableBehavior, fchdir, ioctl_tiocsctty, set_dumpable_behavior, setpgid, setsid, umask,
+    DumpableBehavior, Pid, fchdir, ioctl_tiocsctty, set_dumpable_behavior, setpgid, setsid, umask,
 };
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
-use rustix::thread::set_no_new_privs;
+use rustix::thread::{set_keep_capabilities, set_name, set_no_new_privs};
 use std::env::set_current_dir;
 use std::fs;
 use std::io::{Error, ErrorKind, Read};
@@ -25,14 +26,13 @@ pub(super) const ROLE: Role = Role {
     run,
 };
 
+/// The stack of a starter that shares the memory of the init. Only used pages take memory.
+const STACK_BYTES: usize = 256 << 10;
+
 /// Becomes the container's program. Returns only if that fails.
 fn run(stage: &mut Stage) -> Result<u8, String> {
-    let spec = stage.spec()?;
-    reset_signals()?;
-    if let Some(score) = spec.oom_score_adj {
-        let written = fs::write("/proc/self/oom_score_adj", score.to_string());
-        written.cannot(format_args!("set oom_score_adj to {score}"))?;
-    }
+    let spec = stage.spec;
+    set_oom_score(spec)?;
     // Programs of a container that is joined can see this process. They must not reach its files or
     // memory. This ends when it becomes the program.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).cannot("protect the starter")?;
@@ -41,7 +41,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     if let Some(target) = &stage.target {
         join::enter(target, spec.id_map.is_some())?;
     } else if let Some(map) = spec.id_map {
-        privileges::become_owner(map, stage.supervisor_pid)?;
+        privileges::become_owner(map, stage.supervisor.pid)?;
         unshare(CloneFlags::CLONE_NEWUSER).cannot("make a user namespace")?;
     }
     // Now the ids can be mapped, and the root file system be replaced.
@@ -49,6 +49,16 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     send(&stage.line, &[0], &files).map_err(parent_is_gone)?;
     drop(proc);
     let (order, terminal) = wait(stage)?;
+    become_program(stage, order.account.as_ref(), terminal)
+}
+
+/// Takes on the program's user and restrictions, and runs it. Returns only if that fails.
+fn become_program(
+    stage: &Stage,
+    account: Option<&Account>,
+    terminal: Option<OwnedFd>,
+) -> Result<u8, String> {
+    let spec = stage.spec;
     // A container has a session of its own. On the host, the agent finds the program by its
     // session.
     let has_pids = spec.join.is_some() || spec.namespaces.pid != Namespace::Shared;
@@ -58,9 +68,8 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         setpgid(None, None).cannot("start a process group")?;
     }
     connect(stage, terminal)?;
-    enter_folder(&spec)?;
+    enter_folder(spec)?;
     umask(Mode::from_raw_mode(0o022));
-    let account = order.account.as_ref();
     privileges::assume(account.map(|account| &account.ids), spec.capabilities)?;
     stage.end_with_parent()?;
     if spec.no_new_privs {
@@ -71,7 +80,7 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
         let folder = folder.cannot("open the working directory")?;
         crate::fence::write_only_in(folder.as_fd()).cannot("set up Landlock")?;
     }
-    let mut command = command(&spec, account.and_then(|account| account.home.as_deref()));
+    let mut command = command(spec, account.and_then(|account| account.home.as_deref()));
     if let Some(report) = stage.report() {
         report::starting(report);
     }
@@ -82,20 +91,58 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     SigSet::empty()
         .thread_set_mask()
         .cannot("receive signals")?;
-    Err(describe(&command.exec(), &spec))
+    Err(describe(&command.exec(), spec))
 }
 
-/// Gives all signals their usual effect. The program would inherit those that the agent ignores,
-/// for example after `nohup`, and a shell could not even trap them.
-fn reset_signals() -> Result<(), String> {
-    let fixed = [Signal::SIGKILL, Signal::SIGSTOP];
-    for one in Signal::iterator().filter(|one| !fixed.contains(one)) {
-        // SAFETY: no handler is installed, and the former one is not used.
-        #[allow(unsafe_code)]
-        let reset = unsafe { signal(one, SigHandler::SigDfl) };
-        reset.cannot(format_args!("reset {one}"))?;
-    }
-    Ok(())
+fn set_oom_score(spec: &ContainerSpec) -> Result<(), String> {
+    let Some(score) = spec.oom_score_adj else {
+        return Ok(());
+    };
+    let written = fs::write("/proc/self/oom_score_adj", score.to_string());
+    written.cannot(format_args!("set oom_score_adj to {score}"))
+}
+
+/// Whether the init can use [`start_sharing_memory`]. It cannot if it must work with a starter that
+/// runs, on ids or a terminal, or if a starter could outlive it.
+pub(super) fn prepare_to_share_memory(spec: &ContainerSpec) -> bool {
+    let is_plain = spec.root.is_none() && spec.terminal.is_none();
+    // The kernel lets no process trace one that has more capabilities. So the starter keeps them
+    // when it changes its user, until it has protected the shared memory again.
+    is_plain && spec.namespaces.pid == Namespace::New && set_keep_capabilities(true).is_ok()
+}
+
+/// Starts a starter that uses the memory of this process, which waits until the starter has become
+/// the program or has ended. A copy of the memory would cost more than all that the starter does.
+pub(super) fn start_sharing_memory(
+    stage: &Stage,
+    account: Option<&Account>,
+) -> Result<Pid, String> {
+    let spec = stage.spec;
+    let start = || {
+        set_name(ROLE.name).cannot("set the name of this process")?;
+        set_oom_score(spec)?;
+        set_limits(None, spec)?;
+        become_program(stage, account, None)
+    };
+    let start = Box::new(|| {
+        if let Err(error) = start() {
+            report::fail(stage.report(), &error);
+        }
+        isize::from(NOT_STARTED)
+    });
+    // For a script without `#!`, the C library copies the list of arguments to the stack.
+    let bytes = STACK_BYTES + size_of::<usize>() * spec.program.arguments.len();
+    // To free the few pages that are used, the kernel would have to interrupt other CPUs.
+    let stack = vec![0; bytes].leak();
+    let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
+    // SAFETY: this process has a single thread, which waits, so only one of the two uses the memory
+    // at a time. The starter only reads what was there before, has its own table of files, and
+    // recurses nowhere. It leaves allocations behind, and the environment locked for reading and
+    // replaced by the program's. This process neither reads nor changes its environment.
+    #[allow(unsafe_code)]
+    let started = unsafe { clone(start, stack, flags, Some(Signal::SIGCHLD as i32)) };
+    let pid = started.cannot("start a helper process")?;
+    Pid::from_raw(pid.as_raw()).ok_or_else(|| String::from("a helper process has no pid"))
 }
 
 /// Enters the program's working directory.

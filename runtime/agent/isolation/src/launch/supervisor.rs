@@ -3,13 +3,13 @@
 use super::attend::{Signals, end_orphans};
 use super::mounts::Tree;
 use super::program::{Program, Running};
-use super::record::Claim;
 use super::stage::{Role, Stage};
 use super::{Explain, init, join, namespaces, record};
 use crate::spec::{ContainerSpec, Namespaces, PidFile};
 use rustix::fs::Mode;
 use rustix::process::{Pid, getppid, kill_process, set_child_subreaper, umask};
-use std::fs;
+use std::fs::File;
+use std::io::Write;
 use std::os::unix::net::UnixStream;
 
 pub(super) const ROLE: Role = Role {
@@ -20,14 +20,11 @@ pub(super) const ROLE: Role = Role {
 /// Runs a container to its end. Returns the exit status of its program.
 fn run(stage: &mut Stage) -> Result<u8, String> {
     let signals = Signals::catch()?;
-    let spec = stage.spec()?;
-    enter(&spec, stage.agent_pid)?;
-    let child = start(stage, &spec)?;
+    let spec = stage.spec;
+    enter(stage)?;
+    let child = start(stage, spec)?;
     stage.release_files()?;
-    // Do not keep the rest of the record in memory for as long as the container runs.
-    let status_file = spec.status_file.clone();
     let is_container = spec.pid_file.is_some() && spec.join.is_none();
-    drop(spec);
     let status = match &child {
         Child::Init(pid, _line) => signals.attend(*pid, |signal| {
             // It may have ended already.
@@ -38,21 +35,22 @@ fn run(stage: &mut Stage) -> Result<u8, String> {
     if is_container && matches!(child, Child::Program(_)) {
         end_orphans();
     }
-    if let Some(path) = status_file {
+    if let Some(path) = &spec.status_file {
         // If the file cannot be written, a restarted agent treats the container as killed.
-        let _ = record::write_status(&path, status);
+        let _ = record::write_status(path, status);
     }
     Ok(status)
 }
 
 /// Makes this process the first one of a container. After this call it does not depend on the
 /// agent.
-fn enter(spec: &ContainerSpec, agent_pid: u32) -> Result<(), String> {
+fn enter(stage: &Stage) -> Result<(), String> {
+    let spec = stage.spec;
     let claim = spec.pid_file.as_ref().map(PidFile::claim).transpose()?;
     // Check this after the claim: the file that was claimed is then this agent's, and not that of
     // a later agent that starts the same container again.
     let parent = getppid().map_or(0, |pid| pid.as_raw_nonzero().get().unsigned_abs());
-    if parent != agent_pid {
+    if parent != stage.agent_pid {
         return Err(String::from(
             "the agent that started this container is gone",
         ));
@@ -60,11 +58,15 @@ fn enter(spec: &ContainerSpec, agent_pid: u32) -> Result<(), String> {
     // The agent's own files are private. The container's are readable.
     umask(Mode::from_raw_mode(0o022));
     for group in &spec.cgroups {
-        fs::write(group, "0").cannot(format_args!("enter the group of {}", group.display()))?;
+        // `fs::write` would also ask the kernel to create and to truncate the file.
+        let file = File::options().write(true).open(group);
+        let entered = file.and_then(|mut file| file.write_all(b"0"));
+        entered.cannot(format_args!("enter the group of {}", group.display()))?;
     }
     // Without a pid namespace, the program's orphans must not become the agent's children.
     set_child_subreaper(Some(Pid::INIT)).cannot("adopt orphans")?;
-    claim.map_or(Ok(()), Claim::write)
+    let status_file = spec.status_file.as_deref();
+    claim.map_or(Ok(()), |claim| claim.write(stage.supervisor, status_file))
 }
 
 /// What this process attends.

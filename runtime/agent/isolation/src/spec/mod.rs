@@ -143,13 +143,12 @@ impl PidFile {
     /// # Errors
     /// When `fields` is no JSON object.
     pub fn new(path: PathBuf, fields: &impl Serialize) -> Result<PidFile, String> {
-        let fields = serde_json::to_value(fields).map_err(|error| error.to_string())?;
-        if !fields.is_object() {
+        let fields = serde_json::to_string(fields).map_err(|error| error.to_string())?;
+        if !fields.starts_with('{') {
             return Err(format!(
                 "the fields of a pid file must be an object: {fields}"
             ));
         }
-        let fields = fields.to_string();
         Ok(PidFile { path, fields })
     }
 }

@@ -42,7 +42,8 @@ pub(super) struct Made {
 
 /// Makes the mounts of a container in this process' mount namespace. If the container has a root
 /// file system of its own, it is the root of this process and of the program's starter afterwards.
-pub(super) fn make(spec: &ContainerSpec, program: &mut Program) -> Result<Made, String> {
+/// Only such a container needs a `program` whose starter runs already.
+pub(super) fn make(spec: &ContainerSpec, program: Option<&mut Program>) -> Result<Made, String> {
     if !spec.has_own_mounts() {
         return Ok(Made {
             tree: Tree::of_host()?,
@@ -60,11 +61,14 @@ pub(super) fn make(spec: &ContainerSpec, program: &mut Program) -> Result<Made, 
     // Do as much as possible before the starter is needed: it makes its user namespace meanwhile.
     let mut system = System::make(spec, owner)?;
     let volumes = volumes::prepare(&spec.mounts)?;
-    program.wait_until_ready()?;
-    if let Some(proc) = program.proc.take() {
-        system.replace_proc(proc);
+    let mut user_namespace = None;
+    if let Some(program) = program {
+        program.wait_until_ready()?;
+        if let Some(proc) = program.proc.take() {
+            system.replace_proc(proc);
+        }
+        user_namespace = program.map_ids(spec, system.proc())?;
     }
-    let user_namespace = program.map_ids(spec, system.proc())?;
     let mut tree = match &spec.root {
         Some(root) => Tree::own(root::open(root, user_namespace.as_ref(), owner)?, owner)?,
         None => Tree::of_host()?,

@@ -71,8 +71,11 @@ fn give_contents(folder: BorrowedFd<'_>, owner: (u32, u32), depth: usize) -> Res
 /// Makes `owner` the owner of a file or pipe that the program writes to. Devices such as
 /// `/dev/null` keep their owner.
 pub(in super::super) fn give_output(file: BorrowedFd<'_>, owner: (u32, u32)) {
-    let kind = fstat(file).map(|found| FileType::from_raw_mode(found.st_mode));
-    if matches!(kind, Ok(FileType::RegularFile | FileType::Fifo)) {
+    let found = fstat(file).ok();
+    // Even a change to the same owner is written to the disk, and wakes those who watch the file.
+    let found = found.filter(|found| (found.st_uid, found.st_gid) != owner);
+    let kind = found.map(|found| FileType::from_raw_mode(found.st_mode));
+    if matches!(kind, Some(FileType::RegularFile | FileType::Fifo)) {
         // The program can write to the open file in any case.
         let _ = set_owner(file, owner.0, Some(owner.1));
     }

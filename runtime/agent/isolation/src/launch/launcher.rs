@@ -1,0 +1,204 @@
+//! The launcher: a small process that stays beside the agent, and forks its supervisors.
+//!
+//! It never receives a record, so a supervisor inherits nothing of other containers. Supervisors
+//! are children of the agent, not of the launcher, which can therefore end at any time.
+
+use super::builder::{Helper, Waiting};
+use super::stage::{Parent, end, fork, receive, send};
+use super::{Explain, NOT_STARTED, supervisor};
+use crate::spec::Process;
+use nix::libc;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+use rustix::process::{VirtualMemoryMapAddress, fchdir, set_virtual_memory_map_address};
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
+use rustix::thread::set_name;
+use std::ffi::OsStr;
+use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
+use std::ptr::NonNull;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The only variable of a launcher. Each supervisor overwrites it with its label.
+const VARIABLE: &str = "TEPUI_LAUNCHER";
+
+/// The longest label: a name and a path. A longer one is cut off.
+const LABEL_BYTES_MAX: usize = 4_200;
+
+/// How long a launcher may take to answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What a supervisor has before it receives its record.
+#[derive(Clone, Copy, Debug)]
+pub struct Inherited<'a> {
+    /// `NAME=value`, which is shown as the environment of the container's helper processes.
+    pub label: &'a OsStr,
+    /// Its working directory.
+    pub folder: BorrowedFd<'a>,
+    /// The program's output. The program's user becomes the owner of the file.
+    pub stdout: BorrowedFd<'a>,
+    /// As `stdout`, for the program's error output.
+    pub stderr: BorrowedFd<'a>,
+}
+
+impl Helper {
+    /// Starts a supervisor, as a child of this process. That is much cheaper than
+    /// [`Helper::launch`], because no program is loaded. `spawn` is called if there is no launcher
+    /// yet, or if it has ended. A launcher ends when this value is dropped.
+    ///
+    /// # Errors
+    /// When the host has no more files or processes.
+    pub fn supervisor(
+        &self,
+        inherited: Inherited<'_>,
+        spawn: impl Fn(&mut Command) -> io::Result<()>,
+    ) -> Result<(Process, Waiting), String> {
+        let attempt = || {
+            let launcher = self.launcher(&spawn)?;
+            request(&launcher, inherited).inspect_err(|_| {
+                // Another thread may have replaced it already.
+                self.current().take_if(|now| Arc::ptr_eq(now, &launcher));
+            })
+        };
+        // The launcher may have been killed. A supervisor without a record ends by itself, so a
+        // second request cannot start the program twice.
+        let answer = attempt().or_else(|_: io::Error| attempt());
+        answer.cannot("start a process for it")?
+    }
+
+    fn current(&self) -> MutexGuard<'_, Option<Arc<OwnedFd>>> {
+        self.launcher.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The connection to the launcher.
+    fn launcher(&self, spawn: impl Fn(&mut Command) -> io::Result<()>) -> io::Result<Arc<OwnedFd>> {
+        let mut current = self.current();
+        if let Some(launcher) = &*current {
+            return Ok(Arc::clone(launcher));
+        }
+        // Packets keep the requests of several threads apart.
+        let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
+        let (ours, theirs) = socketpair(AddressFamily::UNIX, kind, flags, None)?;
+        set_socket_timeout(&ours, Timeout::Send, Some(PATIENCE))?;
+        let mut command = self.command(theirs);
+        command.env(VARIABLE, "-".repeat(LABEL_BYTES_MAX));
+        command.current_dir("/");
+        spawn(command.stdout(Stdio::null()).stderr(Stdio::null()))?;
+        Ok(Arc::clone(current.insert(Arc::new(ours))))
+    }
+}
+
+/// Requests a supervisor. The outer error means that the launcher has not answered.
+fn request(
+    launcher: &OwnedFd,
+    inherited: Inherited<'_>,
+) -> io::Result<Result<(Process, Waiting), String>> {
+    let Inherited {
+        label,
+        folder,
+        stdout,
+        stderr,
+    } = inherited;
+    let (mut ours, theirs) = UnixStream::pair()?;
+    let label = &label.as_bytes()[..label.len().min(LABEL_BYTES_MAX)];
+    send(launcher, label, &[theirs.as_fd(), folder, stdout, stderr])?;
+    drop(theirs);
+    ours.set_read_timeout(Some(PATIENCE))?;
+    let mut bytes = [0; 512];
+    let count = loop {
+        match ours.read(&mut bytes) {
+            // With a timeout, each signal interrupts the call.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            count => break count?,
+        }
+    };
+    let answer: Result<Process, String> = postcard::from_bytes(&bytes[..count])
+        .map_err(|_| io::Error::other("the launcher has ended"))?;
+    Ok(answer.map(|process| (process, Waiting(ours))))
+}
+
+fn answer(line: impl AsFd, answer: &Result<Process, String>) {
+    if let Ok(bytes) = postcard::to_slice(answer, &mut [0; 512]) {
+        // The agent may be gone.
+        let _ = send(line, bytes, &[]);
+    }
+}
+
+/// The memory that the kernel shows as this process' environment. `None` if this process is no
+/// launcher. Call this only once.
+#[allow(unsafe_code)]
+pub(super) fn environment() -> Option<&'static mut [u8]> {
+    let name = std::ffi::CString::new(VARIABLE).ok()?;
+    // SAFETY: this process has a single thread, and has not changed its environment. So the value
+    // follows `NAME=` in the writable memory that the kernel has prepared, and ends with a zero.
+    // Helper processes read no variable after this.
+    unsafe {
+        let value = libc::getenv(name.as_ptr());
+        if value.is_null() || libc::strlen(value) != LABEL_BYTES_MAX {
+            return None;
+        }
+        let before = VARIABLE.len() + 1;
+        let start = value.sub(before).cast();
+        Some(std::slice::from_raw_parts_mut(
+            start,
+            before + LABEL_BYTES_MAX,
+        ))
+    }
+}
+
+/// Forks a supervisor for each request on the standard input, until the agent closes it.
+pub(super) fn serve(environment: &mut [u8]) -> Result<(), String> {
+    set_name(c"tepui-launcher").cannot("set the name of this process")?;
+    // Supervisors inherit it. If it cannot be read, each of them reports that.
+    let _ = super::record::boot_id();
+    let mut label = [0; LABEL_BYTES_MAX];
+    environment.fill(0);
+    loop {
+        let (count, files) = receive(stdin(), &mut label).cannot("receive a request")?;
+        if count == 0 {
+            return Ok(());
+        }
+        // Files are missing if the host has no more. The agent then finds its socket closed.
+        if let Ok(files) = <[OwnedFd; 4]>::try_from(files) {
+            match fork(Parent::Same) {
+                Ok(Some(_)) => {}
+                Ok(None) => end(supervise(files, &label[..count], environment)),
+                Err(error) => answer(&files[0], &Err(error)),
+            }
+        }
+        label[..count].fill(0);
+    }
+}
+
+/// Becomes a supervisor, as if the agent had started it with [`Helper::launch`].
+fn supervise([line, folder, stdout, stderr]: [OwnedFd; 4], label: &[u8], shown: &mut [u8]) -> u8 {
+    let inherit = || {
+        // This closes the launcher's socket.
+        dup2_stdin(&line)?;
+        dup2_stdout(stdout)?;
+        dup2_stderr(stderr)?;
+        fchdir(folder)?;
+        set_name(supervisor::ROLE.name)
+    };
+    let inherited = inherit().cannot("prepare a supervisor");
+    show(label, shown);
+    let me = inherited.and_then(|()| super::record::this_process());
+    answer(line, &me);
+    me.map_or(NOT_STARTED, |me| super::supervise(Some(me)))
+}
+
+/// Makes `label` the environment that other processes see.
+fn show(label: &[u8], environment: &mut [u8]) {
+    environment[..label.len()].copy_from_slice(label);
+    let end = NonNull::new(environment[label.len() + 1..].as_mut_ptr().cast());
+    // SAFETY: only the kernel uses this address, to show the environment.
+    #[allow(unsafe_code)]
+    let cut =
+        unsafe { set_virtual_memory_map_address(VirtualMemoryMapAddress::EnvironmentEnd, end) };
+    // An ordinary user may not do this. Empty entries then follow the label.
+    let _ = cut;
+}
