@@ -1,11 +1,12 @@
 //! Makes all published reports, one after another. A report that describes the checkout's code
 //! already is not made again, so the same command resumes after an interruption.
 
+use crate::commands::containers::cost::FORMER;
 use crate::commands::frameworks::SPARK_HOME;
 use crate::commands::{Error, at, target_folder};
 use crate::page::commit_of;
 use crate::setup::{PUBLISHED, Setup, is_current, uncommitted};
-use Need::{Binary, Optimised, Root, Shared};
+use Need::{Binary, Former, Optimised, Root, Shared};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use std::fs;
@@ -38,6 +39,8 @@ enum Need {
     /// It runs the measured code in this program.
     Optimised,
     Root,
+    /// It compares `tepui` with another binary.
+    Former,
     /// Files of other projects, which are not in the repository.
     Shared(&'static str),
 }
@@ -60,7 +63,7 @@ const fn entry(name: &'static str, minutes: u32, needs: &'static [Need]) -> Entr
 
 const OPENB: Need = Shared("../shared/traces/openb");
 
-const REPORTS: [Entry; 22] = [
+const REPORTS: [Entry; 23] = [
     entry("failover", 1, &[Binary]),
     entry("append", 1, &[Binary]),
     entry("launch", 2, &[Binary, Shared("../shared/bench")]),
@@ -68,6 +71,7 @@ const REPORTS: [Entry; 22] = [
     entry("tasks", 2, &[Binary]),
     entry("recording", 3, &[Binary]),
     entry("containers", 3, &[Binary, Root]),
+    entry("launch-cost", 6, &[Binary, Root, Former]),
     entry("state", 2, &[Binary]),
     entry("schedulers", 3, &[Binary]),
     entry("frameworks", 3, &[Binary, Shared(SPARK_HOME)]),
@@ -97,6 +101,9 @@ impl Entry {
         }
         self.needs.iter().find_map(|need| match need {
             Root if !nix::unistd::geteuid().is_root() => Some(String::from("skipped: needs root")),
+            Former if std::env::var_os(FORMER).is_none() => Some(format!(
+                "skipped: needs the path of an earlier tepui in {FORMER}"
+            )),
             Shared(path) if !Path::new(path).exists() => Some(format!(
                 "skipped: needs {path}, which is not part of the repository"
             )),

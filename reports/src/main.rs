@@ -45,6 +45,8 @@ enum Command {
     Kills(kills::Options),
     /// Launches tasks through the scheduler API, and compares the speed with that of Mesos.
     Launch(launch::Options),
+    /// Compares the agent's CPU time for a task with that of another binary.
+    LaunchCost(containers::cost::Options),
     /// Plants each bug of `sim/mutants` in a scratch copy and counts the seeds until it is found.
     Mutants(mutants::Options),
     /// Measures the planner on a published trace, and checks its goals.
@@ -95,6 +97,7 @@ fn main() -> ExitCode {
         Command::Failover(options) => failover::run(&options, &setup),
         Command::Frameworks(options) => frameworks::run(&options, &setup),
         Command::Launch(options) => launch::run(&options, &setup),
+        Command::LaunchCost(options) => containers::cost::run(&options, &setup),
         Command::Mutants(options) => mutants::run(&options, &setup),
         Command::Planning(options) => planning::run(&options, &setup),
         Command::Recording(options) => recording::run(&options, &setup),

@@ -137,6 +137,7 @@ fn command(mut arguments: impl Iterator<Item = String>) -> String {
         let local = [
             "--out",
             "--binary",
+            "--former",
             "--profile",
             "--scratch",
             "--spark",

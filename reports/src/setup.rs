@@ -114,8 +114,7 @@ impl Setup {
             (None, _) => "unknown",
         };
         // A binary that was built earlier may be of another commit than the checkout.
-        let version = output_of(Command::new(binary).arg("--version")).unwrap_or_default();
-        format!("{profile}, of the binary `{}`", version.replace('\n', " "))
+        format!("{profile}, of the binary `{}`", version_of(binary))
     }
 
     /// How busy the host was before the command, and is now. Call it after the measured processes
@@ -124,6 +123,12 @@ impl Setup {
         let (before, after) = (self.busy_before, busy_cores());
         format!("other processes used {before:.1} cores just before, and {after:.1} just after")
     }
+}
+
+/// What a binary prints for `--version`, in one line.
+pub(crate) fn version_of(binary: &Path) -> String {
+    let version = output_of(Command::new(binary).arg("--version"));
+    version.unwrap_or_default().replace('\n', " ")
 }
 
 fn output_of(command: &mut Command) -> Option<String> {

@@ -166,6 +166,12 @@ impl Driver {
         self.ended.contains(id)
     }
 
+    /// Checks that all tasks that have ended were successful.
+    pub(super) fn check_all_finished(&mut self) -> Result<(), Error> {
+        let mut ended = self.ended.clone().into_iter();
+        ended.try_for_each(|id| self.until(&id, "TASK_FINISHED").map(drop))
+    }
+
     /// Handles all events that have arrived.
     pub(super) fn catch_up(&mut self) -> Result<(), Error> {
         while let Ok((_, event)) = self.events.try_recv() {

@@ -81,16 +81,21 @@ fn memory_kib(pid: u32) -> u64 {
 
 /// The CPU time of these processes in ticks.
 fn cpu_ticks(pids: &[u32]) -> u64 {
-    let ticks = |pid: &u32| {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name may contain spaces. The times are the 12th and 13th fields after it.
-        let fields = text.rsplit_once(')')?.1.split_whitespace();
-        let times = fields.skip(11).take(2);
-        Some(
-            times
-                .filter_map(|time| time.parse::<u64>().ok())
-                .sum::<u64>(),
-        )
-    };
-    pids.iter().filter_map(ticks).sum()
+    pids.iter().map(|pid| stat_numbers(*pid, 14, 2)).sum()
+}
+
+/// The sum of `count` fields in the `stat` of a process, from the number `first` in proc(5). 0 if
+/// the process has ended.
+pub(super) fn stat_numbers(pid: u32, first: usize, count: usize) -> u64 {
+    let text = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The name, field 2, may contain spaces.
+    let fields = text
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace();
+    let numbers = fields.skip(first - 3).take(count);
+    numbers
+        .filter_map(|number| number.parse::<u64>().ok())
+        .sum()
 }

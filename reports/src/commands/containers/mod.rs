@@ -1,6 +1,7 @@
 //! Measures what containers cost: the time to start them, what stays in memory, and how well they
 //! are separated.
 
+pub mod cost;
 mod driver;
 mod idle;
 mod launches;

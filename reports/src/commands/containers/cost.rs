@@ -1,0 +1,209 @@
+//! Compares the CPU time that the agents of two binaries need for a task.
+
+use super::driver::{Driver, Work};
+use super::idle::stat_numbers;
+use super::{describe_isolation, launches};
+use crate::commands::{Error, at, children_cpu};
+use crate::setup::version_of;
+use crate::{Report, Setup};
+use clap::Args;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use tepui_show::Table;
+
+/// The variable that names the binary to compare with.
+pub const FORMER: &str = "TEPUI_FORMER";
+
+const PROGRAM: &str = "/bin/true";
+
+/// How long the agent's keeper may take to clean up after a task. That work counts too.
+const CLEAN_UP: Duration = Duration::from_secs(6);
+
+/// The kernel counts CPU time in steps of this many ms.
+const TICK_MS: f64 = 10.0;
+
+/// The parent of the kernel's own threads.
+const KERNEL: u32 = 2;
+
+/// How to measure.
+#[derive(Args, Debug)]
+pub struct Options {
+    /// The `tepui` to compare with, built with the same profile.
+    #[arg(long, env = FORMER)]
+    former: PathBuf,
+    /// How many tasks each run has.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
+    tasks: u32,
+    /// How many runs each binary has, for each way to launch.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pairs: u32,
+}
+
+/// The CPU time for one task, in ms.
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    agent: f64,
+    /// The processes that stay beside the agent.
+    resident: f64,
+    /// The processes of containers, with the program.
+    container: f64,
+    /// The kernel's own threads, also for the work of other processes.
+    kernel: f64,
+}
+
+impl Cost {
+    fn total(&self) -> f64 {
+        self.agent + self.resident + self.container
+    }
+}
+
+/// Measures and writes `launch-cost.md`.
+///
+/// # Errors
+/// If this process is not root, or a task fails.
+pub fn run(options: &Options, setup: &Setup) -> Result<(), Error> {
+    if !nix::unistd::geteuid().is_root() {
+        return Err(Error(String::from("only root can isolate containers")));
+    }
+    let former = at(options.former.display(), options.former.canonicalize())?;
+    let binaries = [former.as_path(), setup.tepui()?];
+    let isolation = isolation_of(binaries[1])?;
+    if isolation != isolation_of(binaries[0])? {
+        return Err(Error(String::from(
+            "the binaries isolate tasks differently",
+        )));
+    }
+    let mut report = Report::new("The cost of a launch", &isolation);
+    report.text(format!(
+        "The CPU time for one task that runs `{PROGRAM}` as `nobody`, in user space and in the \
+         kernel, from the launch to the removal of its container. Each run has a new cluster and \
+         {} tasks. The binaries take turns, {} times; the figures are medians. The former binary \
+         is `{}`. The figures include the program: to start and end it without Tepui takes {:.2} \
+         ms here.",
+        options.tasks,
+        options.pairs,
+        version_of(&former),
+        program_alone(options.tasks)?,
+    ));
+    for (name, together) in [("at most 64 at a time", true), ("one at a time", false)] {
+        let mut pairs = Vec::new();
+        for pair in 0..options.pairs {
+            // Each binary is the first one in half of the pairs.
+            let first = pair as usize % 2;
+            let mut costs = Vec::new();
+            for binary in [binaries[first], binaries[1 - first]] {
+                costs.push(measure(binary, options.tasks, together)?);
+            }
+            pairs.push([costs[first], costs[1 - first]]);
+        }
+        report.table(table(name, &pairs));
+    }
+    report.text(
+        "The kernel's threads finish some work later, such as writing files and freeing control \
+         groups. Their time is that of the whole host, so it is too high if the host is busy.",
+    );
+    report.write(setup, "launch-cost")
+}
+
+fn isolation_of(binary: &Path) -> Result<String, Error> {
+    let folder = tempfile::tempdir()?;
+    describe_isolation(&Driver::start(binary, folder.path())?)
+}
+
+fn table(name: &str, pairs: &[[Cost; 2]]) -> Table {
+    let title = format!("{name}, ms for a task");
+    let mut table = Table::new(&[&title, "former", "this", "ratio", "lowest", "highest"]);
+    let mut row = |name: &str, part: fn(&Cost) -> f64| {
+        let sorted = |of: &dyn Fn(f64, f64) -> f64| {
+            let all = pairs.iter().map(|[old, new]| of(part(old), part(new)));
+            let mut all: Vec<f64> = all.collect();
+            all.sort_by(f64::total_cmp);
+            all
+        };
+        let median = |all: &[f64]| (all[all.len() / 2] + all[(all.len() - 1) / 2]) / 2.0;
+        let ratios = sorted(&|old, new| new / old);
+        let figures = [
+            median(&sorted(&|old, _| old)),
+            median(&sorted(&|_, new| new)),
+            median(&ratios),
+            ratios[0],
+            ratios[ratios.len() - 1],
+        ];
+        let figures = figures.map(|figure| format!("{figure:.2}"));
+        table.row([name.to_owned()].into_iter().chain(figures));
+    };
+    row("the agent", |cost| cost.agent);
+    row("its keeper and launcher", |cost| cost.resident);
+    row("the container's processes", |cost| cost.container);
+    row("together (goal: a ratio of 0.5)", Cost::total);
+    row("with the kernel's threads", |cost| {
+        cost.total() + cost.kernel
+    });
+    table
+}
+
+/// Runs tasks on a new cluster of `binary`.
+fn measure(binary: &Path, tasks: u32, together: bool) -> Result<Cost, Error> {
+    let folder = tempfile::tempdir()?;
+    let mut driver = Driver::start(binary, folder.path())?;
+    let mut work = Work::program(&[PROGRAM]);
+    work.command["user"] = json!("nobody");
+    launches::one_by_one(&mut driver, 5, &work)?;
+    let agent = driver.agent();
+    let read = || [children_ticks(agent), children_ticks(KERNEL)];
+    let (own_before, before) = (ticks(agent), read());
+    if together {
+        launches::many(&mut driver, tasks as usize, &work)?;
+        driver.check_all_finished()?;
+    } else {
+        launches::one_by_one(&mut driver, tasks as usize, &work)?;
+    }
+    std::thread::sleep(CLEAN_UP);
+    let (own, after) = (ticks(agent), read());
+    let for_task = |ticks: u64| ticks as f64 * TICK_MS / f64::from(tasks);
+    let grown = |which: usize| {
+        let earlier = |pid| before[which].get(pid).copied().unwrap_or(0);
+        let each = after[which].iter();
+        for_task(
+            each.map(|(pid, now)| now.saturating_sub(earlier(pid)))
+                .sum(),
+        )
+    };
+    let [agent, container] =
+        [0, 1].map(|part| for_task(own[part].saturating_sub(own_before[part])));
+    Ok(Cost {
+        agent,
+        resident: grown(0),
+        container,
+        kernel: grown(1),
+    })
+}
+
+/// The CPU time of a process, and that of its descendants that have ended.
+fn ticks(pid: u32) -> [u64; 2] {
+    [14, 16].map(|field| stat_numbers(pid, field, 2))
+}
+
+/// The CPU time of each running child of a process.
+fn children_ticks(parent: u32) -> BTreeMap<u32, u64> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task"));
+    let threads = threads.into_iter().flatten().flatten();
+    let lists =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
+    let list = lists.collect::<Vec<_>>().join(" ");
+    let pids = list.split_whitespace().filter_map(|pid| pid.parse().ok());
+    pids.map(|pid| (pid, ticks(pid).iter().sum())).collect()
+}
+
+/// The CPU time of the program's own process, in ms.
+fn program_alone(count: u32) -> Result<f64, Error> {
+    let before = children_cpu();
+    for _ in 0..count {
+        at(PROGRAM, Command::new(PROGRAM).env_clear().status())?;
+    }
+    Ok((children_cpu() - before).as_secs_f64() * 1e3 / f64::from(count))
+}
