@@ -100,6 +100,16 @@ impl<'a, L: Replicated> Context<'a, L> {
         }
     }
 
+    /// The reservations and volumes that the agent on a host has stored; `None` while it is down.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reserved_on(&self, host: &str) -> Option<&'a tepui_core::resources::Resources> {
+        match &self.world.node(self.node(host)?).machine {
+            Some(SimNode::Agent(agent)) => Some(&agent.checkpoint().kept),
+            _ => None,
+        }
+    }
+
     /// Whether no partition separates two nodes.
     #[doc(hidden)]
     #[must_use]

@@ -251,7 +251,7 @@ impl Service {
         record::store_task(&task, cx.step);
         cx.archive.retain(&self.id, definition.version);
         if let Some(key) = &task.reservation {
-            self.use_reservation(key, &task, cx);
+            self.use_reservation(key, (&task, &placement.resources), cx);
         }
         self.remove_vacancy(&task.agent.id, cx);
         self.add_task(Arc::clone(&task), cx.now, cx.shared);

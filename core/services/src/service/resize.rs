@@ -29,13 +29,13 @@ pub(super) struct Room {
     cramped: BTreeSet<Arc<str>>,
 }
 
-/// The space on the agent's own disk, for the sandbox and for volumes.
-fn root_disk(app: &App) -> Scalar {
-    let volumes = app.persistent_volumes().into_iter();
-    let volumes = volumes.filter(|(_, space)| space.disk == DiskKind::Root);
-    let size = |mib: u64| Scalar::from_units(u32::try_from(mib).unwrap_or(u32::MAX));
-    volumes.fold(app.disk, |sum, (_, space)| {
-        sum.saturating_add(size(space.size_mib))
+/// The space on the agent's own disk, for the sandbox and for volumes that have `sizes` already.
+fn root_disk(app: &App, sizes: &[Scalar]) -> Scalar {
+    let volumes = app.persistent_volumes().into_iter().enumerate();
+    let volumes = volumes.filter(|(_, (_, space))| space.disk == DiskKind::Root);
+    volumes.fold(app.disk, |sum, (index, (_, space))| {
+        let defined = Scalar::from_units(u32::try_from(space.size_mib).unwrap_or(u32::MAX));
+        sum.saturating_add(sizes.get(index).map_or(defined, |size| defined.max(*size)))
     })
 }
 
@@ -50,11 +50,11 @@ impl Service {
         let Some(active) = self.active.as_ref().filter(|_| is_replaced) else {
             return Needs::default();
         };
-        let (new, old) = (&active.app, &task.definition.app);
+        let (new, old, sizes) = (&active.app, &task.definition.app, self.sizes(task));
         Needs {
             cpus: new.cpus.saturating_sub(old.cpus),
             mem: new.mem.saturating_sub(old.mem),
-            disk: root_disk(new).saturating_sub(root_disk(old)),
+            disk: root_disk(new, sizes).saturating_sub(root_disk(old, sizes)),
             ..Needs::default()
         }
     }

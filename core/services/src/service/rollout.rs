@@ -159,8 +159,9 @@ impl Service {
         } else {
             goal.saturating_sub(new)
         };
-        self.missing =
-            (self.missing).min((capacity + usize::from(is_stuck)).saturating_sub(present));
+        // A lost task waits for a volume whose task is still ending, and leaves the others alone.
+        let taken = present + if lost > 0 { self.upgraded_idle() } else { 0 };
+        self.missing = (self.missing).min((capacity + usize::from(is_stuck)).saturating_sub(taken));
         if let Some(rolling) = &mut self.rolling {
             rolling.is_refilling = lost > 0;
         }

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use tepui_core::ids::AgentId;
 use tepui_core::model::TaskState;
+use tepui_core::resources::{Resource, Resources, Scalar};
 use tepui_core::time::Now;
 use tepui_core::wire;
 use tepui_workload::Agent;
@@ -28,6 +29,9 @@ pub(super) struct Reservation {
     /// The version of its last task.
     #[serde(default)]
     ran: Version,
+    /// The sizes of its volumes at the last launch. After a return they exceed the definition's.
+    #[serde(default)]
+    sizes: Vec<Scalar>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -86,7 +90,12 @@ impl Service {
     }
 
     /// Records the reservation of a task that is being launched.
-    pub(super) fn use_reservation(&mut self, key: &Arc<str>, task: &Task, cx: &mut Context<'_>) {
+    pub(super) fn use_reservation(
+        &mut self,
+        key: &Arc<str>,
+        (task, resources): (&Task, &Resources),
+        cx: &mut Context<'_>,
+    ) {
         let is_new = !self.reservations.all.contains_key(key);
         if is_new && let Some(census) = self.tasks.census_mut() {
             census.add(&task.agent);
@@ -99,11 +108,27 @@ impl Service {
             is_confirmed: false,
             is_stopped: false,
             ran: Version::default(),
+            sizes: Vec::new(),
         };
         let entry = self.reservations.all.entry(Arc::clone(key));
         let reservation = entry.or_insert_with(new);
         (reservation.is_stopped, reservation.ran) = (false, task.definition.version);
+        let size = |path: &str| {
+            let is_there = |one: &Resource| {
+                (one.kind.volume()).is_some_and(|volume| *volume.container_path == *path)
+            };
+            resources.filter(is_there).scalar("disk")
+        };
+        let volumes = task.definition.app.persistent_volumes();
+        reservation.sizes = volumes.iter().map(|(path, _)| size(path)).collect();
         self.store_reservation(key, cx);
+    }
+
+    /// The sizes of a task's volumes. It is empty if they were attached after its launch.
+    pub(super) fn sizes(&self, task: &Task) -> &[Scalar] {
+        let key = task.reservation.as_ref();
+        let reservation = key.and_then(|key| self.reservations.all.get(key));
+        reservation.map_or(&[], |one| &one.sizes)
     }
 
     /// Call this when a reservation is offered. Returns whether the app owns it.
@@ -174,6 +199,7 @@ impl Service {
             is_confirmed,
             is_stopped: false,
             ran: Version::default(),
+            sizes: Vec::new(),
         };
         self.reservations.restore(Arc::clone(key), reservation);
         match occupied {

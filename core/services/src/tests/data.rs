@@ -178,6 +178,27 @@ fn a_return_leaves_a_grown_volume_as_it_is() {
     host.run(30);
     assert_eq!((host.reserved(), host.used()), ([1, 100, 300], volume));
     assert_eq!(host.bench.count("/db", Task::is_serving), 1);
+    // The agent has 200 MiB left, and the next attempt needs no more than that.
+    host.change(put(&sized("/db", 100, 450)));
+    assert_eq!(host.reserved(), [1, 100, 450]);
+}
+
+#[test]
+fn the_volume_of_a_canary_does_not_return_to_the_old_version() {
+    let mut db = sized("/db", 100, 100);
+    (db.instances, db.rollout.canaries) = (2, 1);
+    let mut host = Host::with(&db);
+    host.change(put(&with_cmd(&db, "two")));
+    let tasks = host.bench.view("/db").tasks;
+    let [old, canary] =
+        [true, false].map(|is_old| tasks.values().find(|t| t.is_outdated == is_old).unwrap());
+    host.bench.report(&canary.id, TaskState::Killed);
+    let (tasks, wipe) = (Selection::Tasks(vec![old.id.clone()]), false);
+    host.bench.request(Request::Kill { tasks, wipe }).unwrap();
+    host.run(4);
+    let tasks = host.bench.view("/db").tasks;
+    let is_upgraded = |task: &Arc<Task>| task.reservation == canary.reservation;
+    assert!(tasks.len() == 2 && tasks.values().all(|t| t.is_outdated != is_upgraded(t)));
 }
 
 #[test]
